@@ -11,7 +11,7 @@ _WAITS = re.compile(
 
 FUNCTIONS = {
     ("server/connection.py", "_send"): "write the response",
-    ("wire/messages.py", "_read_head"): "parse the request",
+    ("server/protocol.py", "start_request"): "parse the request",
     ("core/pipeline.py", "_match_declaration"): "route",
     ("core/pipeline.py", "_authenticate"): "token",
     ("core/pipeline.py", "_consume_token_use"): "token",
@@ -25,7 +25,9 @@ FILES = (
     ("strongroom_node/http/wire/head", "parse the request"),
     ("strongroom_node/http/decode", "parse the request"),
     ("strongroom_node/http/response", "write the response"),
+    ("strongroom_node/http/server/writer", "write the response"),
     ("strongroom_node/http/", "connection"),
+    ("aiohttp/web_protocol", "connection"),
     ("strongroom_node/ha/", "node selection"),
     ("strongroom_node/audit/", "audit"),
     ("strongroom_node/quotas/", "quota"),

@@ -19,6 +19,7 @@ from strongroom_node.events.retention import EventRetention
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.events.time_slices import TimeSliceQueue, TimeSliceRequest
 from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.internal._websocket_stream import Frame
 from strongroom_node.watch.protocol import NO_QUORUM, SEALED, NodeState
 from strongroom_storage.aligned_timers import get_aligned_delay
 
@@ -40,10 +41,10 @@ class SubscriptionTerminated(Exception):
 
 @dataclass(slots=True)
 class CachedEvent:
-    """An event and its encoded WebSocket frames. `frames` is keyed by `is_json`: True for JSON, False for protobuf."""
+    """An event and its WebSocket frames. `frames` is keyed by `is_json`: True for JSON, False for protobuf."""
 
     logged_event: LoggedEvent
-    frames: dict[bool, bytes] = field(default_factory=dict)
+    frames: dict[bool, Frame] = field(default_factory=dict)
 
 
 class EventFeed:

@@ -16,7 +16,7 @@ from strongroom_node.events.log import EventsLost
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.errors import NamespaceLocked, PermissionDenied, RequestError
-from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_message_frame, encode_ping_frame
+from strongroom_node.sdk.internal._websocket_stream import BINARY, PING, TEXT, Batch, Close, Frame
 from strongroom_node.watch.protocol import NAMESPACE_LOCKED, STATE_UNREADABLE
 from strongroom_storage.errors import StorageError
 
@@ -47,7 +47,7 @@ class SubscriberAccess(Protocol):
 
 
 class Subscription:
-    """Implements `ChunkedBody`. `reserve` reserves a subscription slot for the stream, or raises TooManyRequests."""
+    """Implements `FrameSource`. `reserve` reserves a subscription slot for the stream, or raises TooManyRequests."""
 
     def __init__(
         self,
@@ -72,10 +72,10 @@ class Subscription:
         self._last_authorized_tick = self._last_ping_tick = feed.tick_count
         self._cleanup = ExitStack()
 
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        """Yield an empty chunk once a slot is reserved, then the frames of each slice, and finally a close frame."""
+    async def __aiter__(self) -> AsyncIterator[Batch]:
+        """Yield an empty batch once a slot is reserved, then the frames of each slice, and finally a close frame."""
         self._cleanup.enter_context(self._reserve_slot())
-        yield b""
+        yield ()
         try:
             while True:
                 slice_seconds = await self._feed.wait_for_slice(
@@ -95,16 +95,16 @@ class Subscription:
             code, reason = CLOSE_RETRY_LATER, str(error)
         except (RequestError, StorageError):
             code, reason = CLOSE_RETRY_LATER, STATE_UNREADABLE
-        yield encode_ping_frame(self._position.encode()) + encode_close_frame(code, reason)
+        yield (Frame(PING, self._position.encode()), Close(code, reason))
 
     def close(self) -> None:
         """Release the slot."""
         self._cleanup.close()
 
-    async def _run_slice(self, budget_seconds: float) -> bytes:
+    async def _run_slice(self, budget_seconds: float) -> Batch:
         """Return the frames for one time slice. If this raises, the position does not advance."""
         position, tick = self._position, self._feed.tick_count
-        frames: list[bytes] = []
+        frames: list[Frame] = []
         event: Event | None = None
         started_at = time.perf_counter()
         is_allowed: Callable[[Event], bool] | None = None
@@ -129,16 +129,16 @@ class Subscription:
         self._position = position
         if tick - self._last_ping_tick >= PING_INTERVAL_TICKS:
             self._last_ping_tick = tick
-            frames.append(encode_ping_frame(position.encode()))
-        return b"".join(frames)
+            frames.append(Frame(PING, position.encode()))
+        return frames
 
-    def _get_frame(self, cached: CachedEvent) -> bytes:
+    def _get_frame(self, cached: CachedEvent) -> Frame:
         frame = cached.frames.get(self._is_json)
         if frame is None:
             cluster_id = self._feed.get_cluster_id()
-            frame = cached.frames[self._is_json] = encode_message_frame(
-                encode_json(cached.logged_event, cluster_id).decode() + "\n"  # Vault's CLI does not add a newline
+            frame = cached.frames[self._is_json] = (
+                Frame(TEXT, encode_json(cached.logged_event, cluster_id) + b"\n")  # Vault's CLI does not add a newline
                 if self._is_json
-                else encode_protobuf(cached.logged_event, cluster_id)
+                else Frame(BINARY, encode_protobuf(cached.logged_event, cluster_id))
             )
         return frame

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any, Final
 
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import BODY_TOO_LARGE, HTTPLayerError
 from strongroom_node.http.fields import (
     check_body_limits,
     decode_checked_body,
@@ -14,7 +14,6 @@ from strongroom_node.http.fields import (
 )
 from strongroom_node.http.json_limits import UNAUTHENTICATED_BYTES_MAX
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.deprecation import renamed_members, renamed_method
 from strongroom_node.sdk.errors import BadRequest, RequestError, RequestTooLarge
 from strongroom_node.sdk.request import is_object

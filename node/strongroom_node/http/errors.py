@@ -8,7 +8,7 @@ import msgspec
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
-from strongroom_node.sdk.internal._handshake_error import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
+from strongroom_node.sdk.internal._websocket_stream import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
 
 _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {
@@ -61,6 +61,7 @@ _REJECTIONS: Final = (
 After any other error, the operation may already have changed an external system.
 """
 
+BODY_TOO_LARGE: Final = "http: request body too large"
 INTERNAL_ERROR: Final = "internal error"
 TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import BODY_TOO_LARGE, HTTPLayerError
 from strongroom_node.http.forms import UNAUTHENTICATED_BYTES_MAX as UNAUTHENTICATED_FORM_BYTES_MAX
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.json_limits import (
@@ -19,7 +19,6 @@ from strongroom_node.http.json_limits import (
     check_unauthenticated_limits,
 )
 from strongroom_node.http.settings import JSONLimits
-from strongroom_node.http.wire.body import BODY_TOO_LARGE
 from strongroom_node.sdk.parsing.byte_count import count_byte_up_to
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import is_object

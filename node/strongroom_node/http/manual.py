@@ -49,6 +49,7 @@ class Manual:
         self._command = command
         self._clock = clock
         self._files: Mapping[str, bytes] = {}
+        self._decompressed: dict[str, bytes] = {}
         self._rendering: asyncio.Task[None] | None = None
         self._retry_time = float("-inf")
 
@@ -68,7 +69,9 @@ class Manual:
         content_type = _CONTENT_TYPES[PurePosixPath(name).suffix]
         if accepts_gzip:
             return EncodedResponse(200, self._files[name], content_type, {"Content-Encoding": "gzip"})
-        return EncodedResponse(200, gzip.decompress(self._files[name]), content_type)
+        if name not in self._decompressed:  # requests need no token, so all of them share one copy
+            self._decompressed[name] = gzip.decompress(self._files[name])
+        return EncodedResponse(200, self._decompressed[name], content_type)
 
     async def _render(self) -> None:
         try:

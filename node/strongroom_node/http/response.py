@@ -1,21 +1,21 @@
-"""HTTP responses and their serialization."""
+"""HTTP responses and their headers."""
 
 from collections.abc import Callable, Mapping
 from email.utils import formatdate
-from functools import lru_cache
-from http import HTTPStatus
 from typing import Final
 
 import msgspec
+from multidict import CIMultiDict, istr
 
 from strongroom_node.http.errors import encode_error_body
-from strongroom_node.http.static_headers import DEFAULT_HEADERS, StaticHeaders, format_header_line
+from strongroom_node.http.static_headers import StaticHeaders, is_header_allowed
 from strongroom_node.sdk.errors import Internal
 from strongroom_node.sdk.internal._sandbox import CSP_HEADER, SANDBOX, SANDBOX_WITH_FORMS
 from strongroom_node.sdk.internal.envelope import build_envelope, build_envelope_dict
 from strongroom_node.sdk.response import JSON, EncodedResponse, Response
 
-_BODILESS_STATUSES: Final = frozenset({204, 304})
+_CONTENT_TYPE: Final = istr("Content-Type")
+_DATE: Final = istr("Date")
 _CSP_NAME: Final = CSP_HEADER.lower()
 _SNIFF_HEADER: Final = "X-Content-Type-Options"
 _ENCODER: Final = msgspec.json.Encoder()
@@ -67,66 +67,40 @@ def build_error_response(
     return EncodedResponse(status, encode_error_body(messages), headers=headers or None)
 
 
-@lru_cache(maxsize=512)
-def _format_head_prefix(status: int, content_type: str, static_header_lines: str, should_close: bool) -> bytes:
-    try:
-        phrase = HTTPStatus(status).phrase
-    except ValueError:
-        phrase = "Status"
-    connection_line = "Connection: close\r\n" if should_close else ""
-    content_type_line = f"Content-Type: {content_type}\r\n" if content_type.isprintable() and content_type else ""
-    return f"HTTP/1.1 {status} {phrase}\r\n{static_header_lines}{content_type_line}{connection_line}".encode()
+class DateHeader:
+    """The `Date` header (RFC 9110, section 6.6.1), cached for the current second."""
 
-
-class DateLine:
-    """The `Date` header line (RFC 9110, section 6.6.1), cached for the current second."""
-
-    __slots__ = ("_line", "_now", "_second")
+    __slots__ = ("_now", "_second", "_value")
 
     def __init__(self, now: Callable[[], float]) -> None:
         """Read the time from `now`, which returns Unix seconds."""
         self._now = now
         self._second = -1
-        self._line = b""
+        self._value = ""
 
-    def __call__(self) -> bytes:
-        """Return the header line for the current second."""
+    def format(self) -> str:
+        """Return the value for the current second."""
         second = int(self._now())
         if second != self._second:
-            self._second, self._line = second, f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
-        return self._line
+            self._second = second
+            self._value = formatdate(second, usegmt=True)
+        return self._value
 
 
-def serialize_head(
-    response: EncodedResponse, static_headers: StaticHeaders, date: bytes, *, should_close: bool
-) -> bytes:
-    """Serialize the status line and headers, up to but excluding `Content-Length` or `Transfer-Encoding`."""
-    head_bytes = _format_head_prefix(response.status, response.content_type, static_headers.lines, should_close) + date
+def build_headers(response: EncodedResponse, static_headers: StaticHeaders, date: str) -> CIMultiDict[str]:
+    """Build a response's headers, except for its length and `Connection`. Invalid headers are omitted."""
+    headers = static_headers.fields.copy()
+    if response.content_type and response.content_type.isprintable():
+        headers[_CONTENT_TYPE] = response.content_type
+    headers[_DATE] = date
     if response.headers:
         for name, value in response.headers.items():
-            if name.lower() not in static_headers.custom_names or _is_sandbox_policy(name, value):
-                head_bytes += format_header_line(name, value).encode()
-    return head_bytes
+            is_overridden = name.lower() in static_headers.custom_names and not _is_sandbox_policy(name, value)
+            if not is_overridden and is_header_allowed(name, value):
+                headers.add(name, str(value))
+    return headers
 
 
 def _is_sandbox_policy(name: str, value: str) -> bool:
     """Return whether a header sandboxes a page. If a custom header replaced it, the page could read the UI's token."""
     return name == CSP_HEADER and value.startswith(SANDBOX)
-
-
-def serialize_response(
-    response: EncodedResponse,
-    static_headers: StaticHeaders = DEFAULT_HEADERS,
-    date: bytes = b"",
-    *,
-    should_close: bool = False,
-    is_head: bool = False,
-) -> bytes:
-    """Serialize a response. `date` is a complete header line. Invalid headers are omitted."""
-    head_bytes = serialize_head(response, static_headers, date, should_close=should_close)
-    body = response.body
-    if response.status in _BODILESS_STATUSES:
-        return head_bytes + b"\r\n"
-    if is_head:
-        return b"%bContent-Length: %d\r\n\r\n" % (head_bytes, len(body))
-    return b"%bContent-Length: %d\r\n\r\n%b" % (head_bytes, len(body), body)

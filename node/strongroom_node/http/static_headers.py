@@ -1,8 +1,10 @@
 """The headers on every response of a listener: the built-in ones and the operator's custom headers."""
 
 import re
-from collections.abc import Mapping
+from http.client import responses
 from typing import Final, NamedTuple
+
+from multidict import CIMultiDict
 
 from strongroom_node.http.settings import ListenerSettings
 
@@ -11,23 +13,24 @@ _BUILTIN_HEADERS: Final = {
     "Strict-Transport-Security": "max-age=31536000; includeSubDomains",
 }
 _FRAMING_HEADERS: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
-"""Headers that only `serialize_response` may set, because they frame the message."""
+"""Headers that only the listener may set, because they frame the message."""
 
 _HEADER_LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
 class StaticHeaders(NamedTuple):
-    """The header lines for all responses with one status.
+    """The status line and headers of all responses with one status.
 
     `custom_names` are the lowercase names of the configured headers, which override a response's own headers.
     """
 
-    lines: str
-    custom_names: frozenset[str] = frozenset()
+    status_line: str
+    fields: CIMultiDict[str]
+    custom_names: frozenset[str]
 
 
 class StaticHeaderCache(dict[int, StaticHeaders]):
-    """A cache of header lines by status, filled on first use."""
+    """A cache of headers by status, filled on first use."""
 
     def __init__(self, settings: ListenerSettings) -> None:
         super().__init__()
@@ -36,7 +39,7 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
         self._node_headers = {name: value for name, value in node_headers.items() if value}
 
     def __missing__(self, status: int) -> StaticHeaders:
-        """Build and cache the header lines for `status`."""
+        """Build and cache the headers for `status`."""
         custom = self._custom
         layers = (
             custom.get("default", {}),
@@ -44,25 +47,20 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
             custom.get(str(status), {}),
             self._node_headers,
         )
+        fields = CIMultiDict(_BUILTIN_HEADERS)
+        for layer in layers:
+            for name, value in layer.items():
+                fields[name] = value
         headers = self[status] = StaticHeaders(
-            format_static_headers(*layers), frozenset(name.lower() for layer in layers for name in layer)
+            f"HTTP/1.1 {status} {responses.get(status, 'Status')}",
+            CIMultiDict(field for field in fields.items() if is_header_allowed(*field)),
+            frozenset(name.lower() for layer in layers for name in layer),
         )
         return headers
 
 
-def format_static_headers(*layers: Mapping[str, str]) -> str:
-    """Format the built-in headers, overridden and extended by each layer in order. Names are case-insensitive."""
-    headers = {name.lower(): (name, value) for layer in (_BUILTIN_HEADERS, *layers) for name, value in layer.items()}
-    return "".join(format_header_line(name, value) for name, value in headers.values())
-
-
-def format_header_line(name: str, value: str) -> str:
-    """Format a header line. Return an empty string for an invalid header or a framing header."""
-    line = f"{name}: {value}"
+def is_header_allowed(name: str, value: str) -> bool:
+    """Return whether a header is valid and does not frame the message."""
     # On the wire, a name ends at its first colon, so "Content-Type: text/html; a" would be a framing header.
-    is_valid = ":" not in name and _HEADER_LINE.fullmatch(line) is not None
-    return f"{line}\r\n" if is_valid and name.lower() not in _FRAMING_HEADERS else ""
-
-
-DEFAULT_HEADERS: Final = StaticHeaders(format_static_headers())
-"""The header lines of a listener without custom headers."""
+    is_valid = ":" not in name and _HEADER_LINE.fullmatch(f"{name}: {value}") is not None
+    return is_valid and name.lower() not in _FRAMING_HEADERS

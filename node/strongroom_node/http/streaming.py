@@ -1,4 +1,4 @@
-"""Start a streaming response. `server/chunked_writer.py` writes it."""
+"""Start a streaming response. `server/writer.py` writes it."""
 
 from collections.abc import AsyncIterator, Mapping
 

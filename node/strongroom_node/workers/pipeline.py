@@ -30,7 +30,6 @@ from strongroom_node.http.server.relay import relay_connection, serialize_reques
 from strongroom_node.http.server.responder import API_PREFIX, NAMESPACE_HEADER, Responder
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.http.wire.upload import IncomingUpload
 from strongroom_node.namespaces.names import normalize_namespace_path
 from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 from strongroom_node.quotas.bucket import RateLimitBuckets
@@ -38,7 +37,7 @@ from strongroom_node.runtime.request_path import build_request_dispatcher
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.path import Path, Where
-from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sites.gate import SiteGate
 from strongroom_node.sites.state import SiteStore
@@ -197,7 +196,7 @@ class WorkerResponder(Responder):
         self._send_socket_to_core = send_socket_to_core
 
     def start_response(
-        self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: IncomingUpload | None = None
+        self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: Upload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Start handling a request. Relay the connection to the core process for a path that declares `streams`."""
         path = head.target.partition("?")[0]
@@ -208,7 +207,7 @@ class WorkerResponder(Responder):
             if not head.supports_chunked:  # without chunking, a truncated response would look complete
                 raise HTTPLayerError(505, "this path requires HTTP/1.1")
             serialized_request = serialize_request(head, body if upload is None else None)
-            return self._relay_to_core_process(connection, serialized_request + connection.detach_transport())
+            return self._relay_to_core_process(connection, serialized_request)
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._poll_changes()
         return super().start_response(head, body, connection, upload)

@@ -4,13 +4,16 @@ import asyncio
 import socket
 
 import pytest
+from aiohttp import web
 from hypothesis import given
 from hypothesis import strategies as st
-from support.harness.edge import message
+from support.harness.edge import FakeCore, edge, message
 from support.harness.polling import wait_until
 from wsproto.frame_protocol import FrameProtocol, Opcode
 
 from strongroom_node.http.server import websocket
+from strongroom_node.sdk.internal import websocket as sdk
+from strongroom_node.sdk.response import WEBSOCKET, Response, Stream
 
 HANDSHAKE = (
     "X-Vault-Token: root",
@@ -56,12 +59,12 @@ async def test_handshake_with_another_version_is_told_the_supported_one(node):
 @pytest.mark.parametrize(
     ("data", "code"),
     [
-        (b"\x89\x00", 1002),
+        (b"\x81\x81" + MASK + b"x", 1003),
         (b"\x83\x80" + MASK, 1002),
-        (b"\x82\xff" + (1 << 62).to_bytes(8) + MASK + b"x", 1003),
+        (b"\x82\xff" + (1 << 62).to_bytes(8) + MASK + b"x", 1009),
         (PING * 1000, 1008),
     ],
-    ids=["unmasked", "unknown opcode", "huge message", "ping flood"],
+    ids=["message", "unknown opcode", "huge message", "ping flood"],
 )
 async def test_invalid_frame_closes_only_its_connection(node, data, code):
     client = await node.edge.connect()
@@ -75,14 +78,16 @@ async def test_invalid_frame_closes_only_its_connection(node, data, code):
 
 async def test_stalled_client_is_closed_with_4408_and_does_not_delay_other_subscribers(node, monkeypatch):
     monkeypatch.setattr(websocket, "WRITE_TIMEOUT_SECONDS", 0.05)
+    written = []
+
+    async def record_close(self, *, code=1000, close=web.WebSocketResponse.close, **options):
+        written.append(code)
+        return await close(self, code=code, **options)
+
+    monkeypatch.setattr(web.WebSocketResponse, "close", record_close)
     client = await node.edge.connect()
     await client.get(PATH, *HANDSHAKE)
     transport = (await node.edge.connection()).transport
-    written = []
-    protocol = transport.get_protocol()
-    monkeypatch.setattr(
-        protocol, "_close", lambda *arguments, close=protocol._close: (written.append(arguments), close(*arguments))
-    )
     transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
     client.writer.transport.pause_reading()
     async with node.subscribe("root") as other:
@@ -90,24 +95,49 @@ async def test_stalled_client_is_closed_with_4408_and_does_not_delay_other_subsc
             await node.events.send("large", {"path": "x" * 4000})
             await other.receive()
             assert transport.get_write_buffer_size() < 256 << 10
-    assert written[0][0] == 4408
+    assert written[0] == 4408
     await wait_until(lambda: not node.edge.listener.connections)
 
 
 async def test_stopping_listener_closes_its_subscriptions(node):
     async with node.subscribe("root") as subscriber:
         drained = asyncio.create_task(node.edge.listener.drain(60))
-        await wait_until(lambda: node.edge.listener.is_draining)
+        await wait_until(lambda: node.edge.listener.context.is_draining)
         await node.put("app")
         assert await subscriber.expect_close() == 1001
     await drained
 
 
-class RecordingTransport(bytearray):
-    write = bytearray.extend
+async def test_handshake_reveals_no_version_and_logs_no_subprotocol(node, caplog):
+    reply = await (await node.edge.connect()).get(PATH, *HANDSHAKE, "Sec-WebSocket-Protocol: hvs.secret")
+    assert (reply.status, reply["Server"], "hvs.secret" in caplog.text) == (101, "Strongroom", False)
 
-    def is_closing(self):
-        return False
+
+def create_plugin_core(encoded_frames):
+    """Create a core that responds as a plugin does, with frames from the SDK's encoders."""
+
+    class Frames:
+        async def __aiter__(self):
+            yield b""
+            yield encoded_frames
+            await asyncio.Event().wait()
+
+        def close(self):
+            pass
+
+    async def handle(request):
+        return Response(stream=Stream(Frames(), WEBSOCKET), headers=sdk.accept_upgrade(request.headers))
+
+    return FakeCore(handle)
+
+
+async def test_frames_that_a_plugin_encoded_reach_the_client_unchanged():
+    sent = sdk.encode_message_frame("é") + sdk.encode_message_frame(b"\xff") + sdk.encode_ping_frame(b"p")
+    sent += sdk.encode_close_frame(4000, "done")
+    async with edge(create_plugin_core(sent)) as server:
+        client = await server.connect()
+        assert (await client.get(PATH, *HANDSHAKE))["Sec-WebSocket-Accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
+        assert await client.rest() == sent
 
 
 frames = st.builds(
@@ -119,10 +149,10 @@ frames = st.builds(
 
 @given(st.lists(frames | st.binary(max_size=16), max_size=8))
 async def test_server_responds_to_arbitrary_bytes_only_with_pongs_and_at_most_one_close_frame(chunks):
-    transport = RecordingTransport()
-    connection = websocket.WebSocketConnection(transport)
-    for chunk in chunks:
-        connection.data_received(chunk)
-    opcodes = [frame.opcode for frame in parse_frames(bytes(transport))]
+    async with edge(create_plugin_core(b"")) as server:
+        client = await server.connect()
+        await client.request(message("GET", PATH, *HANDSHAKE) + b"".join(chunks))
+        client.writer.write_eof()
+        opcodes = [frame.opcode for frame in parse_frames(await client.rest())]
     assert set(opcodes[:-1]) <= {Opcode.PONG}
     assert set(opcodes) <= {Opcode.PONG, Opcode.CLOSE}

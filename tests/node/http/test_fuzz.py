@@ -10,11 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.harness.edge import FakeCore, message
 
-from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.settings import JSONLimits, ListenerSettings
-from strongroom_node.http.wire import states
 
 pytestmark = pytest.mark.integration
 
@@ -43,7 +41,7 @@ class RecordingTransport:
 
     def __init__(self, listener):
         self.written, self.is_over, self.is_half = b"", False, False
-        self.connection = HTTPConnection(listener)
+        self.connection = listener.create_connection()
         self.connection.connection_made(self)
 
     def get_extra_info(self, name):
@@ -53,6 +51,9 @@ class RecordingTransport:
         assert not self.is_over
         assert not self.is_half
         self.written += data
+
+    def set_write_buffer_limits(self, high, low):
+        pass
 
     def can_write_eof(self):
         return True
@@ -89,6 +90,15 @@ def parse_statuses(written):
     return statuses
 
 
+async def settle(connection):
+    """Wait until the connection needs more input."""
+    async with asyncio.timeout(60):
+        for _ in range(3):
+            await asyncio.sleep(0)
+            while connection.is_busy and (connection.buffer or not connection.is_receiving_body):
+                await asyncio.sleep(0)
+
+
 async def feed(chunks):
     listener = Listener(CoreResponder(FakeCore(), SETTINGS))
     wire = RecordingTransport(listener)
@@ -97,11 +107,7 @@ async def feed(chunks):
         if wire.is_over:
             break
         connection.data_received(chunk)
-        async with asyncio.timeout(60):
-            before = None
-            while connection.is_busy or connection.buffered_bytes != before:
-                before = connection.buffered_bytes
-                await asyncio.sleep(0)
+        await settle(connection)
     return listener, wire, connection
 
 
@@ -118,21 +124,20 @@ def test_arbitrary_stream_gets_the_same_responses_however_it_is_split(stream, cu
         # Only 100 Continue may depend on how the stream is split.
         assert statuses == parse_statuses(unsplit_wire.written)
         assert [r.path for r in listener.responder.core.requests] == [r.path for r in other.responder.core.requests]
-        assert_closes_cleanly(listener, wire, connection)
+        await assert_closes_cleanly(listener, wire, connection)
+        await assert_closes_cleanly(other, unsplit_wire, unsplit_wire.connection)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run())
 
 
-def assert_closes_cleanly(listener, wire, connection):
+async def assert_closes_cleanly(listener, wire, connection):
     """Assert that the connection has a deadline and closes cleanly."""
-    if connection.state >= states.RELAYING:
-        assert connection.state is states.LINGERING or wire.is_over
-    else:
-        assert connection.deadline > 0
-        assert connection.buffered_bytes < SETTINGS.head_bytes_max
+    assert connection.deadline > 0
+    assert len(connection.buffer) < SETTINGS.head_bytes_max
     for _ in range(3):
         connection.handle_timeout()
+        await settle(connection)
     assert wire.is_over
     connection.connection_lost(None)
     assert not listener.connections
@@ -142,8 +147,9 @@ def assert_closes_cleanly(listener, wire, connection):
 @given(STREAMS)
 def test_valid_request_before_an_arbitrary_stream_gets_its_response(stream):
     async def run():
-        _, wire, _ = await feed([message("GET", "/v1/a") + stream])
+        listener, wire, connection = await feed([message("GET", "/v1/a") + stream])
         assert wire.written.startswith(b"HTTP/1.1 200")
+        await assert_closes_cleanly(listener, wire, connection)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(run())

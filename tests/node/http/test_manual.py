@@ -78,6 +78,11 @@ async def test_compressed_copy_is_served_if_the_client_accepts_it(built_site, ac
         assert (response.body, "Content-Encoding" in response) == (files["assets/index.js"], files is COMPRESSED)
 
 
+async def test_responses_share_one_decompressed_copy(built_site):
+    first, second = [await manual.MANUAL.serve(manual.ROOT, accepts_gzip=False) for _ in range(2)]
+    assert first.body is second.body
+
+
 async def test_only_the_rendered_files_are_served(built_site):
     outside = built_site.with_name("outside.html")
     outside.write_text("private")

@@ -6,7 +6,9 @@ import pytest
 from support.harness.edge import FakeCore, edge
 
 from strongroom_node.core.mounts.response_headers import filter_response_headers
-from strongroom_node.http.response import encode_response, serialize_response
+from strongroom_node.http.response import build_headers, encode_response
+from strongroom_node.http.settings import ListenerSettings
+from strongroom_node.http.static_headers import StaticHeaderCache
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 CSP, SNIFF = "Content-Security-Policy", "X-Content-Type-Options"
@@ -65,5 +67,5 @@ async def test_custom_policy_of_a_listener_does_not_remove_the_sandbox():
 @pytest.mark.parametrize("name", ["Content-Type", "Content-Type: text/html; a", "Content-Length: 0, a"])
 def test_plugin_cannot_turn_a_json_envelope_into_a_page(name):
     """An envelope has no sandbox, and a browser uses the last Content-Type."""
-    head = serialize_response(encode_from_mount({name: "text/html"}, raw=None)).partition(b"\r\n\r\n")[0]
-    assert b"text/html" not in head
+    response = encode_from_mount({name: "text/html"}, raw=None)
+    assert "text/html" not in str(build_headers(response, StaticHeaderCache(ListenerSettings())[200], ""))

@@ -8,9 +8,8 @@ import pytest
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.response import encode_response
-from strongroom_node.http.server.chunked_writer import CHUNK_TIMEOUT_SECONDS
+from strongroom_node.http.server.writer import CHUNK_TIMEOUT_SECONDS
 from strongroom_node.http.settings import Timeouts
-from strongroom_node.http.wire import states
 from strongroom_node.sdk.errors import Internal, Unavailable
 from strongroom_node.sdk.response import Response, Stream
 
@@ -92,7 +91,7 @@ async def test_empty_chunk_ends_the_stream_only_while_draining():
         for _ in range(3):
             gate.release()
         assert await client.reader.readexactly(8) == b"3\r\none\r\n"
-        node.listener.is_draining = True
+        node.listener.context.is_draining = True
         gate.release()
         assert await client.reader.readexactly(5) == b"0\r\n\r\n"
         assert chunks.closed == 1
@@ -166,7 +165,7 @@ async def test_client_that_stops_reading_pauses_the_stream_and_times_out():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.write_pause)
+        await node.until(lambda: connection.output.is_paused)
         requested_count = chunks.requested_count
         # The kernel buffers a few megabytes, and then no more chunks are requested.
         assert requested_count < 1000
@@ -187,7 +186,7 @@ async def test_slow_reader_receives_the_whole_stream():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.write_pause)
+        await node.until(lambda: connection.output.is_paused)
         client.writer.transport.resume_reading()
         assert (await read_chunks(client))[1] == b"".join(chunks.pieces)
 
@@ -204,7 +203,7 @@ async def test_client_disconnect_closes_the_stream(is_stuck):
         client.send(GET)
         connection = await node.connection()
         if is_stuck:
-            await node.until(lambda: connection.write_pause)
+            await node.until(lambda: connection.output.is_paused)
         else:
             gate.clear()
             requested_count = chunks.requested_count
@@ -213,7 +212,7 @@ async def test_client_disconnect_closes_the_stream(is_stuck):
             socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00"
         )
         client.writer.transport.abort()
-        await node.until(lambda: connection.state is states.DISCONNECTED)
+        await node.until(lambda: connection.is_lost)
         gate.set()
         await node.until(lambda: chunks.closed == 1)
         await node.until(lambda: not node.listener.connections)
@@ -250,7 +249,7 @@ async def test_drain_closes_a_stalled_stream():
         client.writer.transport.pause_reading()
         client.send(GET)
         connection = await node.connection()
-        await node.until(lambda: connection.write_pause)
+        await node.until(lambda: connection.output.is_paused)
         await node.listener.drain(0)
         assert chunks.closed == 1
 

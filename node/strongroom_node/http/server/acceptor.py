@@ -8,15 +8,14 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable, Coroutine, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import structlog
 
-from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.forwarded_for import is_in_networks
+from strongroom_node.http.server.context import ListenerContext
+from strongroom_node.http.settings import ProxyProtocol
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
-
-if TYPE_CHECKING:
-    from strongroom_node.http.server.listener import Listener
 
 _PEEK_BYTES: Final = 4200
 _ACCEPT_BATCH_MAX: Final = 64
@@ -43,14 +42,31 @@ DispatchConnection = Callable[[socket.socket, ClientAddress], bool]
 """Offers a connection to another process, which owns it if the call returns True."""
 
 
+class AcceptorOwner(Protocol):
+    """The listener, as its acceptor uses it."""
+
+    context: ListenerContext
+    tls_context: ssl.SSLContext | None
+
+    def create_connection(self, peer: ClientAddress) -> asyncio.Protocol:
+        """Create the protocol for a client."""
+
+    def notify_if_drained(self) -> None:
+        """Handle the end of a pending connection."""
+
+
 class Acceptor:
     """A listener's accept loop, and the pending connections that are not yet a `HTTPConnection`."""
 
     def __init__(
-        self, listener: "Listener", server_sockets: Sequence[socket.socket], dispatch: DispatchConnection | None = None
+        self,
+        listener: AcceptorOwner,
+        server_sockets: Sequence[socket.socket],
+        dispatch: DispatchConnection | None = None,
     ) -> None:
         """Accept on the non-blocking `server_sockets`. Without any, `adopt_connection` supplies connections."""
         self._listener = listener
+        self._context = listener.context
         self._sockets = server_sockets
         self._dispatch = dispatch
         self._pending_tasks: dict[asyncio.Task[None], None] = {}
@@ -73,7 +89,7 @@ class Acceptor:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
         for server_socket in self._sockets:
             if server_socket.fileno() >= 0:
-                self._listener.loop.remove_reader(server_socket.fileno())
+                self._context.loop.remove_reader(server_socket.fileno())
                 self._accept_batch(server_socket)
                 server_socket.close()
 
@@ -84,7 +100,7 @@ class Acceptor:
 
     def _watch_socket(self, server_socket: socket.socket) -> None:
         if server_socket.fileno() >= 0:
-            self._listener.loop.add_reader(server_socket.fileno(), self._accept_batch, server_socket)
+            self._context.loop.add_reader(server_socket.fileno(), self._accept_batch, server_socket)
 
     def _accept_batch(self, server_socket: socket.socket) -> None:
         """Accept queued connections, in a limited batch so that other work is not starved."""
@@ -95,17 +111,17 @@ class Acceptor:
                 return
             except OSError as error:  # out of file descriptors: wait until some are released
                 _log.warning("accept failed", error=error.strerror)
-                self._listener.loop.remove_reader(server_socket.fileno())
-                self._listener.loop.call_later(_ACCEPT_BACKOFF_SECONDS, self._watch_socket, server_socket)
+                self._context.loop.remove_reader(server_socket.fileno())
+                self._context.loop.call_later(_ACCEPT_BACKOFF_SECONDS, self._watch_socket, server_socket)
                 return
             client.setblocking(False)
             self._dispatch_client(client, (str(address[0]), int(address[1])) if isinstance(address, tuple) else ("", 0))
 
     def _dispatch_client(self, client: socket.socket, peer: ClientAddress) -> None:
-        if self._listener.settings.proxy_protocol is None:
+        if (rule := self._context.settings.proxy_protocol) is None:
             if not self._offer_to_worker(client, peer):
                 self.adopt_connection(client, peer)
-        elif (is_trusted := self._listener.trusts_proxy(peer[0])) is None:
+        elif (is_trusted := _trusts_proxy(rule, peer[0])) is None:
             client.close()
         else:
             self._start_pending(client, peer, self._serve_proxied(client, peer, is_trusted=is_trusted))
@@ -119,13 +135,13 @@ class Acceptor:
 
     def _start_pending(self, client: socket.socket, peer: ClientAddress, coroutine: Coroutine[Any, Any, None]) -> None:
         pending_max = max(
-            self._listener.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
+            self._context.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
         )
-        if len(self._pending_tasks) >= pending_max and self._listener.needs_handshake:
+        if len(self._pending_tasks) >= pending_max and self._context.settings.needs_handshake:
             oldest_task = next(iter(self._pending_tasks))
             del self._pending_tasks[oldest_task]
             oldest_task.cancel()
-        task = self._listener.loop.create_task(self._run_or_close(client, peer, coroutine))
+        task = self._context.loop.create_task(self._run_or_close(client, peer, coroutine))
         self._pending_tasks[task] = None
         task.add_done_callback(self._on_pending_done)
 
@@ -148,7 +164,7 @@ class Acceptor:
             raise
 
     async def _serve_proxied(self, client: socket.socket, peer: ClientAddress, *, is_trusted: bool) -> None:
-        async with asyncio.timeout(self._listener.settings.timeouts.proxy_header or None):
+        async with asyncio.timeout(self._context.settings.timeouts.proxy_header or None):
             source = await self._read_proxy_header(client)
         if source is not None and is_trusted:
             peer = source
@@ -156,14 +172,11 @@ class Acceptor:
             await self._serve(client, peer)
 
     async def _serve(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
-        listener = self._listener
-        connection = HTTPConnection(listener)
-        connection.peer = peer
-        handshake_seconds, shutdown_seconds = (None, None) if is_internal else listener.tls_timeouts
-        await listener.loop.connect_accepted_socket(
-            lambda: connection,
+        handshake_seconds, shutdown_seconds = (None, None) if is_internal else self._context.settings.tls_timeouts
+        await self._context.loop.connect_accepted_socket(
+            lambda: self._listener.create_connection(peer),
             client,
-            ssl=None if is_internal else listener.tls_context,
+            ssl=None if is_internal else self._listener.tls_context,
             ssl_handshake_timeout=handshake_seconds,
             ssl_shutdown_timeout=shutdown_seconds,
         )
@@ -174,7 +187,7 @@ class Acceptor:
         SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
         client that stops halfway costs nothing.
         """
-        loop = self._listener.loop
+        loop = self._context.loop
         peeked_length = 0
         while True:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked_length + 1)
@@ -192,6 +205,13 @@ class Acceptor:
                 source, length = header
                 client.recv(length)
                 return source
+
+
+def _trusts_proxy(rule: ProxyProtocol, address: str) -> bool | None:
+    """Return whether to trust a peer's PROXY header, or None if the peer must be rejected."""
+    if rule.behavior == "use_always" or is_in_networks(address, rule.authorized):
+        return True
+    return False if rule.behavior == "allow_authorized" else None
 
 
 async def _wait_until_readable(loop: asyncio.AbstractEventLoop, client: socket.socket) -> None:

@@ -6,29 +6,21 @@ import socket
 import ssl
 import time
 from collections.abc import Callable
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
-import structlog
+from aiohttp import web
 
-from strongroom_node.http.errors import HTTPLayerError
-from strongroom_node.http.forwarded_for import is_in_networks
-from strongroom_node.http.response import DateLine
 from strongroom_node.http.server.acceptor import Acceptor, ClientAddress, DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
-from strongroom_node.http.server.outbox import Outbox
+from strongroom_node.http.server.context import ListenerContext
+from strongroom_node.http.server.handler import handle_request
+from strongroom_node.http.server.protocol import APIProtocol
 from strongroom_node.http.server.responder import Responder
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
 from strongroom_node.http.server.tls import create_tls_context, reload_certificates
 from strongroom_node.http.settings import ListenerSettings
-from strongroom_node.http.static_headers import StaticHeaderCache
-from strongroom_node.http.wire import states
 from strongroom_storage.aligned_timers import get_aligned_delay
-
-BODIES_BYTES_MAX: Final = 256 << 20
-"""Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
-
-_SMALL_BODY_BYTES: Final = 64 << 10
-"""Bodies up to this size are accepted even when the budget is exhausted."""
 
 _EVICTION_IDLE_SECONDS_MIN: Final = 10.0
 """Idle time before a connection that has received a request may be evicted; its client may be about to send another."""
@@ -38,8 +30,6 @@ _EVICTION_BATCH_DIVISOR: Final = 64
 
 _CANCEL_TIMEOUT_SECONDS: Final = 1.0
 """Time allowed for a cancelled request to finish."""
-
-_log = structlog.get_logger("http")
 
 
 class Listener:
@@ -51,11 +41,8 @@ class Listener:
         self.responder = responder
         self.loop = asyncio.get_running_loop()
         self.tls_context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
-        self.date_line = DateLine(now)
-        self.outbox = Outbox(self.loop)
-        self.is_draining = False
-        self._is_closed = False
-        self.body_bytes = 0
+        self.context = ListenerContext(settings, now)
+        self._http_server = web.Server(partial(handle_request, responder))
         self._drained = asyncio.Event()
         self.connections: dict[HTTPConnection, None] = {}
         """An ordered set of the connections, oldest first."""
@@ -63,16 +50,16 @@ class Listener:
         self._acceptor: Acceptor | None = None
         self._unix_socket: UnixSocket | None = None
         self._deadline_timer: asyncio.TimerHandle | None = None
-        self._use_settings(settings)
 
     def apply_settings(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on. The address does not change."""
         self.responder.apply_settings(settings)
-        self._use_settings(settings)
+        self.context.apply_settings(settings)
 
-    def _use_settings(self, settings: ListenerSettings) -> None:
-        self.settings = settings
-        self.static_headers = StaticHeaderCache(settings)
+    @property
+    def settings(self) -> ListenerSettings:
+        """Return the current settings."""
+        return self.context.settings
 
     @property
     def port(self) -> int:
@@ -84,20 +71,6 @@ class Listener:
         port: int = self._servers[0].sockets[0].getsockname()[1] if self._servers else 0
         return port
 
-    @property
-    def tls_timeouts(self) -> tuple[float | None, float | None]:
-        """Return the TLS handshake and shutdown timeouts, or None for both without TLS.
-
-        The shutdown includes flushing what the client has not read yet, which may be most of the last response.
-        """
-        timeouts = self.settings.timeouts
-        return (None, None) if self.tls_context is None else (timeouts.tls_handshake, timeouts.write or None)
-
-    @property
-    def needs_handshake(self) -> bool:
-        """Return whether a client must send a PROXY header or a TLS handshake before its connection is set up."""
-        return self.tls_context is not None or self.settings.proxy_protocol is not None
-
     # --- lifecycle -----------------------------------------------------------------------------------
 
     async def start(self, dispatch: DispatchConnection | None = None) -> None:
@@ -105,14 +78,12 @@ class Listener:
         settings = self.settings
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
-        if dispatch is not None or self.needs_handshake:
+        if dispatch is not None or settings.needs_handshake:
             self._acceptor = Acceptor(self, self._open_sockets(), dispatch)
         else:
             create_server = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
             for server_socket in self._open_sockets():
-                self._servers.append(
-                    await create_server(lambda: HTTPConnection(self), sock=server_socket, backlog=BACKLOG)
-                )
+                self._servers.append(await create_server(self.create_connection, sock=server_socket, backlog=BACKLOG))
         self._check_deadlines_periodically()
 
     def start_without_socket(self) -> None:
@@ -122,7 +93,7 @@ class Listener:
 
     def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
-        if self._acceptor is not None and not self._is_closed:
+        if self._acceptor is not None and not self.context.is_closed:
             self._acceptor.adopt_connection(client, peer, is_internal=is_internal)
         else:
             client.close()
@@ -145,17 +116,17 @@ class Listener:
         response carries `Connection: close`. Without this grace period, a client that has just sent a request could
         not know whether the node read it.
         """
-        self.is_draining = True
+        self.context.is_draining = True
         acceptor = self._stop_accepting()
         if idle_seconds:
             await self._wait_until_empty(idle_seconds)
-        self._is_closed = True
+        self.context.is_closed = True
         for connection in list(self.connections):
-            if not (connection.is_busy or connection.state is states.BODY):
+            if not connection.is_busy:
                 connection.close()
         await self._wait_until_empty(timeout_seconds)
         for connection in list(self.connections):
-            connection.cancel_request() if connection.is_busy else connection.transport.abort()
+            connection.abort()
         await self._wait_until_empty(_CANCEL_TIMEOUT_SECONDS)
         acceptor.cancel_pending()
         if self._deadline_timer is not None:
@@ -183,9 +154,22 @@ class Listener:
 
     def _has_pending_connections(self) -> bool:
         """Return whether any accepted connection still awaits its PROXY header or TLS handshake."""
-        return not self._is_closed and self._acceptor is not None and self._acceptor.has_pending
+        return not self.context.is_closed and self._acceptor is not None and self._acceptor.has_pending
 
     # --- connections ---------------------------------------------------------------------------------
+
+    def create_connection(self, peer: ClientAddress = ("", 0)) -> HTTPConnection:
+        """Create the protocol for a client. Without `peer`, its address is that of the socket."""
+        return HTTPConnection(self, self.context, peer)
+
+    def create_parser(self, connection: HTTPConnection) -> APIProtocol:
+        """Connect aiohttp's server to a connection."""
+        return APIProtocol(self._http_server, connection)
+
+    def abandon_request(self, task: asyncio.Task[Any]) -> None:
+        """Cancel a request's queued login work and release its watch slot, because its client has disconnected."""
+        self.responder.components.login_pool.drop_queued_work(task)
+        self.responder.components.watchers.unregister(task)
 
     def register_connection(self, connection: HTTPConnection) -> bool:
         """Register a new connection. At the connection limit, evict the connections that have been idle longest.
@@ -193,7 +177,9 @@ class Listener:
         Return False if none can be evicted or the listener is closed.
         """
         connections_max = self.settings.connections_max
-        if self._is_closed or (len(self.connections) >= connections_max and not self._evict_idle(connections_max)):
+        if self.context.is_closed or (
+            len(self.connections) >= connections_max and not self._evict_idle(connections_max)
+        ):
             return False
         self.connections[connection] = None
         return True
@@ -204,7 +190,8 @@ class Listener:
         idle_connections = [
             connection
             for connection in self.connections
-            if not (connection.is_busy or (connection.has_received_request and connection.last_active_at > idle_cutoff))
+            if (not connection.is_busy or connection.is_receiving_body or connection.output.is_paused)
+            and not (connection.has_received_request and connection.last_active_at > idle_cutoff)
         ]
         idle_connections.sort(key=lambda connection: (connection.has_received_request, connection.last_active_at))
         for connection in idle_connections[: 1 + connections_max // _EVICTION_BATCH_DIVISOR]:
@@ -219,42 +206,17 @@ class Listener:
 
     def notify_if_drained(self) -> None:
         """Wake `drain` if the last open or pending connection has gone."""
-        if self.is_draining and not self.connections and not self._has_pending_connections():
+        if self.context.is_draining and not self.connections and not self._has_pending_connections():
             self._drained.set()
-
-    def reserve_body_bytes(self, old_bytes: int, new_bytes: int) -> int:
-        """Change a body's share of the memory budget from `old_bytes` to `new_bytes`. Raises HTTPLayerError (503)."""
-        total = self.body_bytes + new_bytes - old_bytes
-        request_bytes_max = self.settings.request_bytes_max
-        if (
-            new_bytes > max(old_bytes, _SMALL_BODY_BYTES)
-            and total > max(BODIES_BYTES_MAX, request_bytes_max)
-            and request_bytes_max > 0
-        ):
-            raise HTTPLayerError(503, "too many large requests are in flight; the request was not executed")
-        self.body_bytes = total
-        return new_bytes
 
     def expire_connections(self, now: float) -> None:
         """Time out the connections whose deadline is before `now`, in seconds of the loop's clock."""
         for connection in [candidate for candidate in self.connections if 0 < candidate.deadline < now]:
             connection.handle_timeout()
+        self.context.unsent.expire(now)
 
     def _check_deadlines_periodically(self) -> None:
         self.expire_connections(self.loop.time())
         self._deadline_timer = self.loop.call_later(
             get_aligned_delay(self.settings.timeouts.check_interval), self._check_deadlines_periodically
         )
-
-    def log_unsent_error(self, error: BaseException) -> None:
-        """Log an error for which no response could be sent."""
-        _log.error("connection failed", error=type(error).__name__)
-
-    def trusts_proxy(self, address: str) -> bool | None:
-        """Return whether to trust a peer's PROXY header, or None if the peer must be rejected."""
-        rule = self.settings.proxy_protocol
-        if rule is None or rule.behavior == "use_always":
-            return rule is not None
-        if is_in_networks(address, rule.authorized):
-            return True
-        return False if rule.behavior == "allow_authorized" else None

@@ -2,12 +2,10 @@
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.wire.head import RequestHead
-
-if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import HTTPConnection
 
 
 class _RelayEnd(asyncio.Protocol):
@@ -54,22 +52,24 @@ class _RelayEnd(asyncio.Protocol):
 class _ClientEnd(_RelayEnd):
     """The client's side. As on any connection, the listener aborts a client that stops reading."""
 
-    def __init__(self, connection: "HTTPConnection") -> None:
+    def __init__(self, connection: HTTPConnection) -> None:
         super().__init__(connection.transport)
         self._connection = connection
 
     def pause_writing(self) -> None:
         super().pause_writing()
-        self._connection.pause_writing()
+        self._connection.output.pause()
+        self._connection.set_deadline(self._connection.context.settings.timeouts.write)
 
     def resume_writing(self) -> None:
         if not self.other.eof.is_set():
             self._connection.deadline = 0.0
+        self._connection.output.resume()
         super().resume_writing()
 
 
-async def relay_connection(connection: "HTTPConnection", received_bytes: bytes, relay_socket: socket.socket) -> None:
-    """Relay the connection through `relay_socket` until both sides have closed. `received_bytes` was already read."""
+async def relay_connection(connection: HTTPConnection, request: bytes, relay_socket: socket.socket) -> None:
+    """Relay the connection through `relay_socket` until both sides have closed. `request` was already read."""
     client_end = _ClientEnd(connection)
     process_end = _RelayEnd()
     client_end.other, process_end.other = process_end, client_end
@@ -78,11 +78,17 @@ async def relay_connection(connection: "HTTPConnection", received_bytes: bytes, 
         await asyncio.get_running_loop().create_unix_connection(lambda: process_end, sock=relay_socket)
         if connection.transport.is_closing():
             return  # the client has disconnected, and `client_end` would never be notified
-        process_end.transport.write(received_bytes)
+        connection.output.flush()
+        process_end.transport.write(request + connection.take_input(len(connection.buffer)))
         connection.transport.set_protocol(client_end)
-        connection.transport.resume_reading()
+        if connection.output.is_paused:
+            client_end.pause_writing()
+        if not connection.has_received_eof:
+            connection.transport.resume_reading()
+        elif not client_end.eof_received():
+            return
         await process_end.eof.wait()
-        connection.pause_writing()  # start the write timeout for the client to read the rest and close
+        connection.set_deadline(connection.context.settings.timeouts.write)  # to read the rest and close
         await process_end.closed.wait()
         await client_end.closed.wait()
     finally:

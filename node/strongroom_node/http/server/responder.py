@@ -20,19 +20,18 @@ from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
 from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
+from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.http.wire.upload import IncomingUpload
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.namespaces.router import CHROOT_HEADER
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Request, Upload
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_storage.errors import BarrierSealed
 
 if TYPE_CHECKING:
-    from strongroom_node.http.server.connection import HTTPConnection
     from strongroom_node.runtime.core import Core
 
 API_PREFIX: Final = "/v1/"
@@ -82,7 +81,7 @@ class Responder(ABC):
             self.local_handlers |= dict.fromkeys(local.GENERATE_ROOT_PATHS, local.reject_disabled_endpoint)
 
     def start_response(
-        self, head: RequestHead, body: bytes, connection: "HTTPConnection", upload: IncomingUpload | None = None
+        self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: Upload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Return the response to a request, or a coroutine that produces it if it may have to wait.
 
@@ -122,8 +121,8 @@ class Responder(ABC):
         path: str,
         query: str,
         remote: tuple[str, int],
-        connection: "HTTPConnection",
-        upload: IncomingUpload | None,
+        connection: HTTPConnection,
+        upload: Upload | None,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         settings = self.settings
         if settings.metrics_only:

@@ -2,7 +2,7 @@
 
 import ssl
 from pathlib import Path
-from typing import Final
+from typing import Any, Final, cast
 
 from cryptography import x509
 
@@ -13,6 +13,7 @@ from strongroom_node.http.server.client_certificates import (
     request_client_certificate,
     set_key_exchange_groups,
 )
+from strongroom_node.http.server.half_close import HalfClosableSession
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 
@@ -40,6 +41,14 @@ class ServerContext(ssl.SSLContext):
     current: ssl.SSLContext
     validity: tuple[float, float] | None
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
+
+    sslobject_class = HalfClosableSession
+
+    def wrap_bio(self, incoming: ssl.MemoryBIO, *args: Any, **kwargs: Any) -> ssl.SSLObject:
+        """Create a connection's session, which needs access to its input."""
+        session = cast("HalfClosableSession", super().wrap_bio(incoming, *args, **kwargs))
+        session.incoming = incoming
+        return session
 
 
 def create_tls_context(settings: TLSSettings) -> ServerContext:

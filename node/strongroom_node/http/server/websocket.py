@@ -1,13 +1,17 @@
-"""Serve a connection as a WebSocket on which only the server sends messages. Import this module lazily."""
+"""Serve a WebSocket on which only the server sends messages."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
-from typing import Any, Final
+import logging
+from typing import Final
 
-from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, ParseFailed
+from aiohttp import WSCloseCode, WSMsgType, hdrs, web
 
-from strongroom_node.sdk.internal.websocket import encode_close_frame, encode_pong_frame
+from strongroom_node.http.response import build_headers
+from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server.protocol import APIProtocol
+from strongroom_node.http.server.writer import log_unsent_error
+from strongroom_node.sdk.internal._websocket_stream import Close, iter_batches
+from strongroom_node.sdk.response import ChunkedBody, EncodedResponse
 
 WRITE_TIMEOUT_SECONDS: Final = 30.0
 """Timeout for a client that reads nothing while data is queued. Flushing the close frame has the same timeout."""
@@ -21,115 +25,106 @@ FRAMES_PER_SECOND_MAX: Final = 32
 CLOSE_CODE_TOO_SLOW: Final = 4408
 """The close code for a stalled client: 4000 plus the corresponding HTTP status."""
 
+_INPUT_BYTES_MAX: Final = 1024
+"""The size of a client's message, and of its input in one loop iteration. A control frame has at most 131 bytes."""
 
-class WebSocketConnection(asyncio.Protocol):
-    """Writes a stream's frames as fast as the client reads, and handles the client's control frames."""
+_CLOSE_REASON_BYTES_MAX: Final = 123  # RFC 6455, section 5.5
 
-    def __init__(self, transport: Any) -> None:
-        self._transport = transport
-        self._decoder: FrameProtocol | None = FrameProtocol(client=False, extensions=[])
-        """The frame decoder; None once the client's input is being discarded."""
-        self._closing = asyncio.Event()
-        """Set when nothing more may be sent."""
-        self._peer_closed = asyncio.Event()
-        self._disconnected = asyncio.Event()
-        self._writable = asyncio.Event()
-        self._writable.set()
-        self._frame_count = 0
-        self._window_started_at = 0.0
-
-    async def serve(self, frames: AsyncIterator[bytes], is_draining: Callable[[], bool]) -> None:
-        """Send the frames until either side closes the connection. The caller then aborts the transport."""
-        sender = asyncio.create_task(self._send_frames(frames, is_draining))
-        try:
-            await self._closing.wait()
-        finally:
-            sender.cancel()
-            (result,) = await asyncio.gather(sender, return_exceptions=True)
-        await _wait_for_event(self._writable, WRITE_TIMEOUT_SECONDS)
-        await _wait_for_event(self._peer_closed, CLOSE_TIMEOUT_SECONDS)
-        self._transport.close()
-        await _wait_for_event(self._disconnected, CLOSE_TIMEOUT_SECONDS)
-        if isinstance(result, Exception):
-            raise result
-
-    async def _send_frames(self, frames: AsyncIterator[bytes], is_draining: Callable[[], bool]) -> None:
-        try:
-            async for chunk in frames:
-                if is_draining():
-                    self._close(CloseReason.GOING_AWAY, "this node is stopping; retry on another node")
-                self._write(chunk)
-                if not self._writable.is_set() and not await _wait_for_event(self._writable, WRITE_TIMEOUT_SECONDS):
-                    self._close(
-                        CLOSE_CODE_TOO_SLOW, f"the client has read nothing for {WRITE_TIMEOUT_SECONDS:.0f} seconds"
-                    )
-        except Exception:
-            self._close(CloseReason.INTERNAL_ERROR, "internal error")
-            raise
-        finally:
-            self._closing.set()
-
-    def _write(self, frames: bytes) -> None:
-        if frames and not self._closing.is_set() and not self._transport.is_closing():
-            self._transport.write(frames)
-
-    def _close(self, code: int, reason: str) -> None:
-        self._write(encode_close_frame(code, reason))
-        self._closing.set()
-
-    def _close_and_discard_input(self, code: int, reason: str) -> None:
-        self._decoder = None
-        self._close(code, reason)
-
-    def _handle_frame(self, frame: Frame) -> None:
-        now = asyncio.get_running_loop().time()
-        if now - self._window_started_at >= 1:
-            self._frame_count, self._window_started_at = 0, now
-        self._frame_count += 1
-        if frame.opcode is Opcode.CLOSE:
-            self._close_and_discard_input(CloseReason.NORMAL_CLOSURE, "")
-            self._peer_closed.set()
-        elif not frame.opcode.iscontrol():
-            self._close_and_discard_input(CloseReason.UNSUPPORTED_DATA, "this WebSocket accepts no messages")
-        elif self._frame_count > FRAMES_PER_SECOND_MAX:
-            self._close_and_discard_input(
-                CloseReason.POLICY_VIOLATION, f"more than {FRAMES_PER_SECOND_MAX} frames in a second"
-            )
-        elif frame.opcode is Opcode.PING and isinstance(frame.payload, bytes | bytearray):
-            self._write(encode_pong_frame(bytes(frame.payload)))
-
-    # --- asyncio.Protocol
-
-    def data_received(self, data: bytes) -> None:
-        """Handle the client's frames. A malformed one closes the connection."""
-        if (decoder := self._decoder) is None:
-            return
-        decoder.receive_bytes(data)
-        try:
-            for frame in decoder.received_frames():
-                self._handle_frame(frame)
-                if self._decoder is not decoder:
-                    break
-        except ParseFailed as error:
-            self._close_and_discard_input(error.code, f"malformed frame: {error}")
-
-    def pause_writing(self) -> None:
-        """Stop requesting frames from the stream."""
-        self._writable.clear()
-
-    def resume_writing(self) -> None:
-        """Request frames again."""
-        self._writable.set()
-
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
-        """Wake all waiters."""
-        for event in (self._closing, self._peer_closed, self._disconnected, self._writable):
-            event.set()
+# Its only message quotes `Sec-WebSocket-Protocol`, in which browser applications commonly pass a token.
+logging.getLogger("aiohttp.websocket").disabled = True
 
 
-async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> bool:
-    """Wait up to `timeout_seconds` for an event, and return whether it is set."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(timeout_seconds):
-            await event.wait()
-    return event.is_set()
+async def serve_websocket(
+    protocol: APIProtocol, request: web.BaseRequest, response: EncodedResponse, stream: ChunkedBody
+) -> None:
+    """Complete the handshake, send the stream's frames until either side closes, and close the connection."""
+    connection = protocol.connection
+    context = connection.context
+    connection.deadline = 0.0
+    websocket = web.WebSocketResponse(
+        timeout=CLOSE_TIMEOUT_SECONDS, autoping=False, compress=False, max_msg_size=_INPUT_BYTES_MAX
+    )
+    try:
+        websocket.headers.extend(build_headers(response, context.static_headers[101], context.date.format()))
+        websocket.headers.setdefault(hdrs.SERVER, "Strongroom")  # aiohttp's default has version numbers
+        await websocket.prepare(request)
+        async with asyncio.TaskGroup() as group:
+            input_task = group.create_task(_pass_input(protocol))
+            close = await _exchange_frames(connection, websocket, stream)
+            reason = close.reason.encode()[:_CLOSE_REASON_BYTES_MAX].decode(errors="ignore")
+            await websocket.close(code=close.code, message=reason.encode())
+            input_task.cancel()
+        if not await _drain(connection):
+            connection.output.reset()
+    finally:
+        connection.close()
+        stream.close()
+
+
+async def _pass_input(protocol: APIProtocol) -> None:
+    connection = protocol.connection
+    while await connection.wait_for_input():
+        protocol.data_received(connection.take_input(_INPUT_BYTES_MAX))
+        await asyncio.sleep(0)
+    connection.discard_parser()  # ends aiohttp's wait for a frame
+
+
+async def _exchange_frames(connection: HTTPConnection, websocket: web.WebSocketResponse, stream: ChunkedBody) -> Close:
+    """Send and receive until one direction has a reason to close."""
+    tasks = [
+        asyncio.create_task(_send_frames(connection, websocket, stream)),
+        asyncio.create_task(_receive_frames(websocket)),
+    ]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return done.pop().result()
+    except Exception as error:  # noqa: BLE001 -- the HTTP edge
+        log_unsent_error(error)
+        return Close(WSCloseCode.INTERNAL_ERROR, "internal error")
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _send_frames(connection: HTTPConnection, websocket: web.WebSocketResponse, stream: ChunkedBody) -> Close:
+    async for batch in iter_batches(stream):
+        if connection.context.is_draining:
+            return Close(WSCloseCode.GOING_AWAY, "this node is stopping; retry on another node")
+        for frame in batch:
+            if isinstance(frame, Close):
+                return frame
+            await websocket.send_frame(frame.payload, WSMsgType(frame.opcode))
+            if connection.output.is_paused and not await _drain(connection):
+                return Close(
+                    CLOSE_CODE_TOO_SLOW, f"the client has read nothing for {WRITE_TIMEOUT_SECONDS:.0f} seconds"
+                )
+    return Close(WSCloseCode.OK, "")
+
+
+async def _receive_frames(websocket: web.WebSocketResponse) -> Close:
+    now = asyncio.get_running_loop().time
+    frame_count = 0
+    window_started_at = 0.0
+    async for message in websocket:
+        if now() - window_started_at >= 1:
+            frame_count = 0
+            window_started_at = now()
+        frame_count += 1
+        if message.type not in {WSMsgType.PING, WSMsgType.PONG}:
+            return Close(WSCloseCode.UNSUPPORTED_DATA, "this WebSocket accepts no messages")
+        if frame_count > FRAMES_PER_SECOND_MAX:
+            return Close(WSCloseCode.POLICY_VIOLATION, f"more than {FRAMES_PER_SECOND_MAX} frames in a second")
+        if message.type is WSMsgType.PING:
+            await websocket.pong(message.data)
+    return Close(WSCloseCode.OK, "")
+
+
+async def _drain(connection: HTTPConnection) -> bool:
+    """Wait until the client has read what is queued. Return False after the timeout."""
+    try:
+        async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
+            await connection.output.drain()
+    except TimeoutError:
+        return False
+    return True

@@ -9,10 +9,11 @@ from strongroom_node.events.log import RING_SLOTS, EventsLost
 from strongroom_node.events.selector import EventSelector
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
+from strongroom_node.sdk.internal._websocket_stream import build_websocket_stream, require_upgrade
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import WEBSOCKET, Response, Stream
+from strongroom_node.sdk.response import Response
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -26,9 +27,8 @@ PATTERN_CHARACTERS_MAX: Final = 1024
 
 async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     """Accept the WebSocket, and return the stream of its frames."""
-    # Imported here, so that a server without subscribers does not load the WebSocket library.
+    # Imported here, so that a server without subscribers does not load the events' formats.
     from strongroom_node.events.subscription import EVENTS_LOST_MESSAGE, Subscription  # noqa: PLC0415
-    from strongroom_node.sdk.internal.websocket import accept_upgrade  # noqa: PLC0415
     from strongroom_node.system.events.access import TokenEventAccess  # noqa: PLC0415
 
     if request.auth is None:
@@ -36,7 +36,7 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     if request.inline_entry is not None:  # an inline token is invalid by the time the stream starts
         raise BadRequest("requests with inline authentication cannot subscribe to events; log in first")
     components, feed = engine.components, engine.components.event_feed
-    headers = accept_upgrade(request.headers)
+    require_upgrade(request.headers)
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
     position: str = request.get("after", "")
     if position and not _can_resume(feed, position, selector):
@@ -50,7 +50,7 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
     subscription = Subscription(
         feed, position, selector, access, reserve_slot, tenant=tenant, is_json=request.get("json")
     )
-    return Response(stream=Stream(subscription, WEBSOCKET), headers={**headers, POSITION_HEADER: position})
+    return Response(stream=build_websocket_stream(subscription), headers={POSITION_HEADER: position})
 
 
 def _list_namespace_patterns(request: Request) -> list[str]:

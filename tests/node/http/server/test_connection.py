@@ -9,7 +9,6 @@ from support.harness.edge import FakeCore, edge, message
 from support.harness.node import running_node
 
 from strongroom_node.http.settings import Timeouts
-from strongroom_node.http.wire import states
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 SMALL = {"request_bytes_max": 1000}
@@ -136,7 +135,9 @@ async def test_incomplete_head_or_body_times_out_with_408():
             client = await node.connect()
             connection = await node.connection()
             client.send(data)
-            await node.until(lambda connection=connection: connection.buffered_bytes or connection.state is states.BODY)
+            await node.until(
+                lambda connection=connection: connection.is_receiving_body if connection.is_busy else connection.buffer
+            )
             node.sweep()
             assert (await client.reply()).status == 408
             assert await client.is_closed()
@@ -181,7 +182,7 @@ async def test_client_that_stays_connected_after_a_400_is_disconnected():
         connection = await node.connection()
         client.send(b"more nonsense\r\n\r\n")
         node.sweep()
-        await node.until(lambda: connection.state is states.DISCONNECTED)
+        await node.until(lambda: connection.is_lost)
 
 
 async def test_connections_above_the_limit_are_closed():
@@ -225,7 +226,7 @@ async def test_request_completes_after_its_client_disconnects(resets):
         await node.core.started.wait()
         connection = await node.connection()
         disconnect(client, resets)
-        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_received_eof)
+        await node.until(lambda: connection.is_lost if resets else connection.has_received_eof)
         assert len(node.listener.connections) == 1  # it still counts toward the limit and still has a deadline
         node.core.may_finish.set()
         await node.until(lambda: not node.listener.connections)
@@ -240,7 +241,7 @@ async def test_request_of_a_disconnected_client_still_times_out(resets):
         await node.core.started.wait()
         connection = await node.connection()
         disconnect(client, resets)
-        await node.until(lambda: connection.state is states.DISCONNECTED if resets else connection.has_received_eof)
+        await node.until(lambda: connection.is_lost if resets else connection.has_received_eof)
         node.sweep()
         await node.until(lambda: not node.listener.connections)
         assert node.core.finished == []
@@ -315,12 +316,12 @@ async def test_pipelined_flood_is_bounded_in_memory():
         request = message("GET", "/v1/sys/health", "X: " + "y" * 1000)
         client.send(request * 20_000)  # 20 MB
         await node.until(lambda: not connection.transport.is_reading())
-        assert connection.buffered_bytes < 1 << 20
+        assert len(connection.buffer) < 1 << 20
         node.core.may_finish.set()
         assert (await client.reply()).data["path"] == "first"
         for _ in range(20_000):
             assert (await client.reply()).status == 200
-            assert connection.buffered_bytes < 1 << 20
+            assert len(connection.buffer) < 1 << 20
         assert await client.is_alive()
 
 
@@ -330,7 +331,7 @@ async def test_connection_yields_to_the_event_loop_during_a_flood_of_pipelined_r
         connection = await node.connection()
         flood = message("GET", "/v1/sys/health") * 1000
         connection.data_received(flood)
-        assert connection.buffered_bytes > len(flood) * 9 // 10
+        assert len(connection.buffer) > len(flood) * 9 // 10
 
 
 async def test_parsing_a_body_of_many_tiny_chunks_yields_to_the_event_loop():
@@ -339,7 +340,8 @@ async def test_parsing_a_body_of_many_tiny_chunks_yields_to_the_event_loop():
         connection = await node.connection()
         chunks = b"1\r\n \r\n" * 10_000
         connection.data_received(_CHUNKED + chunks + b"2\r\n{}\r\n0\r\n\r\n" + message("GET", "/v1/next"))
-        assert connection.buffered_bytes > len(chunks) * 3 // 4
+        await node.until(lambda: connection.is_receiving_body)
+        assert len(connection.buffer) > len(chunks) * 3 // 4
         assert (await client.reply()).data["size"] == 10_002
         assert (await client.reply()).data["path"] == "next"
 
@@ -352,14 +354,14 @@ async def test_client_that_does_not_read_its_responses_gets_backpressure_and_is_
         client = await node.connect(limit=1)
         connection = await node.connection()
         client.send(message("GET", "/v1/a") * 10_000)
-        await node.until(lambda: connection.write_pause and not connection.transport.is_reading())
+        await node.until(lambda: connection.output.is_paused and not connection.transport.is_reading())
         node.sweep()  # the deadline is set whether or not a response was just sent
         assert len(node.core.requests) < 50
-        assert connection.buffered_bytes < 1 << 20
+        assert len(connection.buffer) < 1 << 20
         count = len(node.core.requests)
         await node.until(lambda: not connection.is_busy)
         node.sweep()
-        await node.until(lambda: connection.state is states.DISCONNECTED)
+        await node.until(lambda: connection.is_lost)
         assert len(node.core.requests) == count
 
 
@@ -371,15 +373,15 @@ async def test_slow_reader_receives_every_response():
         client = await node.connect(limit=1 << 22)
         client.send(message("GET", "/v1/a") * 30)
         connection = await node.connection()
-        await node.until(lambda: connection.write_pause)
+        await node.until(lambda: connection.output.is_paused)
         for _ in range(30):
             assert len((await client.reply()).body) == 1 << 20
         assert await wait_until_idle(node, connection)
 
 
 async def wait_until_idle(node, connection):
-    await node.until(lambda: not connection.write_pause and not connection.is_busy)
-    return not connection.buffered_bytes
+    await node.until(lambda: not connection.output.is_paused and not connection.is_busy)
+    return not connection.buffer
 
 
 async def test_kv_requests_and_sealing_work_over_http_with_the_real_core():
@@ -421,25 +423,25 @@ async def test_closing_connection_times_out_if_the_client_does_not_read(size):
         client.writer.transport.pause_reading()
         connection = await node.connection()
         client.send(message("GET", "/v1/a", "Connection: close"))
-        await node.until(lambda: connection.state >= states.CLOSING and not connection.is_busy)
+        await node.until(lambda: connection.is_closing or connection.output.is_paused)
         node.sweep()
-        await node.until(lambda: connection.state is states.DISCONNECTED)
+        await node.until(lambda: connection.is_lost)
 
 
 async def test_total_size_of_unauthenticated_partial_bodies_is_bounded(monkeypatch):
-    monkeypatch.setattr("strongroom_node.http.server.listener.BODIES_BYTES_MAX", 1 << 18)
+    monkeypatch.setattr("strongroom_node.http.server.budgets.BODIES_BYTES_MAX", 1 << 18)
     head = b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 150000\r\n\r\n"
     async with edge(FakeCore(), request_bytes_max=200_000) as node:
         first, second, small = [await node.connect() for _ in range(3)]
         first.send(head + b" " * 140_000)
-        await node.until(lambda: node.listener.body_bytes == 140_000)
+        await node.until(lambda: node.listener.context.bodies.used_bytes == 140_000)
         second.send(head + b" " * 140_000)
         assert (await second.reply()).status == 503
         assert (await small.request(message("POST", "/v1/a", body=b"{}"))).status == 200
-        assert node.listener.body_bytes == 140_000
+        assert node.listener.context.bodies.used_bytes == 140_000
         first.send(b" " * 9_998 + b"{}")
         assert (await first.reply()).status == 200
-        assert node.listener.body_bytes == 0
+        assert node.listener.context.bodies.used_bytes == 0
 
 
 async def test_body_budget_is_released_on_disconnect():
@@ -447,10 +449,10 @@ async def test_body_budget_is_released_on_disconnect():
     async with edge(FakeCore()) as node:
         client = await node.connect()
         client.send(chunked + b" " * 100)
-        await node.until(lambda: node.listener.body_bytes == 100)
+        await node.until(lambda: node.listener.context.bodies.used_bytes == 100)
         client.writer.close()
         await node.until(lambda: not node.listener.connections)
-        assert node.listener.body_bytes == 0
+        assert node.listener.context.bodies.used_bytes == 0
 
 
 async def test_request_body_counts_against_the_listeners_memory_limit_until_the_request_is_handled():
@@ -463,14 +465,14 @@ async def test_request_body_counts_against_the_listeners_memory_limit_until_the_
     async with edge(FakeCore(wait)) as node:
         client = await node.connect()
         client.send(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 100002\r\n\r\n{" + b" " * 100_000)
-        await node.until(lambda: node.listener.body_bytes == 100_001)
+        await node.until(lambda: node.listener.context.bodies.used_bytes == 100_001)
         client.send(b"}")
         await is_handling.wait()
-        assert node.listener.body_bytes == 100_001
+        assert node.listener.context.bodies.used_bytes == 100_002
         may_finish.set()
         assert (await client.reply()).status == 204
-        assert node.listener.body_bytes == 0
-        assert (await node.connection())._messages.body == b""
+        assert node.listener.context.bodies.used_bytes == 0
+        assert not (await node.connection()).buffer
 
 
 @pytest.mark.parametrize(("method", "name"), [("GET", "read_snapshot_id"), ("POST", "recover_snapshot_id")])

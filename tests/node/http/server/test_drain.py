@@ -9,7 +9,6 @@ import trustme
 from support.harness.edge import Client, Edge, FakeCore, build_listener, edge, message
 
 from strongroom_node.http.settings import TLSSettings
-from strongroom_node.http.wire import states
 
 
 @pytest.fixture(params=["plain", "tls"])
@@ -53,7 +52,7 @@ async def test_drain_waits_for_a_body_that_is_arriving():
         client, other = [await node.connect() for _ in range(2)]
         for sender in (client, other):
             sender.send(b"POST /v1/a HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{")
-        await node.until(lambda: [connection.state for connection in node.listener.connections] == [states.BODY] * 2)
+        await node.until(lambda: sum(connection.is_receiving_body for connection in node.listener.connections) == 2)
         drain_task = asyncio.ensure_future(node.listener.drain(60))
         await asyncio.sleep(0)
         client.send(b"}")
@@ -68,6 +67,6 @@ async def test_stalled_body_does_not_block_the_drain():
         client = await node.connect()
         client.send(message("POST", "/v1/a", body=b"{}")[:-1])
         connection = await node.connection()
-        await node.until(lambda: connection.state is states.BODY)
+        await node.until(lambda: connection.is_receiving_body)
         await asyncio.wait_for(node.listener.drain(0.01), 30)
         assert not node.listener.connections

@@ -322,7 +322,7 @@ async def test_drain_cancels_requests_after_its_grace_period():
 async def test_drain_of_an_idle_listener_returns_immediately():
     async with edge() as node:
         await asyncio.wait_for(node.listener.drain(60), 30)
-    assert node.listener.is_draining
+    assert node.listener.context.is_draining
 
 
 async def test_address_in_use_is_reported_with_the_port():

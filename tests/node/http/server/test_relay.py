@@ -4,24 +4,11 @@ import asyncio
 import socket
 
 import pytest
+from support.harness.edge import build_listener, edge
+from support.harness.polling import wait_until
 
 from strongroom_node.http.server.relay import relay_connection, serialize_request
-from strongroom_node.http.wire.messages import MessageReader
-
-
-class Connection(asyncio.Protocol):
-    """The minimal connection interface that a relay needs."""
-
-    def __init__(self) -> None:
-        self.deadline = -1.0
-        self.stalled = asyncio.Event()
-
-    def connection_made(self, transport) -> None:
-        self.transport = transport
-
-    def pause_writing(self) -> None:
-        self.deadline = 1.0
-        self.stalled.set()
+from strongroom_node.sdk.response import EncodedResponse
 
 
 @pytest.fixture
@@ -31,7 +18,9 @@ async def sockets():
     for sock in (client, accepted, relay_socket, upstream_socket):
         sock.setblocking(False)
     with client, upstream_socket:
-        _, connection = await asyncio.get_running_loop().connect_accepted_socket(Connection, accepted)
+        _, connection = await asyncio.get_running_loop().connect_accepted_socket(
+            build_listener().create_connection, accepted
+        )
         yield client, connection, relay_socket, upstream_socket
 
 
@@ -43,16 +32,17 @@ async def test_relay_sets_a_deadline_for_a_client_that_does_not_read_or_close(so
     remaining = 4 << 20
     send_task = asyncio.create_task(loop.sock_sendall(upstream_socket, bytes(remaining)))
     async with asyncio.timeout(60):
-        await connection.stalled.wait()
+        await wait_until(lambda: connection.output.is_paused)
+        assert connection.deadline
+        assert connection.context.unsent.used_bytes
         while remaining:
             remaining -= len(await loop.sock_recv(client, remaining))
         await send_task
         assert not connection.deadline
-        connection.stalled.clear()
+        assert not connection.context.unsent.used_bytes
         upstream_socket.close()
         assert await loop.sock_recv(client, 1) == b""
-        await connection.stalled.wait()
-        assert connection.deadline
+        await wait_until(lambda: connection.deadline)
         client.close()
         await relay_task
 
@@ -70,14 +60,36 @@ async def test_relay_returns_if_the_client_is_already_disconnected(sockets):
 
 @pytest.mark.parametrize("body", [b"", b"abc"])
 @pytest.mark.parametrize("framing", [b"Content-Length: %d\r\n\r\n%b", b"Transfer-Encoding: chunked\r\n\r\n"])
-def test_relayed_request_includes_its_body(body, framing):
+async def test_relayed_request_includes_its_body(body, framing):
     """Otherwise the other process would read the next request as this one's body."""
     start = b"GET /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: a\r\n"
     chunks = b"2\r\nab\r\n1\r\nc\r\n" if body else b""
     sent = start + (framing % (len(body), body) if b"%" in framing else framing + chunks + b"0\r\n\r\n")
-    local_reader, remote_reader = MessageReader(), MessageReader()
-    local_reader.add(sent)
-    head = local_reader.read_message(1000, 1000)
-    remote_reader.add(serialize_request(head, local_reader.body))
-    assert remote_reader.read_message(1000, 1000).method == "GET"
-    assert (remote_reader.body, remote_reader.buffered_bytes) == (body, 0)
+    received = []
+
+    def record(head, request_body, *_):
+        received.append((head.method, request_body))
+        return EncodedResponse(200, serialize_request(head, request_body))
+
+    async with edge() as node:
+        node.listener.responder.start_response = record
+        client = await node.connect()
+        await client.request((await client.request(sent)).body)
+        assert received == [("GET", body)] * 2
+        assert not (await node.connection()).buffer
+
+
+async def test_half_close_before_the_relay_starts_is_passed_on(sockets):
+    loop = asyncio.get_running_loop()
+    client, connection, relay_socket, upstream_socket = sockets
+    connection.is_busy = True
+    client.send(b"body")
+    client.shutdown(socket.SHUT_WR)
+    await wait_until(lambda: connection.has_received_eof)
+    relay_task = asyncio.create_task(relay_connection(connection, b"head", relay_socket))
+    async with asyncio.timeout(60):
+        assert [await loop.sock_recv(upstream_socket, 9) for _ in range(2)] == [b"headbody", b""]
+        upstream_socket.send(b"response")
+        upstream_socket.close()
+        assert await loop.sock_recv(client, 9) == b"response"
+        await relay_task

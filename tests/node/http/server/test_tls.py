@@ -135,7 +135,9 @@ async def test_client_that_attempts_tls_session_resumption_is_served_until_its_c
 
 
 @pytest.mark.integration
-async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path, ca):
+@pytest.mark.parametrize("sends_fin", [False, True])
+@pytest.mark.parametrize("path", ["/v1/sys/health", "/v1/a"])
+async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path, ca, path, sends_fin):
     """Once the listener has processed `close_notify`, TLS accepts no more writes."""
     write_certificate(ca.issue_cert("localhost"), tmp_path)
     context = ssl.create_default_context()
@@ -151,11 +153,14 @@ async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path,
             except ssl.SSLWantReadError:
                 client.send(sent.read())
                 received.write(await client.reader.read(1 << 16))
-        tls.write(message("GET", "/v1/sys/health"))
+        tls.write(message("GET", path))
         with pytest.raises(ssl.SSLWantReadError):
             tls.unwrap()
         client.send(sent.read())
+        if sends_fin:
+            client.writer.write_eof()
         received.write(await client.rest())
+        await node.until(lambda: not node.listener.connections)
         assert tls.read(1 << 16).startswith(b"HTTP/1.1 200 ")
 
 

@@ -190,7 +190,7 @@ async def test_closed_tls_connection_is_released(ca, tls):
 async def test_tls_shutdown_timeout_equals_the_write_timeout(tls):
     """The shutdown first flushes unsent data, which is lost when the timeout expires."""
     async with edge(tls=tls, timeouts=Timeouts(write=7)) as node:
-        assert node.listener.tls_timeouts == (10, 7)
+        assert node.listener.settings.tls_timeouts == (10, 7)
 
 
 @pytest.mark.integration

@@ -1,17 +1,11 @@
 """Parsing of request heads and framing: anything that two parsers could interpret differently is rejected."""
 
-import asyncio
-import re
-
 import pytest
-from aiohttp.http import HttpProcessingError, HttpRequestParser
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from structlog.testing import capture_logs
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.errors import HTTPLayerError
-from strongroom_node.http.wire.head import HeadParser
 from strongroom_node.sdk.errors import RedirectToActive
+from strongroom_node.sdk.response import EncodedResponse
 
 SMALL = {"request_bytes_max": 1000}
 
@@ -27,10 +21,11 @@ async def test_unknown_method_is_rejected(verb):
         assert not node.core.requests
 
 
-def test_non_utf8_vault_header_is_reported_by_name():
-    with pytest.raises(HTTPLayerError) as raised:
-        HeadParser(10).parse(b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token: \xff\r\n\r\n")
-    assert raised.value.messages == ("the header x-vault-token is not UTF-8",)
+async def test_non_utf8_vault_header_is_reported_by_name():
+    async with edge() as node:
+        client = await node.connect()
+        response = await client.request(b"GET /v1/a HTTP/1.1\r\nHost: a\r\nX-Vault-Token: \xff\r\n\r\n")
+    assert response.errors == ["the header x-vault-token is not UTF-8"]
 
 
 _POST = b"POST /v1/a HTTP/1.1\r\nHost: a\r\n"
@@ -87,13 +82,15 @@ _CHUNKED = _POST + b"Transfer-Encoding: chunked\r\n\r\n"
         _CHUNKED + b"0\r\nA: b\rc\r\n\r\n",
         _CHUNKED + b"0\r\n" + b"A: b\r\n" * 3000,
         _CHUNKED + b"1;" + b"x" * 300,
-        _CHUNKED + b"123456789\r\n",
+        _CHUNKED + b"f" * 17 + b"\r\n",
+        _POST + b"Content-Length: 18446744073709551615\r\n\r\n",
+        _POST + b"Transfer-Encoding:\r\n\r\n",
         b"GET /v1/a HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n",
         b"GET /v1/a HTTP/1.1\r\n\r\n",
         b"GET /v1/a b HTTP/1.1\r\nHost: a\r\n\r\n",
         b"GET\t/v1/a HTTP/1.1\r\nHost: a\r\n\r\n",
         b" GET /v1/a HTTP/1.1\r\nHost: a\r\n\r\n",
-        b"\nGET /v1/a HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET /v1/a\r\n\r\n",
         b"GET http://[/x HTTP/1.1\r\nHost: a\r\n\r\n",
         b"GET /v1/\xff HTTP/1.1\r\nHost: a\r\n\r\n",
         b"GET /v1/a HTTP/1.10\r\nHost: a\r\n\r\n",
@@ -119,11 +116,10 @@ async def test_http_2_is_rejected_with_505():
         assert (await client.request(b"GET /v1/a HTTP/2.0\r\nHost: a\r\n\r\n")).status == 505
 
 
-async def test_later_http_1_minor_version_is_treated_as_1_1():
+async def test_later_http_1_minor_version_is_rejected():
     async with edge() as node:
         client = await node.connect()
-        assert (await client.request(b"GET /v1/a HTTP/1.2\r\nHost: a\r\n\r\n")).status == 200
-        assert await client.is_alive()
+        assert (await client.request(b"GET /v1/a HTTP/1.2\r\nHost: a\r\n\r\n")).status == 400
 
 
 async def test_non_utf8_header_is_dropped_if_it_is_not_a_vault_header():
@@ -168,9 +164,11 @@ async def test_absolute_form_target_is_accepted_for_http_and_https(target):
 @pytest.mark.parametrize("path", ["/v1/sys/storage/raft/snapshot", "/v1/a?x=http://b/c", "//v1/a", "/"])
 async def test_absolute_form_target_is_reduced_to_its_path(path):
     """Upload detection and redirects to other nodes both rely on the reduced target."""
-    for authority in (b"", b"http://node:8200", b"HTTPS://node"):
-        data = b"POST " + authority + path.encode() + b" HTTP/1.1\r\nHost: a\r\n\r\n"
-        assert HeadParser(10).parse(data).target == path
+    async with edge() as node:
+        node.listener.responder.start_response = lambda head, *_: EncodedResponse(200, head.target.encode())
+        client = await node.connect()
+        for authority in ("", "http://node:8200", "HTTPS://node"):
+            assert (await client.request(message("POST", authority + path))).body == path.encode()
 
 
 async def test_redirect_location_combines_the_active_address_and_the_path():
@@ -218,8 +216,9 @@ async def test_too_many_headers_are_rejected():
     [
         _POST + b"Content-Length: 1001\r\n\r\n",
         _POST + b"Content-Length: 99999999999999999\r\n\r\n",
-        _CHUNKED + b"3e9\r\n",
-        _CHUNKED + b"3e8\r\n" + b" " * 1000 + b"\r\n1\r\n",
+        _CHUNKED + b"3e9\r\n" + b" " * 1001,
+        _CHUNKED + b"123456789\r\n" + b" " * 1001,
+        _CHUNKED + b"3e8\r\n" + b" " * 1000 + b"\r\n1\r\n ",
     ],
 )
 async def test_oversized_body_is_rejected_with_413(data):
@@ -244,61 +243,32 @@ async def test_zero_size_limit_disables_the_body_limit():
         assert (await client.request(_CHUNKED + b"2\r\n{}\r\n0\r\n\r\n")).status == 200
 
 
-# --- comparison with aiohttp's parser
-
-TARGETS = [
-    b"/v1/a",
-    b"/",
-    b"//",
-    b"?a=%ff",
-    b"#x",
-    b"%2e%2e/",
-    b"*",
-    b"[",
-    b"http://n/v1/a",
-    b"https://n:82",
-    b"http://",
-]
-LINES = [
-    b"Host: n\r\n", b"host:\r\n", b"X-Empty: \t\r\n", b"X-Token: t  \r\n", b"a:b:c\r\n", b"Cookie: a\r\n", b"User-Agent: u\r\n",
-    b"Content-Length: 0\r\n", b"Content-Length: 17\r\n", b"Transfer-Encoding: chunked\r\n", b"Connection: close\r\n",
-    b"Connection: x,close ,y\r\n", b"Connection: upgrade\r\nUpgrade: websocket\r\n", b"Sec-WebSocket-Key1: x\r\n", b" ", b"\t", b": ",
-    b"\xc3\xa9", b"\x7f", b"\x01", b"(", b'"',
-]  # fmt: skip
-HEADS = st.tuples(
-    st.sampled_from([b"GET ", b"POST ", b"OPTIONS ", b"HEAD "]),
-    st.lists(st.sampled_from(TARGETS), min_size=1, max_size=2).map(b"".join),
-    st.sampled_from([b" HTTP/1.1\r\nHost: n\r\n", b" HTTP/1.1\r\n", b" HTTP/1.0\r\n", b" HTTP/1.2\r\n", b"\r\n"]),
-    st.lists(st.sampled_from(LINES), max_size=5).map(b"".join),
-).map(lambda parts: b"".join(parts) + b"\r\n\r\n")
+@pytest.mark.parametrize(
+    "data",
+    [
+        _POST + b"X-Vault-Token: hvs.secret\x01\r\n\r\n",
+        _POST + b"X-Vault-Token hvs.secret\r\n\r\n",
+        _POST + b"X-Vault-Token: hvs.secret\x00\r\n\r\n",
+        b"GET /v1/a?token=hvs.secret HTTP/9\r\n\r\n",
+        b"GET hvs.secret HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET http://a:hvs.secret/ HTTP/1.1\r\nHost: a\r\n\r\n",
+        b"GET http://xn--hvs.secret.xn--a/ HTTP/1.1\r\nHost: a\r\n\r\n",
+        _CHUNKED + b"hvs.secret\r\n",
+    ],
+)
+async def test_malformed_request_is_not_quoted_in_the_response_or_the_log(data, caplog):
+    caplog.set_level("DEBUG")
+    with capture_logs() as logs:
+        async with edge() as node:
+            response = await (await node.connect()).request(data)
+    assert (response.status, response.errors[0].split()[0]) == (400, "malformed")
+    assert "secret" not in f"{response} {caplog.text} {logs}"
 
 
-def parse_with_aiohttp(data):
-    """Return the target, the headers and the keep-alive flag, or None if aiohttp rejects the head."""
-    with asyncio.Runner() as runner:
-        parser = HttpRequestParser(asyncio.Protocol(), runner.get_loop(), 1 << 16, auto_decompress=False)
-        try:
-            ((message, _),), *_ = parser.feed_data(data)
-        except (HttpProcessingError, ValueError):
-            return None
-    return message.path, list(message.headers.items()), message.version == (1, 1) and not message.should_close
-
-
-@pytest.mark.integration
-@settings(max_examples=300, deadline=None)
-@given(st.lists(HEADS, min_size=1, max_size=4))
-def test_every_accepted_head_is_parsed_identically_by_aiohttp(heads):
-    """A proxy in front of the node may use such a parser. One parser instance handles all heads of a connection."""
-    parser = HeadParser(headers_max=128)
-    for text in heads:
-        data = text[: text.index(b"\r\n\r\n") + 4]
-        try:
-            head = parser.parse(data)
-        except HTTPLayerError:
-            continue
-        target, headers, keeps_alive = parse_with_aiohttp(data.replace(b"HTTP/1.2", b"HTTP/1.1"))
-        path = re.sub(r"\Ahttps?://[^/?#]+(?=/)", "", target)
-        assert (head.target, head.keeps_alive) == (path, keeps_alive)
-        assert [(name.lower(), value) for name, value in head.headers.items()] == [
-            (name.lower(), value) for name, value in headers
-        ]
+async def test_response_to_http_1_0_has_the_servers_version_and_no_server_header():
+    async with edge() as node:
+        client = await node.connect()
+        client.send(b"GET /v1/sys/health HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+        response = await client.rest()
+    assert response.startswith(b"HTTP/1.1 200 OK\r\n")
+    assert b"Server:" not in response

@@ -5,9 +5,8 @@ import asyncio
 import pytest
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.wire import states
+from strongroom_node.http.server.body import is_upload
 from strongroom_node.http.wire.head import RequestHead
-from strongroom_node.http.wire.upload import is_upload
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.response import Response
 
@@ -112,7 +111,7 @@ async def test_denied_upload_gets_its_response_before_the_body():
         for _ in range(20):  # the remaining body is discarded
             client.send(bytes(100_000))
             await client.writer.drain()
-        assert connection.state is states.LINGERING
+        assert connection.is_closing
         node.sweep()
         await node.until(lambda: not node.listener.connections)
 
@@ -162,7 +161,7 @@ async def test_slow_reader_applies_backpressure_to_the_client():
         await node.until(lambda: not connection.transport.is_reading())
         for _ in range(100):
             await asyncio.sleep(0)
-        assert connection.buffered_bytes < 1 << 20
+        assert len(connection.buffer) < 1 << 20
         assert connection.deadline == 0.0  # the client is not the cause of the delay
         assert not send_task.done()
         reader.gate.set()
@@ -271,6 +270,6 @@ async def test_half_closed_upload_of_tiny_chunks_succeeds_only_if_complete(end):
         chunks = b"1\r\nx\r\n" * 10_000
         connection.data_received(build_head(None) + chunks + end)
         connection.eof_received()
-        assert connection.buffered_bytes > len(chunks) * 3 // 4
+        assert len(connection.buffer) > len(chunks) * 3 // 4
         assert (await client.reply()).status == (200 if end else 400)
-        assert (reader.read == b"x" * 10_000) == (reader.error is None) == bool(end)
+        assert (reader.read, reader.error is None) == (b"x" * 10_000, bool(end))

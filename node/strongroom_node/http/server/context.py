@@ -1,0 +1,32 @@
+"""What the connections of one listener share."""
+
+import asyncio
+from collections.abc import Callable
+
+from strongroom_node.http.response import DateHeader
+from strongroom_node.http.server.budgets import BodyBudget, UnsentBudget
+from strongroom_node.http.server.outbox import Outbox
+from strongroom_node.http.settings import ListenerSettings
+from strongroom_node.http.static_headers import StaticHeaderCache
+
+
+class ListenerContext:
+    """A listener's current settings, its budgets and its stage of shutdown."""
+
+    def __init__(self, settings: ListenerSettings, now: Callable[[], float]) -> None:
+        """Read the `Date` header's time from `now`, which returns Unix seconds."""
+        self.loop = asyncio.get_running_loop()
+        self.date = DateHeader(now)
+        self.outbox = Outbox(self.loop)
+        self.bodies = BodyBudget()
+        self.unsent = UnsentBudget()
+        self.is_draining = False
+        """Whether each response is the last of its connection."""
+        self.is_closed = False
+        """Whether no further request may start."""
+        self.apply_settings(settings)
+
+    def apply_settings(self, settings: ListenerSettings) -> None:
+        """Apply new settings from the next request on."""
+        self.settings = settings
+        self.static_headers = StaticHeaderCache(settings)

@@ -1,0 +1,89 @@
+"""The sending side of a client connection: batched writes, backpressure, and the charge for what is unsent."""
+
+import asyncio
+import socket
+import struct
+from typing import Any, Final
+
+from strongroom_node.http.server.budgets import UnsentBudget
+from strongroom_node.http.server.outbox import Outbox
+
+SLICE_BYTES: Final = 32 << 10
+"""Larger bodies are written in slices of two TLS records, so that no buffer holds a copy of a whole body."""
+
+_TLS_HIDDEN_BYTES: Final = (64 << 10) + SLICE_BYTES
+"""A TLS transport does not report the buffer of the TCP transport below it: its high-water mark and one write."""
+
+_NO_LINGER: Final = struct.pack("ii", 1, 0)
+
+
+class Output(asyncio.Transport):
+    """The transport to which aiohttp writes. Only the connection pauses, resumes and closes the real one."""
+
+    __slots__ = ("_batch", "_budget", "_outbox", "_transport", "_writable", "is_paused")
+
+    def __init__(self, transport: asyncio.Transport, outbox: Outbox, budget: UnsentBudget) -> None:
+        super().__init__()
+        transport.set_write_buffer_limits(high=1, low=0)  # pause as soon as the kernel's buffer is full
+        self._transport = transport
+        self._outbox = outbox
+        self._budget = budget
+        self._batch = b""
+        self._writable = asyncio.Event()
+        self.is_paused = False
+
+    def write(self, data: Any) -> None:
+        """Send data, at the latest in the next loop iteration."""
+        is_scheduled = bool(self._batch)
+        self._batch += data
+        if len(self._batch) >= SLICE_BYTES:
+            self.flush()
+        elif not is_scheduled:
+            self._outbox.add(self)
+
+    def flush(self) -> None:
+        """Write the batched data."""
+        data, self._batch = self._batch, b""
+        if data and not self._transport.is_closing():
+            self._transport.write(data)
+
+    def is_closing(self) -> bool:
+        """Return whether further writes would be lost."""
+        return self._transport.is_closing()
+
+    def close(self) -> None:
+        """Ignore aiohttp's close, which would not linger."""
+
+    def resume_reading(self) -> None:
+        """Ignore aiohttp's flow control: it receives input only on demand."""
+
+    pause_reading = resume_reading
+
+    def pause(self, body: bytes = b"") -> None:
+        """Record that the client is not reading, while this connection retains `body`."""
+        self.is_paused = True
+        self._writable.clear()
+        hidden_bytes = 0 if self._transport.can_write_eof() else _TLS_HIDDEN_BYTES
+        buffered_bytes = self._transport.get_write_buffer_size() + hidden_bytes
+        self._budget.charge(self, buffered_bytes, body, asyncio.get_running_loop().time())
+
+    def resume(self) -> None:
+        """Record that the client has read the buffer, or has disconnected."""
+        self.is_paused = False
+        self._writable.set()
+        self._budget.release(self)
+
+    async def drain(self, body: bytes = b"") -> None:
+        """Wait until the client accepts more of `body`. Raises ConnectionResetError."""
+        if self.is_paused and not self.is_closing():
+            self.pause(body)
+            await self._writable.wait()
+        if self.is_closing():
+            raise ConnectionResetError
+
+    def reset(self) -> None:
+        """Abort with a TCP reset, which frees the kernel's buffer. HTTP/1.0 takes a normal close as a body's end."""
+        client_socket = self._transport.get_extra_info("socket")
+        if client_socket is not None and client_socket.fileno() >= 0 and client_socket.family != socket.AF_UNIX:
+            client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+        self._transport.abort()

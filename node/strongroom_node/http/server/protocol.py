@@ -1,0 +1,80 @@
+"""aiohttp's protocol for one connection, with Vault's errors. Only this module uses a private name of its server."""
+
+from typing import Final
+
+from aiohttp import web
+
+from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server.writer import build_rejection
+from strongroom_node.http.settings import HEADERS_MAX
+from strongroom_node.http.wire.head import HeadConverter
+from strongroom_node.http.wire.request_line import MALFORMED
+
+_NEVER_SECONDS: Final = 1e8
+"""The listener closes idle connections itself. To aiohttp, a keep-alive timeout of 0 means immediately."""
+
+_READ_BUFFER_BYTES: Final = 1 << 26
+"""Far above a connection's read-ahead, so that the parser never pauses and retains bytes of the next request."""
+
+
+class APIProtocol(web.RequestHandler):
+    """Implements `RequestParser`."""
+
+    def __init__(self, server: web.Server, connection: HTTPConnection) -> None:
+        head_bytes_max = connection.context.settings.head_bytes_max
+        super().__init__(
+            server,
+            loop=connection.context.loop,
+            access_log=None,  # type: ignore[arg-type]  # None is the documented way to disable it
+            auto_decompress=False,
+            keepalive_timeout=_NEVER_SECONDS,
+            lingering_time=0,
+            max_field_size=head_bytes_max,
+            max_headers=HEADERS_MAX,
+            max_line_size=head_bytes_max,
+            read_bufsize=_READ_BUFFER_BYTES,
+            tcp_keepalive=False,
+        )
+        self.connection = connection
+        self.heads = HeadConverter()
+        self.method = ""
+        """The current request's method as the client sent it."""
+        self._error: HTTPLayerError | None = None
+        self.connection_made(connection.output)
+
+    @property
+    def has_queued_message(self) -> bool:
+        """Return whether a request or a parse error waits. aiohttp does not report a malformed chunk to the handler."""
+        return bool(self._messages)
+
+    def start_request(self, method: str, head: bytes) -> None:
+        """Parse a complete head, and handle its request. Raises HTTPLayerError if the parser waits for more."""
+        self.method = method
+        self.data_received(head)
+        if not self._messages:
+            raise HTTPLayerError(400, MALFORMED)
+
+    def reject_request(self, error: HTTPLayerError) -> None:
+        """Respond with an error. The parser must be unused."""
+        self._error = error.with_traceback(None)
+        self.data_received(b"\0")  # no request starts like this, so aiohttp calls `handle_error`
+
+    async def start(self) -> None:
+        """Handle the connection's requests."""
+        try:
+            if self.connected:
+                await super().start()
+        except ValueError:  # aiohttp cannot build a request for some absolute URLs that its parser accepts
+            self.connection.reject_request(HTTPLayerError(400, MALFORMED))
+
+    def handle_error(
+        self,
+        request: web.BaseRequest,  # noqa: ARG002 -- aiohttp's signature
+        status: int = 500,  # noqa: ARG002
+        exc: BaseException | None = None,  # noqa: ARG002
+        message: str | None = None,  # noqa: ARG002
+    ) -> web.StreamResponse:
+        """Reject a malformed request. aiohttp's own response and log line quote it, and could reveal a token."""
+        self.connection.claim_request()
+        return build_rejection(self.connection, self._error or HTTPLayerError(400, MALFORMED))
