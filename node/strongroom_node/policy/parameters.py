@@ -5,10 +5,21 @@ differences, and `tests/support/suites/parameter_oracle.py` has Vault's rules.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import filterfalse
 from typing import Any, Final, NamedTuple
 
 from strongroom_node.policy.rules import ParameterValues
-from strongroom_node.sdk.fields import Bool, Field, FieldInvalid, Int, KeyValue, SignedDuration, StringList
+from strongroom_node.sdk.fields import (
+    LENGTH_MAX,
+    Bool,
+    Field,
+    FieldInvalid,
+    Int,
+    KeyValue,
+    SignedDuration,
+    StringList,
+    Text,
+)
 
 Fields = Mapping[str, Field]
 
@@ -24,7 +35,7 @@ _COMPARISONS_PER_NUMBER: Final = 150
 _CHARACTERS_PER_COMPARISON: Final = 10
 """Measured costs, relative to matching a short string with one glob.
 
-They are those of preparing a parameter, of parsing a string or another scalar, and of searching a string.
+They are those of preparing a parameter, of parsing a string or a value of another type, and of searching a string.
 """
 
 _INVALID: Final = object()
@@ -75,10 +86,10 @@ def find_violation(
             if patterns is None and name in _VAULT_NAMES and name in fields and (is_denial or "*" in allowed):
                 patterns = values_by_name.get(_VAULT_NAMES[name])
             if patterns:
-                comparisons += _count_comparisons(value, patterns, COMPARISONS_MAX - comparisons)
+                field = fields.get(name) or _IMPLIED_FIELDS.get(name.lower())
+                comparisons += _count_comparisons(value, field or _LIST, patterns, COMPARISONS_MAX - comparisons)
                 if comparisons > COMPARISONS_MAX:
                     return Violation("comparison_limit", name)
-                field = fields.get(name) or _IMPLIED_FIELDS.get(name.lower())
                 is_listed = (_is_denied if is_denial else _is_allowed)(value, field, patterns)
             else:
                 is_listed = patterns is not None or "*" in values_by_name
@@ -87,25 +98,26 @@ def find_violation(
     return None
 
 
-def _count_comparisons(value: Any, patterns: Sequence[Any], limit: int) -> int:
+def _count_comparisons(value: Any, field: Field, patterns: Sequence[Any], limit: int) -> int:
     """Estimate the work of comparing a value with policy values. Stop counting once it exceeds `limit`."""
-    item_count, characters = _measure_value(value, limit // _COMPARISONS_PER_VALUE)
+    item_count, characters = _measure_value(value, field, limit // _COMPARISONS_PER_VALUE)
     search_cost = item_count + characters // _CHARACTERS_PER_COMPARISON
     comparisons = _COMPARISONS_PER_PARAMETER + _COMPARISONS_PER_VALUE * item_count + search_cost
     for pattern in patterns:
         if comparisons > limit:
             break
         if isinstance(pattern, str):
-            comparisons += _COMPARISONS_PER_VALUE * (1 + pattern.count(",")) + (search_cost if "*" in pattern else 0)
+            comparisons += _COMPARISONS_PER_VALUE * (1 + field.estimate_splits(pattern))
+            comparisons += search_cost if "*" in pattern else 0
             comparisons += len(pattern) // _CHARACTERS_PER_COMPARISON
-            comparisons += _COMPARISONS_PER_NUMBER if pattern[:1].isdigit() else 0
+            comparisons += _COMPARISONS_PER_NUMBER if pattern[:1].isdigit() or isinstance(field, KeyValue) else 0
         else:
-            size = _measure_value(pattern, limit // _COMPARISONS_PER_VALUE)[0]
+            size = _measure_value(pattern, field, limit // _COMPARISONS_PER_VALUE)[0]
             comparisons += _COMPARISONS_PER_NUMBER * size + _COMPARISONS_PER_VALUE * min(size, 5) * item_count
     return comparisons
 
 
-def _measure_value(value: Any, items_max: int) -> tuple[int, int]:
+def _measure_value(value: Any, field: Field, items_max: int) -> tuple[int, int]:
     """Return the number of items and characters in a value, at any depth. Stop counting above `items_max` items."""
     item_count = 1
     characters = 0
@@ -114,7 +126,7 @@ def _measure_value(value: Any, items_max: int) -> tuple[int, int]:
         item = pending.pop()
         if isinstance(item, str):
             characters += len(item)
-            item_count += item.count(",")
+            item_count += field.estimate_splits(item) if len(item) <= LENGTH_MAX else item.count(",")
         elif isinstance(item, list | dict):
             item_count += len(item)
             pending += item.values() if isinstance(item, dict) else item
@@ -170,7 +182,7 @@ def _is_denied(value: Any, field: Field | None, patterns: Sequence[Any]) -> bool
     if field is not None and _is_denied_as(field, value, patterns, ignore_case=True):
         return True
     if field is not None and field.schema:
-        return False
+        return _has_denied_item(value, field, patterns)
     patterns_by_field: dict[int, tuple[Field, list[Any]]] = {}
     for pattern in patterns:
         for possible_field in _infer_fields(pattern):
@@ -179,6 +191,20 @@ def _is_denied(value: Any, field: Field | None, patterns: Sequence[Any]) -> bool
         _is_denied_as(possible_field, value, typed_patterns, ignore_case=False)
         for possible_field, typed_patterns in patterns_by_field.values()
     )
+
+
+def _has_denied_item(value: Any, field: Field, patterns: Sequence[Any]) -> bool:
+    """Return whether an item that the handler splits off is denied, such as one SQL statement or one pair of a map."""
+    parsed = _parse_value(field, value)
+    items = _split_as(field, value)
+    if isinstance(field, KeyValue) and parsed is not _INVALID:
+        items += map("=".join, parsed.items())
+    if not items or items == parsed:
+        return False  # `_is_denied_as` has compared these
+    texts = [pattern for pattern in patterns if isinstance(pattern, str)]
+    single_items = [parts[0] for text in texts if len(parts := _split_as(field, text)) == 1]
+    denied = _Patterns(set(map(_fold_case, texts + single_items)))
+    return any(map(denied.matches, map(_fold_case, items)))
 
 
 def _infer_fields(pattern: Any) -> tuple[Field, ...]:
@@ -193,13 +219,13 @@ def _infer_fields(pattern: Any) -> tuple[Field, ...]:
 
 
 def _is_denied_as(field: Field, value: Any, patterns: Sequence[Any], *, ignore_case: bool) -> bool:
-    """Return whether a value is denied once it is parsed as a field, in any order of its items."""
+    """Return whether a value is denied once it is parsed as a field, however its items are ordered or repeated."""
     parsed = _parse_value(field, field.coerce_null() if value is None else value)
     if parsed is _INVALID:
         return False
     normalize = _fold_case if ignore_case else str
     is_list = isinstance(parsed, list)
-    texts = sorted(map(normalize, parsed if is_list else () if isinstance(parsed, dict) else (parsed,)))
+    texts = set(map(normalize, parsed if is_list else () if isinstance(parsed, dict) else (parsed,)))
     denied_texts = _Patterns(normalize(pattern) for pattern in patterns if isinstance(pattern, str))
     if any(map(denied_texts.matches, texts)):
         return True
@@ -207,7 +233,7 @@ def _is_denied_as(field: Field, value: Any, patterns: Sequence[Any], *, ignore_c
     if not is_list:
         return _Patterns(parsed_patterns).matches(parsed)
     return any(
-        isinstance(items, list) and len(items) == len(texts) and texts == sorted(map(normalize, items))
+        isinstance(items, list) and len(items) >= len(texts) and texts == set(map(normalize, items))
         for items in parsed_patterns
     )
 
@@ -225,11 +251,50 @@ def _is_allowed(value: Any, field: Field | None, patterns: Sequence[Any]) -> boo
     if parsed is _INVALID:
         return allowed.matches(value)
     items = _split_items(parsed if isinstance(parsed, list) else value)
-    if items and all(map(allowed.matches, items)):
+    is_listed = bool(items) and all(map(allowed.matches, items))
+    if is_listed and not _hides_item(value, field, patterns):
         return True
-    if isinstance(parsed, list):
+    parsed_patterns = [_parse_value(field, pattern) for pattern in patterns]
+    if any(_is_equal(parsed, pattern) for pattern in parsed_patterns):
+        return True
+    if is_listed:
+        return False
+    if isinstance(parsed, list) and not isinstance(field, Text):
         allowed = _Patterns(pattern for pattern in patterns if not isinstance(pattern, str) or "," in pattern)
-    return allowed.matches(value) or _Patterns(_parse_value(field, pattern) for pattern in patterns).matches(parsed)
+    matches_whole = allowed.matches(value) or _Patterns(parsed_patterns).matches(parsed)
+    return matches_whole and not _hides_item(value, field, patterns)
+
+
+def _hides_item(value: Any, field: Field, patterns: Sequence[Any]) -> bool:
+    """Return whether a value that matches has an item that is not allowed, because a wildcard spans a separator.
+
+    A pattern that matches also allows its own items: `a,dev*` allows `a,dev-b`, and `a,*` any items after `a`.
+    """
+    items = _split_as(field, value)
+    unlisted = set(filterfalse(_Patterns(patterns).matches, items)) if len(items) > 1 else set()
+    if not unlisted:
+        return False
+    source = field.coerce(value) if isinstance(field, Text) else value
+    texts = source if isinstance(source, list) else [source]
+    if len(texts) * len(patterns) * _COMPARISONS_PER_NUMBER > COMPARISONS_MAX:
+        return True
+    globs: list[str] = []
+    for pattern in patterns:
+        if isinstance(pattern, str) and pattern != "*" and any(map(_Patterns([pattern]).matches, texts)):
+            parts = _split_as(field, pattern)
+            unlisted.difference_update(parts)
+            globs += parts[:1] if pattern.startswith("*") else ()
+            globs += parts[-1:] if pattern.endswith("*") else ()
+    return "*" not in globs and not all(map(_Patterns(set(globs)).matches, unlisted))
+
+
+def _split_as(field: Field, value: Any) -> list[str]:
+    """Return the items that a field's handler finds in a value, or none if it would reject the value."""
+    try:
+        field.check_size(value)
+        return field.split_items(value)
+    except FieldInvalid:
+        return []
 
 
 def _parse_value(field: Field, value: Any) -> Any:

@@ -108,6 +108,18 @@ class Field:
         """Return the canonical value that the handler will act on, for policies to compare. Raises FieldInvalid."""
         return self.coerce(value)
 
+    def split_items(self, value: Any) -> list[str]:
+        """Return the items that the handler finds in a value, each of which policies check. Raises FieldInvalid.
+
+        A field that holds a single value has none. The globs of policies are split too, so accept incomplete text.
+        """
+        parsed = self.meaning(value)
+        return [item for item in parsed if isinstance(item, str)] if isinstance(parsed, list) else []
+
+    def estimate_splits(self, text: str) -> int:
+        """Return an upper bound of the separators in a string, with which a policy check limits its work."""
+        return text.count(",")
+
     @staticmethod
     def fold(text: str) -> str:
         """Return the case-folded (canonical) form of a name in a URL, against which policies are checked."""
@@ -334,6 +346,15 @@ class KeyValue(Field):
                 raise FieldInvalid("expected key=value pairs")
             return {key.strip(): item.strip() for key, _, item in pairs}
         raise FieldInvalid(f"expected a map, got {_describe_type(value)}")
+
+    def split_items(self, value: Any) -> list[str]:
+        """Return the pairs of a string as they are written, including those that repeat a key."""
+        if not isinstance(value, str):
+            return []
+        if value.lstrip().startswith("{") or (value.endswith("}") and "=" not in value):
+            return [member.strip() for member in re.split(r',(?=\s*+["*])', value.strip().strip("{}"))]
+        is_glob = value.startswith("*") or value.endswith("*")
+        return [pair.strip() for pair in (value.split(",") if is_glob else _split_pairs(value))]
 
 
 class Map(Field):

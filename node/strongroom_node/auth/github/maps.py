@@ -4,7 +4,8 @@ from dataclasses import replace
 from typing import Final
 
 from strongroom_node.auth.github.engine import DEFAULT_KEY, TEAMS, USERS, GitHubEngine
-from strongroom_node.sdk.fields import Name, Text
+from strongroom_node.sdk.fields import Name
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
@@ -20,7 +21,9 @@ def _declare_map_paths(name: str, records: Records[str], key_help: str) -> tuple
         f"map/{name}/{{key}}",
         fields={
             "key": Name(f'{key_help} "{DEFAULT_KEY}" applies to every member.'),
-            "value": Text("Comma-separated list of policies.", values_from="/sys/policies/acl", label="Policies"),
+            "value": CommaSeparatedText(
+                "Comma-separated list of policies.", values_from="/sys/policies/acl", label="Policies"
+            ),
         },
         read=read,
         build_record=lambda _before, request: str(request.get("value", "")),

@@ -24,6 +24,7 @@ from strongroom_node.sdk.fields import (
     Unsupported,
     coerce_fields,
 )
+from strongroom_node.sdk.internal._list_fields import split_json_objects
 from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
 from strongroom_node.sdk.names._equivalents import declare_alias
@@ -64,6 +65,10 @@ class _JWKSPairs(Field):
             return msgspec.convert([Map().coerce(item) for item in items], list[_JWKSPair])
         except JSON_ERRORS as error:
             raise FieldInvalid(f"expected a list of maps with jwks_url and jwks_ca_pem: {error}") from None
+
+    def split_items(self, value: Any) -> list[str]:
+        """Return the text of each map in a string."""
+        return split_json_objects(value) if isinstance(value, str) else []
 
 
 def _describe_config(config: Config) -> dict[str, Any]:

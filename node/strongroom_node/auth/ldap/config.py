@@ -8,6 +8,7 @@ from strongroom_node.auth.ldap.engine import CONFIG, Config, LDAPEngine
 from strongroom_node.sdk.enterprise import NO_SCHEDULED_ROTATION, SCHEDULED_ROTATION_FIELDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.ldap.settings import FIELDS, check_group_filter, parse_settings
 from strongroom_node.sdk.password_policies import check_password_policy
 from strongroom_node.sdk.records import apply_request_fields
@@ -17,7 +18,7 @@ from strongroom_node.sdk.token_fields import TOKEN_FIELDS, parse_token_params
 
 _METHOD_FIELDS: Final[dict[str, Field]] = {
     "password_policy": Text("Password policy for `config/rotate-root`.", values_from="/sys/policies/password"),
-    "rotation_url": Text("Server on which `config/rotate-root` changes the password; `url` by default."),
+    "rotation_url": CommaSeparatedText("Server on which `config/rotate-root` changes the password; `url` by default."),
     "schema": Text(
         "How `config/rotate-root` changes the password: openldap, or ad for Active Directory.",
         options=("openldap", "ad"),

@@ -39,6 +39,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
+_NAME_CHARACTERS_MAX: Final = 256
+"""Consul's limit for the name of a service identity. It bounds the text that is repeated for each datacenter."""
 
 
 class _IdentityList(StringList):
@@ -49,6 +51,15 @@ class _IdentityList(StringList):
     def coerce(self, value: Any) -> Any:
         """Convert the value to a list of strings, without splitting at commas."""
         return super().coerce([value] if isinstance(value, str) and value else value)
+
+    def split_items(self, value: Any) -> list[str]:
+        """Return one identity for each datacenter: `web:a,b` has `web:a` and `web:b`."""
+        items = []
+        for identity in self.coerce(value):
+            name, colon, datacenters = identity.partition(":")
+            prefix = name[:_NAME_CHARACTERS_MAX] + colon
+            items += [prefix + each.strip() for each in datacenters.split(",")] if "," in datacenters else [identity]
+        return items
 
 
 def build_token_permissions(role: Role) -> dict[str, Any]:

@@ -169,5 +169,29 @@ class StatementsField(Field):
             return [value] if value.strip() else []
         raise FieldInvalid("expected statements as a string or an array of strings")
 
+    def split_items(self, value: Any) -> list[str]:
+        """Return the decoded statements, without their semicolons."""
+        texts = (sql for text in self.coerce(value) for sql in _decode(text))
+        return [statement for sql in texts for statement in map(str.strip, _split_in_any_dialect(sql)) if statement]
+
+    def estimate_splits(self, text: str) -> int:
+        """Count the semicolons too, after decoding."""
+        texts = _decode(text)
+        return _SPLITS_PER_DECODING * len(texts) + text.count(",") + "".join(texts).count(";")
+
+
+def _split_in_any_dialect(sql: str) -> list[str]:
+    """Split at each semicolon that may end a statement. A policy is checked before the database is known."""
+    if sql.startswith('["') or sql.endswith('"]'):  # a policy's glob for a JSON array
+        return re.split(r'"\s*+,\s*+"?|;', sql.strip('[]"'))
+    if len(sql) > CHARACTERS_MAX or _DIALECT_SYNTAX.search(sql):
+        return sql.split(";")
+    return _PORTABLE_STATEMENT.findall(sql)
+
 
 _TEXT: Final = Text()
+_DIALECT_SYNTAX: Final = re.compile(r"[\\$`#]|--|/\*")
+"""Matches the escapes, quotes and comments after which databases disagree on what is quoted."""
+_PORTABLE_STATEMENT: Final = re.compile(r"""(?:[^;'"]++|'[^']*+'|"[^"]*+"|['"])+""")
+_SPLITS_PER_DECODING: Final = 5
+"""Decoding a string takes as long as checking this many items."""

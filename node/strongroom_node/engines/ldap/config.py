@@ -18,6 +18,7 @@ from strongroom_node.engines.ldap.engine import (
 from strongroom_node.engines.ldap.records import CONFIG, Config
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.ldap import settings
 from strongroom_node.sdk.ldap.entries import normalize_dn
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -50,7 +51,7 @@ _ROTATED_PASSWORD_WORKS_MESSAGE: Final = (
 _ATTRIBUTE: Final = re.compile(r"[A-Za-z0-9.;_-]{1,256}")
 
 _SETTINGS_FIELDS: Final[dict[str, Field]] = {
-    "url": Text(settings.FIELDS["url"].description, common=True, ignores_null=True),
+    "url": CommaSeparatedText(settings.FIELDS["url"].description, common=True, ignores_null=True),
     "binddn": Text(
         "DN or user principal name of the account that the engine binds as to manage other accounts.",
         common=True,

@@ -17,6 +17,7 @@ from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NA
 from strongroom_node.engines.pki.x509.validity import ValidityRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.request import Request
 
 _INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
@@ -34,8 +35,8 @@ _LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * TOTAL_NAME_CHARACTERS_M
 """Limits of list fields. They exceed those of `evaluate_request`, to allow for JSON syntax, duplicates and blanks."""
 
 
-class _NameList(Text):
-    """A comma-separated list of names, which Vault declares as one string."""
+class _NameList(CommaSeparatedText):
+    """A comma-separated list of names, to which `max_items` applies."""
 
     __slots__ = ()
     is_comma_separated = True

@@ -17,6 +17,7 @@ from strongroom_node.engines.rabbitmq.engine import (
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.fields import Bool, Duration, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText, JSONObjectsText
 from strongroom_node.sdk.names.usernames import TemplateInvalid, UsernameTemplate
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path
@@ -173,13 +174,13 @@ PATHS = (
         "roles/{name}",
         fields={
             "name": Text("Name of the role."),
-            "tags": Text("Comma-separated tags of users."),
-            "vhosts": Text(
+            "tags": CommaSeparatedText("Comma-separated tags of users."),
+            "vhosts": JSONObjectsText(
                 'Permissions by virtual host, in JSON: {"/": {"configure": "", "write": ".*", "read": ".*"}}.',
                 max_length=PERMISSIONS_LENGTH_MAX,
                 syntax="json",
             ),
-            "vhost_topics": Text(
+            "vhost_topics": JSONObjectsText(
                 'Topic permissions by virtual host and exchange, in JSON: {"/": {"amq.topic": {"read": ".*"}}}.',
                 max_length=PERMISSIONS_LENGTH_MAX,
                 syntax="json",

@@ -19,6 +19,7 @@ from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, require_
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, FieldInvalid, Ignored, Int, KeyValue, Map, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, is_address_allowed
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -130,13 +131,15 @@ def _summarize_role(role: Role) -> dict[str, str]:
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role."),
     "key_type": Text("`ca` to sign keys, `otp` for one-time passwords.", required=True, choices=("ca", "otp")),
-    "default_user": Text("Default username. In a `ca` role, it must be among the allowed users.", common=True),
-    "allowed_users": Text(
+    "default_user": CommaSeparatedText(
+        "Default username. In a `ca` role, it must be among the allowed users.", common=True
+    ),
+    "allowed_users": CommaSeparatedText(
         "Allowed usernames, comma-separated; * for all. If empty, a `ca` role allows none.", common=True
     ),
     # one-time passwords
-    "cidr_list": Text("Allowed CIDR blocks of hosts in an `otp` role, comma-separated.", common=True),
-    "exclude_cidr_list": Text("CIDR blocks to exclude from cidr_list."),
+    "cidr_list": CommaSeparatedText("Allowed CIDR blocks of hosts in an `otp` role, comma-separated.", common=True),
+    "exclude_cidr_list": CommaSeparatedText("CIDR blocks to exclude from cidr_list."),
     "port": Int("SSH port to return in responses.", default=PORT_DEFAULT),
     # certificates
     "issuer_ref": Text(
@@ -153,7 +156,7 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "allowed_users_template": Bool("Whether `allowed_users` may contain identity templates."),
     "default_user_template": Bool("Whether `default_user` may contain identity templates."),
-    "allowed_domains": Text("Allowed domains of hosts, comma-separated; * for all."),
+    "allowed_domains": CommaSeparatedText("Allowed domains of hosts, comma-separated; * for all."),
     "allowed_domains_template": Bool("Whether `allowed_domains` may contain identity templates."),
     "allow_bare_domains": Bool("Whether host certificates may be issued for the bare domains in `allowed_domains`."),
     "allow_subdomains": Bool("Whether subdomains of the allowed domains are allowed."),
@@ -161,9 +164,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "key_id_format": Text(
         "Template for the key ID, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}."
     ),
-    "allowed_critical_options": Text("Allowed critical options, comma-separated; all if empty."),
+    "allowed_critical_options": CommaSeparatedText("Allowed critical options, comma-separated; all if empty."),
     "default_critical_options": KeyValue("Default critical options."),
-    "allowed_extensions": Text("Allowed extensions, comma-separated; * for all, none if empty."),
+    "allowed_extensions": CommaSeparatedText("Allowed extensions, comma-separated; * for all, none if empty."),
     "default_extensions": KeyValue(
         "Default extensions. A terminal needs `permit-pty`, with an empty value.", common=True
     ),

@@ -21,6 +21,7 @@ from strongroom_node.engines.ssh.issuer_store import DEFAULT_REFERENCE, Issuer, 
 from strongroom_node.engines.ssh.keypair import SubjectKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -237,7 +238,9 @@ def _select_extensions(engine: SSHEngine, request: Request, role: SigningRole, r
 _FIELDS: Final[dict[str, Field]] = {
     "role": Text("Name of the role.", values_from="roles"),
     "cert_type": Text("Certificate type: `user` or `host`.", default="user", choices=tuple(CERTIFICATE_TYPES)),
-    "valid_principals": Text("Usernames or host names that the certificate is valid for, comma-separated."),
+    "valid_principals": CommaSeparatedText(
+        "Usernames or host names that the certificate is valid for, comma-separated."
+    ),
     "ttl": Duration("TTL of the certificate. Default: the role's."),
     "key_id": Text("Key ID, if the role allows setting it."),
     "critical_options": KeyValue("Critical options. Default: the role's."),

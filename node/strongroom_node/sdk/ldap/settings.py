@@ -12,6 +12,7 @@ from strongroom_node.sdk.crypto.certificates import load_certificate, trust_cert
 from strongroom_node.sdk.deprecation import keep_released_names
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.request import Request
 
@@ -35,7 +36,7 @@ NO_GROUPS_FILTER: Final = "(!(objectClass=*))"
 USER_FILTER: Final = "({{.UserAttr}}={{.Username}})"
 
 FIELDS: Final[dict[str, Field]] = {
-    "url": Text(
+    "url": CommaSeparatedText(
         "URLs of the LDAP servers, tried in order: ldap://host:389,ldaps://other.", ignores_null=True, common=True
     ),
     "starttls": Bool("Use StartTLS on ldap:// connections.", label="StartTLS"),

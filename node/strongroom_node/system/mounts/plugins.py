@@ -20,6 +20,7 @@ from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.plugin_host.binary import PluginBinary
 from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, Ignored, StringList, Text, Unsupported
+from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
 from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -232,7 +233,7 @@ async def deregister_plugin(engine: "SystemEngine", request: Request) -> None:
 
 PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Type of the plugin."), "name": Text("Name of the plugin.")}
 _REGISTRATION_FIELDS: Final[dict[str, Field]] = {
-    "command": Text("Name of the binary in plugin_directory."),
+    "command": SpaceSeparatedText("Name of the binary in plugin_directory."),
     "sha256": Text("SHA-256 of the binary, in hexadecimal."),
     "sha_256": Text("Deprecated alias of sha256."),
     "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),

@@ -16,6 +16,7 @@ from strongroom_node.engines.identity.oidc.providers import find_provider
 from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OIDCProvider
 from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
+from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_plain_response
@@ -139,7 +140,7 @@ PATHS = (
             "client_id": Text("ID of the client.", required=True),
             "redirect_uri": Text("URI to which the user is redirected.", required=True),
             "response_type": Text("`code`.", required=True, choices=(CODE,)),
-            "scope": Text("`openid` and additional scopes, separated by spaces.", required=True),
+            "scope": SpaceSeparatedText("`openid` and additional scopes, separated by spaces.", required=True),
             "state": Text("Opaque value that is returned to the client."),
             "nonce": Text("Value for the nonce claim of the ID token."),
             "max_age": Int("Maximum number of seconds since the user authenticated."),

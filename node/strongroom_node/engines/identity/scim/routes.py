@@ -9,6 +9,7 @@ from strongroom_node.engines.identity.scim.documents import build_location
 from strongroom_node.identity.scim import Kind
 from strongroom_node.sdk.errors import CodedError, NotFound
 from strongroom_node.sdk.fields import Field, Int, Text
+from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach, declare_alias
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
@@ -17,16 +18,18 @@ from strongroom_node.sdk.response import Response
 _PASSWORD_FIELDS: Final = frozenset({"password", "urn:ietf:params:scim:schemas:core:2.0:user:password", "operations"})
 """The members of a request that can hold a user's password. Audit records omit them, even with `log_raw`."""
 
-_declare_expression = partial(Text, query=True, max_length=messages.EXPRESSION_CHARACTERS_MAX)
+_declare_attributes = partial(CommaSeparatedText, query=True, max_length=messages.EXPRESSION_CHARACTERS_MAX)
 _declare_path = partial(Path, reaches=Reach.OWN_OBJECTS, ui_hidden=True)
 
 _PROJECTION_FIELDS: Final[dict[str, Field]] = {
-    "attributes": _declare_expression("The attributes to return, separated by commas."),
-    "excludedAttributes": _declare_expression("The attributes to omit, separated by commas."),
+    "attributes": _declare_attributes("The attributes to return, separated by commas."),
+    "excludedAttributes": _declare_attributes("The attributes to omit, separated by commas."),
 }
 _QUERY_FIELDS: Final[dict[str, Field]] = {
     **_PROJECTION_FIELDS,
-    "filter": _declare_expression('A SCIM filter, such as `userName eq "ann"`.'),
+    "filter": Text(
+        'A SCIM filter, such as `userName eq "ann"`.', query=True, max_length=messages.EXPRESSION_CHARACTERS_MAX
+    ),
     "startIndex": Int("Position of the first result, from 1.", default=1, query=True),
     "count": Int("Maximum number of results; at most the default.", default=messages.PAGE_SIZE_MAX, query=True),
 }

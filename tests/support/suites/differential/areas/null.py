@@ -69,6 +69,7 @@ SAMPLES = (
     Sample("sys/mfa/validate", "mfa_payload", {}, REJECTED, {"mfa_request_id": "unknown"}),
 )
 TYPES_WITHOUT_SAMPLE = {
+    **dict.fromkeys(("CommaSeparatedText", "JSONObjectsText", "SpaceSeparatedText"), "it is converted like Text"),
     "ByteSize": "Only automated snapshots have such a field, and they need Vault Enterprise.",
     "_ArgumentList": "Only a plugin's registration has such fields. It replaces the whole entry, so null keeps no earlier value.",
 }
