@@ -30,6 +30,9 @@ _TRANSACTION_BYTES_MAX: Final = 16 << 20
 _PREFIX_BYTES_MAX: Final = 512
 """Longest prefix for splitting a listing, so that splitting terminates. Vault's keys share far shorter prefixes."""
 
+_DEFAULT_VARIABLES: Final = {"address": "CONSUL_HTTP_ADDR", "scheme": "CONSUL_HTTP_SSL", "token": "CONSUL_HTTP_TOKEN"}
+"""As in Vault, these apply only if the stanza lacks the setting. Otherwise a token could reach another Consul."""
+
 _REQUEST_TIMEOUT_SECONDS: Final = 300.0
 _INVALID_RESPONSE: Final = "the old storage: the response is not a valid Consul response"
 
@@ -51,8 +54,9 @@ def read_consul(
     settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner
 ) -> Generator[tuple[bytes, bytes], None, None]:
     """Yield the records, and then check that none has changed since the start. Raises TakeoverFailed."""
+    overridden = {variable for name, variable in _DEFAULT_VARIABLES.items() if settings.get(name)}
     try:
-        agent = create_consul_agent(settings, environ)
+        agent = create_consul_agent(settings, {name: environ[name] for name in environ.keys() - overridden})
     except ValueError as error:
         raise TakeoverFailed(f"the old storage: {error}") from error
     root = settings.get("path", "vault/").removeprefix("/").removesuffix("/") + "/"

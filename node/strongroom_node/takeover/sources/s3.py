@@ -16,12 +16,13 @@ from obstore.store import S3Store
 
 from strongroom_node.ha.object_stores.buckets import HEADER_VALUE
 from strongroom_node.ha.object_stores.cloud import RETRY_CONFIG, build_client_options, classify_error
+from strongroom_node.sdk.cloud.aws.partitions import build_service_host
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
-    from obstore.store import S3Config
+    from obstore.store import ClientConfig, S3Config, S3Credential
 
 _CONCURRENT_READS_MAX: Final = 64
 _BATCH_BYTES_MAX: Final = 16 << 20
@@ -35,6 +36,13 @@ _CREDENTIAL_NAMES: Final = {
     "secret_access_key": "secret_key",
     "session_token": "session_token",
 }
+_FIXED_CONFIG: Final = {
+    "request_payer": False,
+    "s3_express": False,
+    "server_side_encryption": "AES256",  # no read sends this, whereas `sse-c` would send the environment's key
+    "skip_signature": False,
+}
+"""obstore would take these options from environment variables that Vault ignores."""
 
 
 def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str]) -> "S3Config":
@@ -45,6 +53,8 @@ def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str])
     region = environ.get("AWS_REGION") or environ.get("AWS_DEFAULT_REGION") or settings.get("region") or "us-east-1"
     config: Any = {"bucket": str(bucket), "region": str(region)}
     if settings.get("access_key"):  # otherwise the client uses the environment, or the machine's role
+        if not settings.get("secret_key"):
+            raise TakeoverFailed('the old storage "s3" has an access_key but no secret_key')
         config |= {option: str(settings[name]) for option, name in _CREDENTIAL_NAMES.items() if settings.get(name)}
     if endpoint := str(environ.get("AWS_S3_ENDPOINT") or settings.get("endpoint") or ""):
         scheme, _, host = endpoint.rstrip("/").rpartition("://")
@@ -59,6 +69,30 @@ def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str])
     return config  # type: ignore[no-any-return]  # its keys are computed
 
 
+def create_client(config: "S3Config", prefix: str, options: "ClientConfig") -> S3Store:
+    """Create a client whose endpoint and keys the environment cannot change.
+
+    obstore fills each missing option from the environment, so the shell's session token would accompany the stanza's
+    keys, or its endpoint would receive them. A credential provider takes precedence over all variables.
+    """
+    endpoint = config.get("endpoint") or f"https://{build_service_host('s3', config['region'])}"
+    fixed_config: Any = {"virtual_hosted_style_request": False, **_FIXED_CONFIG, **config}
+    fixed_config |= {"endpoint": endpoint, "aws_endpoint_url_s3": endpoint}
+    keys: S3Credential = {
+        "access_key_id": fixed_config.pop("access_key_id", ""),
+        "secret_access_key": fixed_config.pop("secret_access_key", ""),
+        "token": fixed_config.pop("session_token", None),
+        "expires_at": None,
+    }
+    return S3Store(
+        prefix=prefix or None,
+        config=fixed_config,
+        client_options=options,
+        retry_config=RETRY_CONFIG,
+        credential_provider=keys.copy if keys["access_key_id"] else None,
+    )
+
+
 def _is_true(value: object) -> bool:
     return str(value).lower() in _TRUE_VALUES
 
@@ -69,16 +103,11 @@ def read_s3(
     """Yield the records, and then check that none has changed since it was listed. Raises TakeoverFailed."""
     config = build_client_config(settings, environ)
     prefix = str(settings.get("path") or "").strip("/")
-    options = build_client_options(config, environ)
+    options = build_client_options(config, {})  # the environment selects no endpoint here
     if ca_file := environ.get("AWS_CA_BUNDLE"):
         options["root_certificate"] = Path(ca_file).read_bytes()
     try:
-        client = S3Store(
-            prefix=prefix or None,
-            config=config,
-            client_options=options,
-            retry_config=RETRY_CONFIG,
-        )
+        client = create_client(config, prefix, options)
         first_listing = hashlib.sha256()
         for batch in _iter_batches(client):
             first_listing.update(_encode_versions(batch))
