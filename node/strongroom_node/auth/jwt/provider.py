@@ -28,9 +28,17 @@ _BASIC: Final = "client_secret_basic"
 _POST: Final = "client_secret_post"
 _PUBLIC: Final = "none"
 """The methods of client authentication (OpenID Connect Core 1.0, section 9)."""
+_BASIC_WITH_ID: Final = "client_secret_basic with client_id"
+"""For a provider that reads the secret only from the header, and `client_id` only from the body."""
 
 _INVALID_CLIENT: Final = "invalid_client"
+_CLIENT_ERRORS: Final = (_INVALID_CLIENT, "invalid_request", "unauthorized_client")
+"""The codes with which providers reject a client that authenticates in another way than they expect."""
 _ERROR_CODE: Final = re.compile(r"\w{1,40}", re.ASCII)
+
+
+class _ClientRejected(WebRequestFailed):
+    """The provider rejected a request without an OAuth error code."""
 
 
 class DiscoveryDocument(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,7 +90,7 @@ class ProviderClient:
     def __init__(self, config: Config) -> None:
         """Prepare the discovery URL and the TLS context, without sending a request."""
         self._config = config
-        self._device_auth_methods = [_POST, _BASIC]  # the one that the provider last accepted is first
+        self._device_auth_method = ""  # the one that the provider last accepted
         self._discovery_url = (
             config.oidc_discovery_url.rstrip("/") + DISCOVERY_PATH if config.oidc_discovery_url else ""
         )
@@ -164,18 +172,27 @@ class ProviderClient:
         """Send a request of the device flow, and return the response, which may be a document with `error`.
 
         Credentials go in the body if the provider supports that, because some providers read `client_id` only there.
-        A client may be registered for one method only, so the other is tried if the provider rejects the client.
+        If the provider rejects the client, the other methods are tried. A client may be registered for one method only,
+        and the list of supported ones is optional and describes only the token endpoint.
         """
         if self._config.oidc_public_device_client:
             return await self._post_form(url, form, _PUBLIC)
         supported = metadata.token_endpoint_auth_methods_supported
-        methods = [method for method in self._device_auth_methods if method in supported] or [_POST]
-        document = await self._post_form(url, form, methods[0])
-        if document.get("error") == _INVALID_CLIENT and len(methods) > 1:
-            document = await self._post_form(url, form, methods[1])
-            if document.get("error") != _INVALID_CLIENT:
-                self._device_auth_methods = methods[::-1]
-        return document
+        methods = [_POST, _BASIC, _BASIC_WITH_ID]
+        methods.sort(key=lambda method: (method != self._device_auth_method, method not in supported))
+        rejections: list[dict[str, Any]] = []
+        for method in methods:
+            try:
+                document = await self._post_form(url, form, method)
+            except _ClientRejected:
+                if method == methods[-1] and not rejections:
+                    raise
+                continue
+            if document.get("error") not in _CLIENT_ERRORS:
+                self._device_auth_method = method
+                return document
+            rejections.append(document)
+        return rejections[0]
 
     async def _post_form(self, url: str, form: dict[str, str], auth_method: str) -> dict[str, Any]:
         headers, body = self._encode_form(form, auth_method)
@@ -185,21 +202,26 @@ class ProviderClient:
         if is_throttling_status(response.status):
             return {"error": "slow_down"}  # any other code would make the client abandon the login
         # Providers differ in the status that they send with an error: Google's for a pending login is 428.
-        document = None if is_outage_status(response.status) else response.json()
+        is_rejected = response.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+        error_type = _ClientRejected if is_rejected else WebRequestFailed
+        try:
+            document = None if is_outage_status(response.status) else response.json()
+        except WebRequestFailed as error:
+            raise error_type(str(error)) from None
         if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
-            raise WebRequestFailed(f"the provider returned status {response.status}")
+            raise error_type(f"the provider returned status {response.status}")
         return document
 
     def _encode_form(self, form: dict[str, str], auth_method: str) -> tuple[dict[str, str], bytes]:
-        """Return the headers and the body of a form. It identifies the client only once, or Okta would reject it."""
+        """Return the headers and the body of a form. Okta rejects one that identifies the client twice."""
         config = self._config
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
-        if auth_method == _BASIC:
+        if auth_method in (_BASIC, _BASIC_WITH_ID):
             pair = ":".join(quote(text, safe="") for text in (config.oidc_client_id, config.oidc_client_secret))
             headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
-        elif auth_method == _POST:
+        if auth_method == _POST:
             form = form | {"client_id": config.oidc_client_id, "client_secret": config.oidc_client_secret}
-        else:
+        elif auth_method != _BASIC:
             form = form | {"client_id": config.oidc_client_id}
         return headers, urlencode(form).encode()
 

@@ -5,12 +5,15 @@ import base64
 import re
 from functools import partial
 from types import SimpleNamespace
+from urllib.parse import parse_qs
 
 import pytest
 
 from strongroom_node.auth.jwt import oidc, poll_limiter, state
-from strongroom_node.auth.jwt.provider import ProviderClient
+from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
+from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, TooManyRequests, UpstreamFailed
+from strongroom_node.sdk.web import WebResponse
 
 SERVER = "https://vault.example/v1/auth/oidc/oidc/callback"
 
@@ -88,6 +91,34 @@ async def test_device_login_finds_the_auth_method_that_its_client_is_registered_
     await mount.configure(provider)
     assert (await log_in_with_device(mount, provider)).alias == "ann@example.org"
     assert (provider.requests.count("/device"), provider.requests.count("/token")) == (1 + rejected_count, 1)
+
+
+@pytest.mark.parametrize("supported", [None, ("client_secret_basic",), ("client_secret_basic", "client_secret_post")])
+@pytest.mark.parametrize("expected", ["Authorization", "client_id client_secret", "Authorization client_id"])
+@pytest.mark.parametrize("rejection", [b'{"error":"invalid_request"}', b'{"error":"unauthorized_client"}', b"Denied"])
+async def test_device_flow_finds_where_the_provider_reads_the_client(monkeypatch, supported, expected, rejection):
+    attempts = []
+
+    async def respond(_method, url, *, headers, body, **_options):
+        attempts.append(url)
+        if {*headers, *parse_qs(body.decode())} & {"Authorization", "client_id", "client_secret"} != {
+            *expected.split()
+        }:
+            return WebResponse(400, {}, rejection)
+        if url == "token":
+            return WebResponse(400, {}, b'{"error":"authorization_pending"}')
+        return WebResponse(200, {}, b'{"device_code":"d","user_code":"u","verification_uri":"https://idp.test"}')
+
+    monkeypatch.setattr("strongroom_node.auth.jwt.provider.send_request", respond)
+    methods = {"token_endpoint_auth_methods_supported": supported} if supported else {}
+    metadata = DiscoveryDocument(issuer="", jwks_uri="", token_endpoint="token", **methods)
+    config = Config(oidc_client_id="id", oidc_client_secret="secret", state_key=b"")
+    client = ProviderClient(config)
+    assert (await client.authorize_device(metadata, "openid")).user_code == "u"
+    assert await client.poll_device(metadata, "d") == {"error": "authorization_pending"}
+    assert attempts.count("token") == 1
+    client_on_another_node = ProviderClient(config)
+    assert await client_on_another_node.poll_device(metadata, "d") == {"error": "authorization_pending"}
 
 
 async def test_public_device_client_sends_its_secret_only_in_browser_logins(oidc_mount, provider):
