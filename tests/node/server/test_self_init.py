@@ -3,6 +3,7 @@
 import asyncio
 import io
 import json
+import re
 from contextlib import asynccontextmanager
 
 import pytest
@@ -268,7 +269,35 @@ IN_TEAM = ' headers = { X-Vault-Namespace = "team/" }\n data ='
 )
 def test_diagnose_checks_the_parameters_of_built_in_paths_only(tmp_path, stanzas, is_found):
     (finding,) = diagnose_stanzas(write_config(tmp_path, stanzas))
-    assert (finding.status, "unknown parameter odd" in finding.text) == ("failure" if is_found else "success", is_found)
+    assert (finding.status, "unknown parameter odd" in finding.text) == ("warning" if is_found else "success", is_found)
+
+
+@pytest.mark.parametrize(
+    ("path", "harmless", "fatal"),
+    [
+        ("auth/a/role/r", "ttl max_ttl comment token_polic", "token_polici Token-TTL secret_id_bound_cidr Policies"),
+        ("auth/token/create", "url display_nam metadata", "tll tlt num_use renewible explicit_maxx_ttl"),
+        ("auth/jwt/role/r", "oidc_scope", "bound_claim bound_audience allowed_redirect_urls"),
+        ("pki/roles/r", "organisation", "alowed_domain enforce_hostname"),
+    ],
+)
+def test_unknown_parameter_is_fatal_only_if_it_resembles_a_restriction(tmp_path, path, harmless, fatal):
+    expected = dict.fromkeys(harmless.split(), "warning") | dict.fromkeys(fatal.split(), "failure")
+    stanzas = format_mount("sys/auth/a", "approle") + format_mount("sys/auth/jwt", "jwt")
+    stanzas += format_mount("sys/mounts/pki", "pki") + format_request(path, **dict.fromkeys(expected, 1))
+    findings = diagnose_stanzas(write_config(tmp_path, stanzas))
+    assert {re.search(r"unknown parameter (\S+);", each.text)[1]: each.status for each in findings} == expected
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("policies_field", ["token_policies", "acl"])
+async def test_other_unknown_parameter_is_logged_and_fatal_only_without_an_administrator(tmp_path, policies_field):
+    stanzas = APPROLE.replace("token_policies", policies_field) + ROLE_ID + SECRET_ID
+    stanzas += format_request("auth/a/role/app", ttl="1h")
+    stream = io.StringIO()
+    async with running_node(write_config(tmp_path, stanzas), stream=stream) as node:
+        assert (node.self_init_failure is None) == (policies_field == "token_policies")
+    assert "unknown parameter ttl" in stream.getvalue()
 
 
 def test_diagnose_only_warns_of_a_line_break_in_a_password_that_no_one_types(tmp_path):
