@@ -14,8 +14,7 @@ from strongroom_node.policy.permission import Permission
 from strongroom_node.policy.query import Query, decide, find_blocking_equivalent, matches_pattern
 from strongroom_node.policy.rules import Factor, PathRule, Policy, ResolvedRule
 from strongroom_node.policy.suggestion import format_rule, is_literal_pattern
-from strongroom_node.policy.template import IdentityContext, render_template, render_with_placeholders
-from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
+from strongroom_node.policy.template import IdentityContext, render_rules
 from strongroom_node.sdk.request import Operation
 
 
@@ -182,17 +181,13 @@ def _classify_rules(
 def _render_patterns(
     policies: Iterable[Policy], identity: IdentityContext | None
 ) -> Iterator[tuple[str, str | None, PathRule]]:
-    """Yield each rule with the pattern that `render_rules` gives it, or None if it is dropped."""
+    """Yield each rule with each pattern that `render_rules` gives it, or None if it is dropped."""
     for policy in policies:
         for rule in policy.rules:
-            pattern = render_template(rule.path, identity, PATH_METACHARACTERS)
-            if pattern is None and (rule.capabilities & capability.DENY or rule.has_conditions):
-                pattern = render_with_placeholders(rule.path, identity)
-                if pattern is not None and not rule.capabilities & capability.DENY:
-                    reason = "a value in the templated path contains a special character"
-                    yield policy.name, pattern, replace(rule, capabilities=capability.DENY, unenforced_reason=reason)
-                    continue
-            yield policy.name, pattern, rule
+            rendered, denials = render_rules([(policy.name, rule.path, rule)], identity)
+            yield from rendered + denials
+            if not (rendered or denials):
+                yield policy.name, None, rule
 
 
 def _suggest_rules(acl: ACL, query: Query, permission: Permission | None, expiries: Mapping[str, float]) -> str:

@@ -1,17 +1,21 @@
 """Identity templates in policy paths: `secret/data/{{identity.entity.id}}/*`."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from strongroom_node.policy.capability import DENY
 from strongroom_node.policy.denials import PLACEHOLDER
-from strongroom_node.policy.rules import ResolvedRule
+from strongroom_node.policy.rules import PathRule, ResolvedRule
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 
 _CONTEXT_BYTES: Final = 300
 """Estimated memory of one entity, alias or group context, with its ID and name."""
 _STRING_BYTES: Final = 70
 """Estimated memory overhead of one string in a metadata mapping."""
+_EMPTY_SEGMENTS: Final = re.compile(r"(?<![^/])/")
+"""Matches the extra slashes of a value such as Keycloak's `/eu/shop`. No request has an empty segment."""
 
 
 class TemplateInvalid(ValueError):
@@ -87,29 +91,40 @@ def render_rules(
     """Render templated rules for a caller. Return the rendered rules, and those that need a `WildcardDenial`.
 
     As in Vault, a rule with a missing value is dropped. If a value contains a special path character, a granting rule
-    is dropped, and a deny rule matches any segment in that position. A rule with a control group or MFA methods is
-    then treated as a deny rule, because a broader rule would otherwise grant the access without those conditions.
+    is dropped, and a deny rule matches any segment in that position as well as the path that it names. A rule with a
+    control group or MFA methods is then treated as a deny rule, because a broader rule would otherwise grant the access
+    without those conditions.
     """
     rendered: list[ResolvedRule] = []
     denials: list[ResolvedRule] = []
     for policy, text, rule in rules:
         if (path := render_template(text, identity, PATH_METACHARACTERS)) is not None:
             rendered.append((policy, path, rule))
-            continue
-        if rule.is_restriction and (pattern := render_with_placeholders(text, identity)) is not None:
-            denials.append((policy, pattern, rule))
+        elif rule.is_restriction and identity is not None and (path := render_template(text, identity)) is not None:
+            pattern = _render_with_placeholders(text, identity)
+            denial = rule if rule.capabilities & DENY else _replace_conditions(rule)
+            denials.append((policy, pattern, denial))
+            # A placeholder matches one segment, and unlike a condition it yields to the rules of other policies.
+            if path.count("/") > pattern.count("/") or rule.has_conditions:
+                rendered.append((policy, _EMPTY_SEGMENTS.sub("", path), denial))
     return rendered, denials
 
 
-def render_with_placeholders(path: str, identity: IdentityContext | None) -> str | None:
-    """Render a path, replacing each unsafe value with `PLACEHOLDER`. Return None if a value is missing."""
+def _replace_conditions(rule: PathRule) -> PathRule:
+    """Return the deny rule that replaces a rule with conditions. Like them, it applies whichever policy grants."""
+    reason = "a value in the templated path contains a special character"
+    return PathRule(
+        rule.path, DENY, expires_at=rule.expires_at, line=rule.line, unenforced_reason=reason, is_binding_denial=True
+    )
+
+
+def _render_with_placeholders(path: str, identity: IdentityContext) -> str:
+    """Render a path, replacing each unsafe value with `PLACEHOLDER`."""
     first, *chunks = path.split("{{")
     parts = [first]
     for fragment in chunks:
         selector, _, literal = fragment.partition("}}")
-        value = "" if identity is None else _resolve_selector(selector.strip(), identity)
-        if not value:
-            return None
+        value = _resolve_selector(selector.strip(), identity)
         parts += (PLACEHOLDER if any(character in value for character in PATH_METACHARACTERS) else value, literal)
     return "".join(parts)
 

@@ -107,6 +107,37 @@ def test_deny_with_an_unsafe_template_value_matches_any_segment(team):
     assert not is_denied(team, text, "kv/open/x")
 
 
+@pytest.mark.parametrize("restriction", ['capabilities = ["deny"]', 'capabilities = ["read"] mfa_methods = ["m"]'])
+@pytest.mark.parametrize(
+    ("pattern", "team", "denied", "allowed"),
+    [
+        (f"kv/{TEAM}/review", "eu/shop", "kv/eu/shop/review", "kv/eu/other/review"),
+        (f"kv/{TEAM}/review", "/eu/shop/", "kv/eu/shop/review", "kv/eu/shop/reviews"),
+        (f"kv{TEAM}/review", "/eu/shop", "kv/eu/shop/review", "kv/eu/shop"),
+        (f"{TEAM}/review", "/kv/shop", "kv/shop/review", "kv/eu/review"),
+        (f"kv/{TEAM}", "eu/c++/a*b", "kv/eu/c++/a*b", "kv/eu/c/ab"),
+        (f"kv/{TEAM}/review", "eu/+", "kv/eu/+/review", "kv/us/+/review"),
+        (f"kv/{TEAM}/*", "eu/shop", "kv/eu/shop/a/b", "kv/eu"),
+        (f"kv/eu/+/a-{TEAM}/{TEAM}*", "b/c", "kv/eu/x/a-b/c/b/cd", "kv/eu/x/a-b"),
+    ],
+)
+def test_restriction_applies_to_the_path_that_a_value_with_a_slash_names(restriction, pattern, team, denied, allowed):
+    text = f'path "{pattern}" {{ {restriction} }} path "kv/eu/s*" {{ capabilities = ["read"] }}'
+    assert is_denied(team, text, denied)
+    assert not is_denied(team, text, allowed)
+
+
+@pytest.mark.parametrize("team", ["shop", "eu/shop", "ann+x", "a*b"])
+def test_specific_grant_of_another_policy_does_not_lift_a_templated_condition(team):
+    policies = [
+        parse_policy("mfa", f'path "kv/{TEAM}/*" {{ capabilities = ["read"] mfa_methods = ["m"] expiration = 100 }}'),
+        parse_policy("db", f'path "kv/{team}/db" {{ capabilities = ["read"] }}'),
+    ]
+    caller = IdentityContext("e", "ann", metadata={"team": team})
+    acls = [compile_policies(policies, now, caller) for now in (99.0, 100.0)]
+    assert [acl.check(Operation.READ, f"kv/{team}/db").allowed for acl in acls] == [False, True]
+
+
 def test_deny_with_a_missing_template_value_is_skipped():
     assert not is_denied(None, f'path "kv/{TEAM}/*" {{ capabilities = ["deny"] }}', "kv/red/one")
 
