@@ -3,12 +3,14 @@
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 from strongroom_node.core.mounts.plugins import get_storage_prefix
 from strongroom_node.handback.items import HandbackItem, HandbackSection
 from strongroom_node.handback.source import SnapshotRecords
 from strongroom_node.handback.target import VaultStore
+from strongroom_node.identity import keys
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.namespaces.store import NamespaceStore
 from strongroom_node.sdk.mount import Mount
@@ -57,6 +59,8 @@ class Handback:
     scratch: ScratchDirectory
     namespaces: "dict[str, HandbackNamespace]" = field(default_factory=dict)
     """The namespaces that return, by ID, each before its children."""
+    renamed_paths: dict[str, str] = field(default_factory=dict)
+    """The new API path of each entity or group whose name conflicts in the target, by its old one."""
 
     @property
     def product(self) -> str:
@@ -82,6 +86,16 @@ class HandbackNamespace(HandbackSection):
         self.mounts: dict[str, HandbackMount] = {}
         """The mounts by path, including the omitted ones."""
         self.mounts_by_accessor: dict[str, HandbackMount] = {}
+        self.renamed_alias_accessors: set[str] = set()
+        """The auth mounts in which an alias gets another name."""
+
+    @cached_property
+    def has_new_ids(self) -> bool:
+        """Return whether any identity ID gets the namespace's suffix. Those from OpenBao have it already."""
+        suffix = self.namespace.suffix
+        prefixes = (keys.ENTITY, keys.GROUP, keys.ALIAS, keys.GROUP_ALIAS) if suffix else ()
+        records = (record for prefix in prefixes for record in self.scan(f"identity/{prefix}", include_processed=True))
+        return any(not record.name.endswith(suffix) for record in records)
 
     def list_ancestors(self) -> "list[HandbackNamespace]":
         """List the namespaces above this one, starting with the root."""

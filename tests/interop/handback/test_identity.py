@@ -249,3 +249,48 @@ def test_namespace_keeps_its_groups_and_mfa_and_a_guest_that_it_denied_is_blocke
     assert auth["entity_id"].startswith(f"{ann}.")
     assert sorted(auth["identity_policies"]) == ["no-payroll", "team"]
     assert_blocked(server, log_in_user(server, "guests", "guest"))
+
+
+def format_rules(capability, *paths, constraint=""):
+    return "".join(f'path "{path}" {{\ncapabilities = ["{capability}"]\n{constraint}\n}}\n' for path in paths)
+
+
+@estate(targets=("openbao",), strongroom_only=True)
+def rules_with_ids(source):
+    source.post("sys/namespaces/ids")
+    api = source.with_token(source.token, "ids/")
+    ann = create_person(api, enable_userpass(api, "users", "ann"), "ann", name="ann", policies=["staff"])
+    admins = create(api, "group", name="admins")
+    api.post("sys/mounts/kv", type="kv")
+    barred = []
+    for name, folder in (("Shop team", "hr"), ("shop.test", "pay")):
+        group_id = create(api, "group", name=name, metadata={"barred": folder}, member_entity_ids=[ann])
+        barred.append(f"kv/{{{{identity.groups.ids.{group_id}.metadata.barred}}}}/*")
+    for folder in ("hr", "pay", "open", ann):
+        api.post(f"kv/{folder}/a", value="x")
+    text = format_rules("read", "kv/*", "home/{{identity.entity.id}}/*") + format_rules("update", "identity/group/id/*")
+    text += format_rules("deny", f"identity/group/id/{admins}", f"kv/{ann}/*", *barred)
+    text += format_rules("update", "identity/group", constraint=f'denied_parameters = {{ id = ["{admins}"] }}')
+    api.post("sys/policies/acl/staff", policy=text)
+    text = format_rules("update", "ids/identity/*") + format_rules("deny", f"ids/identity/group/id/{admins}")
+    source.post("sys/policies/acl/ids-parent", policy=text)
+    return ann
+
+
+def test_rules_that_name_an_id_still_restrict_in_a_namespace(server, rules_with_ids):
+    api = server.with_token(server.token, "ids/")
+    ann = server.with_token(log_in_user(api, "users", "ann")["client_token"], "ids/")
+    parent = server.with_token(
+        server.post("auth/token/create", policies=["ids-parent"])["auth"]["client_token"], "ids/"
+    )
+    admins, team = (api.get(f"identity/group/name/{name}")["id"] for name in ("admins", "Shop%20team"))
+    reads = [ann.status("GET", f"kv/{folder}/a") for folder in ("open", "hr", "pay", rules_with_ids)]
+    assert reads == [200, 403, 403, 403]
+    for group_id, status in ((admins, 403), (team, 200)):
+        assert ann.status("POST", f"identity/group/id/{group_id}") == status
+        assert ann.status("POST", "identity/group", id=group_id) == status
+        assert parent.status("POST", f"identity/group/id/{group_id}") == status
+    # The suffix alone would not do: OpenBao skips a rule whose template has it.
+    template = f"kv/{{{{identity.groups.ids.{team}.metadata.barred}}}}/*"
+    api.post("sys/policies/acl/staff", policy=format_rules("read", "kv/*") + format_rules("deny", template))
+    assert ann.status("GET", "kv/hr/a") == 200

@@ -3,6 +3,7 @@
 from typing import Final
 
 from strongroom_node.handback.context import Handback, HandbackNamespace
+from strongroom_node.handback.converters.identity.references import qualify_ids
 from strongroom_node.handback.layout import Layout
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import QuotaConfig
@@ -44,5 +45,7 @@ def _split_path(handback: Handback, path: str) -> dict[str, str]:
         return location
     for mount in namespace.mounts.values():
         if path.startswith(mount.path) and not mount.omission:
-            return location | {"mount_path": mount.entry.path, "path_suffix": path.removeprefix(mount.path)}
+            suffix = path.removeprefix(mount.path)
+            suffix = qualify_ids(namespace, suffix) if mount.entry.path == "identity/" else suffix
+            return location | {"mount_path": mount.entry.path, "path_suffix": suffix}
     raise Obsolete

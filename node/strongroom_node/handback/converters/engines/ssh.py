@@ -16,6 +16,7 @@ from strongroom_node.engines.ssh.issuer_store import (
 from strongroom_node.engines.ssh.keypair import encode_private_key
 from strongroom_node.engines.ssh.otp import OTP_PREFIX, OTPRecord
 from strongroom_node.handback.context import HandbackConverter, HandbackMount, VaultSecret
+from strongroom_node.handback.converters.identity.references import rewrite_role_templates
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.lease_index.lease import Lease
@@ -63,9 +64,10 @@ def convert(mount: HandbackMount) -> None:
         with mount.item(f"roles/{record.name}", "roles") as item:
             role = item.check(ROLES.decode(item.read(record)))
             if isinstance(role, OTPRole):
-                item.put(f"roles/{record.name}", _OTP_ROLE.encode(role) | version | {"key_type": "otp"})
+                fields = _OTP_ROLE.encode(role) | {"key_type": "otp"}
             else:
-                item.put(f"roles/{record.name}", _encode_signing_role(mount, item, role) | version)
+                fields = _encode_signing_role(mount, item, role)
+            item.put(f"roles/{record.name}", rewrite_role_templates(mount.namespace, item, fields) | version)
     if record := mount.get(ZERO_ADDRESS_ROLES.prefix):
         with mount.item("config/zeroaddress") as item:
             _convert_zero_address_roles(mount, item, msgspec.msgpack.decode(item.read(record), type=list[str]))

@@ -98,4 +98,6 @@ def select_policies(policies: tuple[str, ...], as_given: tuple[str, ...]) -> lis
 def report_new_ids(mount: HandbackMount, path: str, identity_id: str) -> None:
     """Report once for `path` that OpenBao changes the IDs of a namespace, if it changes this one."""
     if qualify_id(mount.namespace, identity_id) != identity_id:
-        mount.report_change(path, f"IDs get the suffix {mount.namespace.namespace.suffix}, also in policy templates")
+        mount.report_change(
+            path, f"IDs get the suffix {mount.namespace.namespace.suffix}, also in tokens and certificates"
+        )

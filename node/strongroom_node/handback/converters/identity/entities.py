@@ -11,7 +11,7 @@ from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.converters.identity import buckets, mfa
 from strongroom_node.handback.converters.identity.ldap_aliases import derive_alias_name
 from strongroom_node.handback.converters.identity.mfa_messages import SecretMessage
-from strongroom_node.handback.converters.identity.names import NameClaims, qualify_id
+from strongroom_node.handback.converters.identity.names import NameClaims, qualify_id, replace_conflicting_name
 from strongroom_node.handback.go_values import to_protobuf_time
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity import keys
@@ -82,6 +82,7 @@ def _rename_alias(namespace: HandbackNamespace, alias: Alias) -> Alias:
     if not name or name == alias.name:
         return alias
     mount.report_change("login", f"its aliases are renamed to what {namespace.handback.product} calls their users")
+    namespace.renamed_alias_accessors.add(alias.mount_accessor)
     return replace(alias, name=name)
 
 
@@ -95,7 +96,11 @@ def _resolve_conflicts(mount: HandbackMount, entity: Entity, claims: NameClaims,
     conflict = "its name" if has_name_conflict else "an alias"
     reason = f"{mount.handback.product} cannot tell {conflict} from another entity's, so it returns disabled"
     mount.omit(f"entity/id/{entity.id}", reason)
-    name = f"omitted-{entity.id}" if has_name_conflict else entity.name
+    name = (
+        replace_conflicting_name(mount.namespace, "entity", entity.name, entity.id)
+        if has_name_conflict
+        else entity.name
+    )
     return replace(entity, name=name, aliases=aliases, disabled=True)
 
 

@@ -8,7 +8,12 @@ from msgspec.structs import replace
 
 from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.converters.identity import buckets, mfa
-from strongroom_node.handback.converters.identity.names import NameClaims, open_identity_store, qualify_id
+from strongroom_node.handback.converters.identity.names import (
+    NameClaims,
+    open_identity_store,
+    qualify_id,
+    replace_conflicting_name,
+)
 from strongroom_node.handback.go_values import to_protobuf_time
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity import groups, keys
@@ -72,7 +77,7 @@ def _resolve_conflicts(mount: HandbackMount, group: Group, claims: NameClaims) -
     product = mount.handback.product
     if ("", group.name, group.id) in claims.rivals:  # a policy template may deny by the group's name
         mfa.block_logins(mount.namespace, "group", group.id, f"{product} cannot tell its name from another group's")
-        group = replace(group, name=f"omitted-{group.id}")
+        group = replace(group, name=replace_conflicting_name(mount.namespace, "group", group.name, group.id))
     alias = group.alias
     if alias is not None and (holder_id := claims.rivals.get((alias.mount_accessor, alias.name, group.id))):
         for group_id in (group.id, holder_id):

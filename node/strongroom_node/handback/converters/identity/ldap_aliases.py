@@ -50,6 +50,7 @@ def check_aliases(mount: HandbackMount, item: HandbackItem, settings: Settings) 
             problem = f"{mount.handback.product} has another name for the alias of the entity {entity.id}"
             if _may_restrict(store, entity):
                 raise Omitted(f"{problem}, whose restrictions a login would escape: rename such aliases there first")
+            mount.namespace.renamed_alias_accessors.add(alias.mount_accessor)
             mount.report_change("login", "some users get a new entity, because the target names aliases differently")
     if settings.upndomain and not settings.username_as_alias and settings.userattr.lower() == "samaccountname":
         item.report_change("a user whose principal name does not start with their sAMAccountName gets a new entity")

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.converters.identity import mfa_messages as messages
 from strongroom_node.handback.converters.identity.names import open_identity_store, qualify_id
+from strongroom_node.handback.converters.identity.references import select_groups_by_name
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import (
@@ -108,7 +109,7 @@ def _encode_method(namespace: HandbackNamespace, method: MFAMethod) -> bytes:
             type=method.type,
             name=method.name,
             id=method.id,
-            username_format=getattr(settings, "username_format", ""),
+            username_format=select_groups_by_name(namespace, getattr(settings, "username_format", "")),
             namespace_id=namespace.namespace.id,
             **{method.type: config},
         )

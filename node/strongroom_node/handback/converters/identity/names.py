@@ -15,6 +15,14 @@ def qualify_id(namespace: HandbackNamespace, identity_id: str) -> str:
     return identity_id if identity_id.endswith(suffix) else identity_id + suffix
 
 
+def replace_conflicting_name(namespace: HandbackNamespace, kind: str, name: str, identity_id: str) -> str:
+    """Return a unique name for an `entity` or a `group`, and record it for the policies that name the old one."""
+    prefix = f"{namespace.path}identity/{kind}/name/"
+    new_name = f"omitted-{identity_id}"
+    namespace.handback.renamed_paths[prefix + name] = prefix + new_name
+    return new_name
+
+
 def lowercase_as_go(name: str) -> str:
     """Lowercase a name as the target does to compare it. Unlike ours, its mapping turns the Kelvin sign into `k`."""
     return name.lower() if name.isascii() else "".join([character.lower()[0] for character in name])

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.converters.policies import second_paths
 from strongroom_node.handback.converters.policies.listing import iter_listing_denials
+from strongroom_node.handback.converters.policies.renames import follow_renames, iter_lost_references
 from strongroom_node.handback.converters.policies.rules import (
     deny,
     format_rule,
@@ -39,7 +40,7 @@ class _PolicyContext:
     """What the policies of one namespace are compared with. Paths are relative to that namespace."""
 
     def __init__(self, namespace: HandbackNamespace) -> None:
-        self._namespace = namespace
+        self.namespace = namespace
         self.now = namespace.handback.now
         self.product = namespace.handback.product
 
@@ -47,15 +48,15 @@ class _PolicyContext:
     def grants(self) -> dict[str, int]:
         """Return the capabilities that the policies other than `default` grant in this namespace, by pattern."""
         grants: dict[str, int] = {}
-        own_path = self._namespace.path
-        for namespace in self._namespace.handback.namespaces.values():
+        own_path = self.namespace.path
+        for namespace in self.namespace.handback.namespaces.values():
             if not (namespace.path.startswith(own_path) or own_path.startswith(namespace.path)):
                 continue
             for record in namespace.scan(_ACL_PREFIX, include_processed=True):
                 rules = (
                     () if record.name == "default" else parse_policy(record.name, unpack(record.peek())["text"]).rules
                 )
-                for rule in rules:
+                for rule in follow_renames(namespace, rules):
                     path = namespace.path + rule.path
                     if path.startswith(own_path) and not rule.capabilities & capability.DENY:
                         pattern = path.removeprefix(own_path)
@@ -70,7 +71,7 @@ class _PolicyContext:
     @cached_property
     def routes(self) -> list[Query]:
         """Return the routes that the target has beyond Vault's, with their equivalent requests."""
-        own = self._namespace
+        own = self.namespace
         if not own.handback.is_openbao:
             return []
         mounts = [
@@ -131,8 +132,18 @@ def _has_name_template(rule: PathRule) -> bool:
     return _NAME_TEMPLATE.search(rule.path) is not None and not is_own_entity
 
 
+def _rename_unexpired_rules(context: _PolicyContext, item: HandbackItem, policy: Policy) -> list[PathRule]:
+    rules = [rule for rule in policy.rules if not 0 < rule.expires_at <= context.now]
+    for name, reason in iter_lost_references(context.namespace, rules):
+        item.omit_restriction(name, reason)
+    renamed = follow_renames(context.namespace, rules)
+    if renamed != rules:
+        item.report_change("its rules follow the new identity IDs and names: do not write its old text again")
+    return renamed
+
+
 def _rewrite_policy(context: _PolicyContext, item: HandbackItem, policy: Policy, expires_at: float) -> str:
-    current = [rule for rule in policy.rules if not 0 < rule.expires_at <= context.now]
+    current = _rename_unexpired_rules(context, item, policy)
     rules = []
     for rule in current:
         restricted, reason = restrict_rule(rule, context.product, expires_at)

@@ -7,6 +7,7 @@ from strongroom_node.engines.pki.engine import ROLES
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.converters.engines.missing_fields import require_defaults
+from strongroom_node.handback.converters.identity.references import rewrite_role_templates
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.takeover.errors import Omitted
@@ -36,7 +37,7 @@ def convert_roles(mount: HandbackMount) -> None:
                 require_defaults(mount, role, "serial_number_source")
             else:
                 _check_for_vault(mount, item, role)
-            item.put(f"role/{record.name}", _encode_role(role))
+            item.put(f"role/{record.name}", rewrite_role_templates(mount.namespace, item, _encode_role(role)))
 
 
 def _check_for_vault(mount: HandbackMount, item: HandbackItem, role: Role) -> None:
