@@ -54,11 +54,6 @@ class Output(asyncio.Transport):
     def close(self) -> None:
         """Ignore aiohttp's close, which would not linger."""
 
-    def resume_reading(self) -> None:
-        """Ignore aiohttp's flow control: it receives input only on demand."""
-
-    pause_reading = resume_reading
-
     def pause(self, body: bytes = b"") -> None:
         """Record that the client is not reading, while this connection retains `body`."""
         self.is_paused = True

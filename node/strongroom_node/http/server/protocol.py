@@ -14,9 +14,6 @@ from strongroom_node.http.wire.request_line import MALFORMED
 _NEVER_SECONDS: Final = 1e8
 """The listener closes idle connections itself. To aiohttp, a keep-alive timeout of 0 means immediately."""
 
-_READ_BUFFER_BYTES: Final = 1 << 26
-"""Far above a connection's read-ahead, so that the parser never pauses and retains bytes of the next request."""
-
 
 class APIProtocol(web.RequestHandler):
     """Implements `RequestParser`."""
@@ -33,7 +30,6 @@ class APIProtocol(web.RequestHandler):
             max_field_size=head_bytes_max,
             max_headers=HEADERS_MAX,
             max_line_size=head_bytes_max,
-            read_bufsize=_READ_BUFFER_BYTES,
             tcp_keepalive=False,
         )
         self.connection = connection
@@ -59,6 +55,12 @@ class APIProtocol(web.RequestHandler):
         """Respond with an error. The parser must be unused."""
         self._error = error.with_traceback(None)
         self.data_received(b"\0")  # no request starts like this, so aiohttp calls `handle_error`
+
+    def pause_reading(self) -> None:
+        """Do nothing: input arrives only on demand, and a paused parser would retain part of it."""
+
+    def resume_reading(self, resume_parser: bool = True) -> None:
+        """Do nothing, because reading never pauses."""
 
     async def start(self) -> None:
         """Handle the connection's requests."""
