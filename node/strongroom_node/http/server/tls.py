@@ -2,7 +2,7 @@
 
 import ssl
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Final
 
 from cryptography import x509
 
@@ -43,12 +43,6 @@ class ServerContext(ssl.SSLContext):
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
 
     sslobject_class = HalfClosableSession
-
-    def wrap_bio(self, incoming: ssl.MemoryBIO, *args: Any, **kwargs: Any) -> ssl.SSLObject:
-        """Create a connection's session, which needs access to its input."""
-        session = cast("HalfClosableSession", super().wrap_bio(incoming, *args, **kwargs))
-        session.incoming = incoming
-        return session
 
 
 def create_tls_context(settings: TLSSettings) -> ServerContext:

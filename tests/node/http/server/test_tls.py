@@ -135,9 +135,9 @@ async def test_client_that_attempts_tls_session_resumption_is_served_until_its_c
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("sends_fin", [False, True])
+@pytest.mark.parametrize("close", ["close_notify", "close_notify and FIN", "FIN"])
 @pytest.mark.parametrize("path", ["/v1/sys/health", "/v1/a"])
-async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path, ca, path, sends_fin):
+async def test_request_sent_together_with_a_half_close_gets_a_response(tmp_path, ca, path, close):
     """Once the listener has processed `close_notify`, TLS accepts no more writes."""
     write_certificate(ca.issue_cert("localhost"), tmp_path)
     context = ssl.create_default_context()
@@ -154,10 +154,11 @@ async def test_request_sent_together_with_close_notify_gets_a_response(tmp_path,
                 client.send(sent.read())
                 received.write(await client.reader.read(1 << 16))
         tls.write(message("GET", path))
-        with pytest.raises(ssl.SSLWantReadError):
-            tls.unwrap()
+        if "close_notify" in close:
+            with pytest.raises(ssl.SSLWantReadError):
+                tls.unwrap()
         client.send(sent.read())
-        if sends_fin:
+        if "FIN" in close:
             client.writer.write_eof()
         received.write(await client.rest())
         await node.until(lambda: not node.listener.connections)
