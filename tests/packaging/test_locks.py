@@ -9,7 +9,8 @@ import pytest
 pytestmark = pytest.mark.integration
 
 PROJECT = Path(__file__).resolve().parents[2]
-LOCKS = tuple(f"requirements/{name}.lock" for name in ("build", "run", "image", "dev", "openbao"))
+EXPORTS = tuple(f"requirements/{name}.lock" for name in ("build", "run", "image", "dev", "openbao"))
+LOCKS = (*EXPORTS, "requirements/conformance.lock")
 PUBLIC = {"pypi.org", "files.pythonhosted.org"}
 
 
@@ -29,7 +30,7 @@ def uv_lock() -> dict[str, str]:
 
 def test_requirements_lock_files_agree_with_uv_lock() -> None:
     assert requirements("requirements/dev.lock") == uv_lock()
-    for name in LOCKS:
+    for name in EXPORTS:
         assert requirements(name).items() <= uv_lock().items()
 
 

@@ -30,7 +30,6 @@ _given: set[int] = set()  # ports are often bound much later than they are chose
 # The command in the directory of the running interpreter, so that no activated environment is needed.
 BINARY = Path(os.environ.get("STRONGROOM_TEST_BINARY") or Path(sys.executable).with_name("strongroom")).absolute()
 DEV_ARGUMENTS = f"server -dev -dev-root-token-id={ROOT_TOKEN} -dev-listen-address=127.0.0.1:{{port}}"
-DEV_COMMAND = f"{BINARY} {DEV_ARGUMENTS}"
 PRODUCTION_CONFIGURATION = """
 storage "raft" {{
   path    = "{data}"

@@ -1,4 +1,4 @@
-"""A real OpenLDAP server on loopback, with the users and groups of the conformance recordings and some more."""
+"""A real OpenLDAP server on loopback, with the users and groups of the conformance scenarios and some more."""
 
 import socket
 import subprocess
@@ -68,7 +68,7 @@ class Directory:
 
 
 def tree() -> str:
-    """Build the entries of the recordings' `helpers/slapd.sh`, and our own below `ou=more`."""
+    """Build the entries of the conformance scenarios, and those of other tests below `ou=more`."""
     parts = [ROOT, *(FOLDER.format(name, BASE) for name in ("people", "groups", "svc", "dynamic", "more", "managed"))]
     more, service = f"ou=more,{BASE}", f"ou=svc,{BASE}"
     parts += [_person(name, PEOPLE, uid=".uid", more=f"mail: {name}@example.org\n") for name in ("ann", "bob", "eve")]

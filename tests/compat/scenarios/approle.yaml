@@ -1,0 +1,185 @@
+# hvac: client.auth.approle.*
+ignore: [data.token_strictly_bind_ip, auth.mfa_requirement]
+scenarios:
+  - name: role-create-read-list-delete
+    steps:
+      - POST sys/auth/ar1: {type: approle}
+      - {do: LIST auth/ar1/role, texts: exact}
+      - {do: GET auth/ar1/role/web, texts: exact}
+      - POST auth/ar1/role/web: {token_policies: [dev, ops], token_ttl: 20m, token_max_ttl: 30m}
+      - GET auth/ar1/role/web
+      - POST auth/ar1/role/bare: {}
+      - {do: GET auth/ar1/role/bare, note: defaults}
+      - LIST auth/ar1/role
+      - DELETE auth/ar1/role/web
+      - {do: GET auth/ar1/role/web, texts: exact}
+      - {do: DELETE auth/ar1/role/web}
+  - name: role-id-read-and-set
+    steps:
+      - POST sys/auth/ar3: {type: approle}
+      - POST auth/ar3/role/web: {}
+      - {do: GET auth/ar3/role/web/role-id, save: {rid: data.role_id}}
+      - POST auth/ar3/role/web/role-id: {role_id: my-own-id}
+      - GET auth/ar3/role/web/role-id
+      - {do: POST auth/ar3/role/web/secret-id, body: {}, save: {sid: data.secret_id}, setup: true}
+      - {do: POST auth/ar3/login, body: {role_id: my-own-id, secret_id: "${sid}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar3/login, body: {role_id: "${rid}", secret_id: "${sid}"}, as: none, note: the old id no longer works}
+      - POST auth/ar3/role/two: {role_id: second-id}
+      - GET auth/ar3/role/two/role-id
+      - {do: POST auth/ar3/role/two/role-id, body: {role_id: my-own-id}, note: taken}
+      - {do: POST auth/ar3/role/two/role-id, body: {}, texts: exact}
+      - {do: GET auth/ar3/role/none/role-id}
+      - {do: POST auth/ar3/role/none/role-id, body: {role_id: x}}
+  - name: login-response
+    steps:
+      - POST sys/auth/ar4: {type: approle}
+      - POST auth/ar4/role/web: {token_policies: [dev], token_ttl: 20m, token_max_ttl: 30m}
+      - {do: GET auth/ar4/role/web/role-id, save: {rid: data.role_id}}
+      - {do: POST auth/ar4/role/web/secret-id, body: {metadata: '{"host":"h1","team":"core"}'}, save: {sid: data.secret_id, acc: data.secret_id_accessor}}
+      - {do: POST auth/ar4/login, body: {role_id: "${rid}", secret_id: "${sid}"}, as: none, save: {t: auth.client_token}}
+      - {do: GET auth/token/lookup-self, as: t, ignore: [data.ttl, data.creation_time, data.accessor, data.id]}
+      - {do: POST auth/token/renew-self, body: {increment: 10h}, as: t, only: [warnings, auth.token_policies, auth.metadata], anytext: [warnings.0], note: bounded by token_max_ttl with a warning}
+  - name: login-errors
+    steps:
+      - POST sys/auth/ar5: {type: approle}
+      - POST auth/ar5/role/web: {}
+      - {do: GET auth/ar5/role/web/role-id, save: {rid: data.role_id}, setup: true}
+      - {do: POST auth/ar5/role/web/secret-id, body: {}, save: {sid: data.secret_id}, setup: true}
+      - {do: POST auth/ar5/login, body: {role_id: nope, secret_id: "${sid}"}, as: none, texts: exact}
+      - {do: POST auth/ar5/login, body: {role_id: "${rid}", secret_id: nope}, as: none, texts: exact}
+      - {do: POST auth/ar5/login, body: {role_id: "${rid}"}, as: none, texts: exact}
+      - {do: POST auth/ar5/login, body: {secret_id: "${sid}"}, as: none, texts: exact}
+      - {do: POST auth/ar5/login, body: {}, as: none}
+      - {do: POST auth/ar5/login, body: {role_id: "${rid}", secret_id: "${sid}"}, as: none, only: [auth.metadata, auth.policies]}
+      - DELETE auth/ar5/role/web
+      - {do: POST auth/ar5/login, body: {role_id: "${rid}", secret_id: "${sid}"}, as: none}
+  - name: secret-id-num-uses
+    steps:
+      - POST sys/auth/ar7: {type: approle}
+      - POST auth/ar7/role/web: {role_id: ar7, secret_id_num_uses: 2}
+      - {do: POST auth/ar7/role/web/secret-id, body: {}, save: {sid: data.secret_id}}
+      - {do: POST auth/ar7/role/web/secret-id/lookup, body: {secret_id: "${sid}"}}
+      - {do: POST auth/ar7/login, body: {role_id: ar7, secret_id: "${sid}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar7/role/web/secret-id/lookup, body: {secret_id: "${sid}"}, only: [data.secret_id_num_uses]}
+      - {do: POST auth/ar7/login, body: {role_id: ar7, secret_id: "${sid}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar7/login, body: {role_id: ar7, secret_id: "${sid}"}, as: none, texts: exact, note: used up}
+      - {do: POST auth/ar7/role/web/secret-id/lookup, body: {secret_id: "${sid}"}, also: [204]}
+      - {do: POST auth/ar7/role/web/secret-id, body: {num_uses: 1, ttl: 90}, save: {one: data.secret_id}, note: the request's own limits}
+      - {do: POST auth/ar7/login, body: {role_id: ar7, secret_id: "${one}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar7/login, body: {role_id: ar7, secret_id: "${one}"}, as: none}
+  - name: secret-id-ttl-expires
+    steps:
+      - POST sys/auth/ar8: {type: approle}
+      - POST auth/ar8/role/web: {role_id: ar8, secret_id_ttl: 2s}
+      - {do: POST auth/ar8/role/web/secret-id, body: {}, save: {sid: data.secret_id}}
+      - {do: POST auth/ar8/login, body: {role_id: ar8, secret_id: "${sid}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar8/login, body: {role_id: ar8, secret_id: "${sid}"}, as: none, wait: 3, also: [400], status_only: true, note: "OpenBao takes an expired one until the next tidy; rejecting at once is right too"}
+      - {do: POST auth/ar8/tidy/secret-id, status_only: true}
+      - {do: POST auth/ar8/login, body: {role_id: ar8, secret_id: "${sid}"}, as: none, wait: 2}
+      - {do: POST auth/ar8/role/web/secret-id/lookup, body: {secret_id: "${sid}"}}
+      - {do: LIST auth/ar8/role/web/secret-id}
+  - name: secret-id-lookup-and-destroy
+    steps:
+      - POST sys/auth/ar9: {type: approle}
+      - POST auth/ar9/role/web: {role_id: ar9}
+      - {do: POST auth/ar9/role/web/secret-id, body: {metadata: '{"k":"v"}', ttl: 1h}, save: {sid: data.secret_id, acc: data.secret_id_accessor}}
+      - {do: POST auth/ar9/role/web/secret-id/lookup, body: {secret_id: "${sid}"}}
+      - {do: POST auth/ar9/role/web/secret-id-accessor/lookup, body: {secret_id_accessor: "${acc}"}}
+      - {do: LIST auth/ar9/role/web/secret-id, same: {data.keys.0: "${acc}"}, only: [data.keys]}
+      - {do: POST auth/ar9/role/web/secret-id/lookup, body: {secret_id: nope}, also: [204]}
+      - {do: POST auth/ar9/role/web/secret-id/lookup, body: {}}
+      - {do: POST auth/ar9/role/none/secret-id/lookup, body: {secret_id: "${sid}"}}
+      - {do: POST auth/ar9/role/web/secret-id/destroy, body: {secret_id: "${sid}"}}
+      - {do: POST auth/ar9/login, body: {role_id: ar9, secret_id: "${sid}"}, as: none}
+      - {do: LIST auth/ar9/role/web/secret-id, texts: exact}
+      - {do: POST auth/ar9/role/web/secret-id/destroy, body: {secret_id: "${sid}"}, also: [204]}
+  - name: custom-secret-id
+    steps:
+      - POST sys/auth/ar11: {type: approle}
+      - POST auth/ar11/role/web: {role_id: ar11}
+      - {do: POST auth/ar11/role/web/custom-secret-id, body: {secret_id: mine-alone, metadata: '{"a":"b"}', num_uses: 3, ttl: 10m}}
+      - {do: POST auth/ar11/login, body: {role_id: ar11, secret_id: mine-alone}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar11/role/web/custom-secret-id, body: {secret_id: mine-alone}, note: already there}
+      - {do: POST auth/ar11/role/web/custom-secret-id, body: {}, texts: exact}
+      - {do: POST auth/ar11/role/none/custom-secret-id, body: {secret_id: x}}
+  - name: cidr-bounds
+    steps:
+      - POST sys/auth/ar14: {type: approle}
+      - POST auth/ar14/role/web: {role_id: ar14, secret_id_bound_cidrs: ["127.0.0.0/8", "10.1.0.0/16"], token_bound_cidrs: ["127.0.0.1"]}
+      - GET auth/ar14/role/web
+      - {do: POST auth/ar14/role/web/secret-id, body: {cidr_list: ["127.0.0.1/32"], token_bound_cidrs: ["127.0.0.1/32"]}, save: {near: data.secret_id}}
+      - {do: POST auth/ar14/role/web/secret-id/lookup, body: {secret_id: "${near}"}}
+      - {do: POST auth/ar14/login, body: {role_id: ar14, secret_id: "${near}"}, as: none, only: [auth.metadata]}
+      - {do: POST auth/ar14/role/web/secret-id, body: {cidr_list: ["10.1.2.0/24"]}, save: {far: data.secret_id}}
+      - {do: POST auth/ar14/login, body: {role_id: ar14, secret_id: "${far}"}, as: none}
+      - {do: POST auth/ar14/role/web/secret-id, body: {cidr_list: ["192.0.2.0/24"]}, note: not within the role's}
+      - {do: POST auth/ar14/role/bad, body: {secret_id_bound_cidrs: [nonsense]}}
+  - name: sub-fields-of-a-role
+    steps:
+      - POST sys/auth/ar15: {type: approle}
+      - POST auth/ar15/role/web: {token_policies: [a], token_ttl: 60}
+      - GET auth/ar15/role/web/policies
+      - POST auth/ar15/role/web/policies: {token_policies: [b, c]}
+      - GET auth/ar15/role/web/policies
+      - DELETE auth/ar15/role/web/policies
+      - GET auth/ar15/role/web/policies
+      - POST auth/ar15/role/web/secret-id-num-uses: {secret_id_num_uses: 7}
+      - GET auth/ar15/role/web/secret-id-num-uses
+      - POST auth/ar15/role/web/secret-id-ttl: {secret_id_ttl: 5m}
+      - GET auth/ar15/role/web/secret-id-ttl
+      - POST auth/ar15/role/web/token-ttl: {token_ttl: 2m}
+      - GET auth/ar15/role/web/token-ttl
+      - POST auth/ar15/role/web/token-max-ttl: {token_max_ttl: 4m}
+      - GET auth/ar15/role/web/token-max-ttl
+      - POST auth/ar15/role/web/token-num-uses: {token_num_uses: 11}
+      - GET auth/ar15/role/web/token-num-uses
+      - POST auth/ar15/role/web/period: {token_period: 30}
+      - GET auth/ar15/role/web/period
+      - POST auth/ar15/role/web/bind-secret-id: {bind_secret_id: true}
+      - GET auth/ar15/role/web/bind-secret-id
+      - DELETE auth/ar15/role/web/token-ttl
+      - GET auth/ar15/role/web/token-ttl
+      - GET auth/ar15/role/web
+      - {do: GET auth/ar15/role/none/policies}
+  - name: token-parameters-reach-the-token
+    steps:
+      - POST sys/auth/ar16: {type: approle}
+      - POST auth/ar16/role/web: {role_id: ar16, token_ttl: 10m, token_num_uses: 4, token_no_default_policy: true, token_policies: [x], token_explicit_max_ttl: 1h}
+      - {do: POST auth/ar16/role/web/secret-id, body: {}, save: {sid: data.secret_id}, setup: true}
+      - {do: POST auth/ar16/login, body: {role_id: ar16, secret_id: "${sid}"}, as: none, save: {t: auth.client_token}}
+      - {do: POST auth/token/lookup, body: {token: "${t}"}, only: [data.num_uses, data.policies, data.creation_ttl, data.explicit_max_ttl, data.path, data.display_name, data.meta, data.orphan]}
+      - POST auth/ar16/role/batch: {role_id: ar16b, token_type: batch, token_ttl: 5m}
+      - {do: POST auth/ar16/role/batch/secret-id, body: {}, save: {sid: data.secret_id}, setup: true}
+      - {do: POST auth/ar16/login, body: {role_id: ar16b, secret_id: "${sid}"}, as: none, only: [auth.token_type, auth.renewable, auth.lease_duration, auth.accessor]}
+      - {do: POST auth/ar16/role/bad, body: {token_type: batch, token_num_uses: 3}}
+      - {do: POST auth/ar16/role/bad, body: {token_ttl: 20m, token_max_ttl: 10m}}
+  - name: secret-id-wrapped
+    steps:
+      - POST sys/auth/ar17: {type: approle}
+      - POST auth/ar17/role/web: {role_id: ar17}
+      - {do: POST auth/ar17/role/web/secret-id, body: {}, wrap: 2m, save: {w: wrap_info.token}, only: [wrap_info.ttl, wrap_info.creation_path, data]}
+      - {do: POST sys/wrapping/unwrap, body: {token: "${w}"}, save: {sid: data.secret_id}}
+      - {do: POST auth/ar17/login, body: {role_id: ar17, secret_id: "${sid}"}, as: none, only: [auth.metadata]}
+  - name: secret-ids-listed-by-accessor
+    steps:
+      - POST sys/auth/ar18: {type: approle}
+      - POST auth/ar18/role/web: {role_id: ar18}
+      - {do: LIST auth/ar18/role/web/secret-id, texts: exact}
+      - {do: POST auth/ar18/role/web/secret-id, body: {}, save: {a: data.secret_id_accessor}, setup: true}
+      - {do: POST auth/ar18/role/web/secret-id, body: {}, save: {b: data.secret_id_accessor}, setup: true}
+      - {do: LIST auth/ar18/role/web/secret-id, has: {data.keys: ["${a}", "${b}"]}}
+      - {do: LIST auth/ar18/role/none/secret-id}
+  - name: tidy
+    steps:
+      - POST sys/auth/ar19: {type: approle}
+      - POST auth/ar19/role/web: {role_id: ar19}
+      - {do: POST auth/ar19/role/web/secret-id, body: {}, save: {sid: data.secret_id}, setup: true}
+      - {do: POST auth/ar19/tidy/secret-id, anytext: [warnings.0]}
+      - {do: POST auth/ar19/login, body: {role_id: ar19, secret_id: "${sid}"}, as: none, only: [auth.metadata], note: tidying keeps the living}
+  - name: role-name-is-case-insensitive
+    steps:
+      - POST sys/auth/ar21: {type: approle}
+      - POST auth/ar21/role/WebApp: {role_id: ar21}
+      - LIST auth/ar21/role
+      - {do: GET auth/ar21/role/webapp/role-id}
+      - {do: GET auth/ar21/role/WEBAPP/role-id}
