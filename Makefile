@@ -154,7 +154,7 @@ INTEROP_CI := $(addprefix tests/interop/,terraform takeover handback/test_kv.py 
   test_agent.py test_agent_templates.py test_proxy.py test_vault_proxy_cache.py test_client.py test_namespaces.py \
   test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py test_disaster.py \
   test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py test_parameter_constraints.py \
-  test_snapshot_buckets.py test_http_proxies.py)
+  test_snapshot_buckets.py test_http_proxies.py test_workflows.py)
 
 INTEROP_TESTS_ci := -m "interop and not reference and not slow" $(INTEROP_CI)
 INTEROP_TESTS_all = -m interop $(if $(filter tests,$(TESTS)),tests/interop,$(TESTS))

@@ -8,17 +8,42 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.integration
+
 FAKE_MAKE = '#!/bin/sh\ntest "$1" != sim\n'
+FLAKY_MAKE = r"""#!/bin/sh
+test "$1" = interop || exit 0
+cache=run/ci/interop-interop/v
+mkdir -p $cache/cache $cache/process_tracker
+echo '[]' > $cache/process_tracker/in_process_failures
+case "$*" in
+  *--last-failed*) failures=$BROKEN ;;
+  *) failures="a.py::test_two a.py::test_one[x]" ;;
+esac
+{ echo '{'; for name in $failures; do printf '  "%s": true,\n' "$name"; done; echo '}'; } > $cache/cache/lastfailed
+test -z "$failures"
+"""
 
 
-@pytest.mark.integration
+def run_ci(directory, make, *stages, **variables):
+    shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
+    (directory / "make").write_text(make)
+    (directory / "make").chmod(0o755)
+    environment = {"PATH": f"{directory}:{os.environ['PATH']}", **variables}
+    command = [directory / ".ci" / "run", *stages]
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(("broken", "verdict"), [("", "passed only on a rerun"), ("a.py::test_two", "failed")])
+def test_summary_names_each_test_that_passed_only_on_a_rerun(tmp_path, broken, verdict):
+    result = run_ci(tmp_path, FLAKY_MAKE, "interop", BROKEN=broken)
+    lines = {line for line in result.stdout.partition("== summary\n")[2].splitlines() if "a.py" in line}
+    assert lines == {"passed only on a rerun: a.py::test_one[x]", f"{verdict}: a.py::test_two"}
+    assert result.returncode == bool(broken)
+
+
 def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_path):
-    shutil.copytree(Path(__file__).parents[2] / ".ci", tmp_path / ".ci")
-    (tmp_path / "make").write_text(FAKE_MAKE)
-    (tmp_path / "make").chmod(0o755)
-    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    command = [tmp_path / ".ci" / "run", "sim", "lint"]
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    result = run_ci(tmp_path, FAKE_MAKE, "sim", "lint")
     assert result.returncode == 1
     assert re.sub(r"\d+", "N", result.stdout.partition("== summary\n")[2]).splitlines() == [
         "== sim took N s, with N s of user and N s of system CPU time",

@@ -28,6 +28,7 @@ ENVIRONMENTS = {
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),
     "python-3.14": ("python=3.14", "pip"),
+    "actionlint": ("actionlint=1.7",),
     "javascript": ("biome=2.4.10", "typescript=5.9.3"),
 }
 """The packages of each environment. `docs/compatibility.md` lists these versions as tested."""

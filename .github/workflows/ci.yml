@@ -1,0 +1,46 @@
+# .ci/run defines the stages, so that `make ci` runs the same ones on any machine.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 1" # the long stages, weekly
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: debian:12 # the tests unpack Debian's servers, and the instruction budget is for its Python
+      options: --init --privileged --shm-size=1g # some tests create network and mount namespaces
+    env:
+      LANG: C.UTF-8
+    steps:
+      - name: Install the system packages
+        run: |
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends build-essential bzip2 ca-certificates curl git iproute2 jq \
+            openssh-client openssl procps python3-dev python3-venv
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade tests run earlier releases from the history
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Run the gate
+        if: github.event_name != 'schedule'
+        run: .ci/run
+      - name: Run the long stages
+        if: github.event_name == 'schedule'
+        run: .ci/run long
