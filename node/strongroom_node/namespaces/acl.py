@@ -11,7 +11,7 @@ from strongroom_node.policy.event_types import EventTypes
 from strongroom_node.policy.limits import TENANT_BYTES_MAX, add_counts, describe_excess, describe_memory_excess
 from strongroom_node.policy.permission import Decision, Permission
 from strongroom_node.policy.rules import ControlGroup
-from strongroom_node.policy.table import RuleTable
+from strongroom_node.policy.table import DEFAULT_POLICY, RuleTable
 from strongroom_node.sdk.fields import Field
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
@@ -195,6 +195,11 @@ class NestedACL(ACL):
             return self._qualified_paths[path]
         return full_path
 
+    @property
+    def home_acl(self) -> ACL:
+        """Return the caller's ACL in the namespace that issued its token."""
+        return self.layers[0].acl
+
     def list_rule_paths(self, path: str) -> list[str]:
         """Return a path as the rules of each layer spell it."""
         return [self.qualify(layer, path) for layer in self.layers]
@@ -295,3 +300,19 @@ def find_granting_depth(acl: ACL, request: Request, *, needs_sudo: bool) -> int 
         if decision.is_granted and (decision.sudo or not needs_sudo):  # the pipeline has enforced the conditions
             return namespace.path.count("/")
     return None
+
+
+def is_granted_by_exact_rule(acl: ACL, request: Request) -> bool:
+    """Return whether a policy other than `default` grants a request with a rule that spells out its path.
+
+    For a guest, a `describes_caller` path may be spelled with or without the namespace.
+    """
+    layers = acl.layers if isinstance(acl, NestedACL) else ()
+    candidates = [(acl, request.path), *((layer.acl, layer.prefix + request.path) for layer in layers)]
+    return any(
+        policy != DEFAULT_POLICY
+        for candidate, path in candidates
+        if (permission := candidate.find_permission(request.operation, path)) is not None
+        if permission.pattern.endswith(request.path)
+        for policy in permission.grants.get(capability.REQUIRED[request.operation], ())
+    )

@@ -11,6 +11,7 @@ from strongroom_node.core.approvals.step import REASON_CHARACTERS_MAX, require_p
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.core.components import Components
 from strongroom_node.identity.mfa.factors import parse_payload
+from strongroom_node.namespaces.acl import is_granted_by_exact_rule
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Duration, Field, Text
@@ -142,14 +143,24 @@ def _find_pending(components: Components, request: Request, tx: Transaction | No
 
 
 async def read_request(engine: "SystemEngine", request: Request) -> Response:
-    """Return the state and the safe fields of a request to its requester, a possible approver or a root token."""
+    """Return the state and the safe fields of a request to its requester, an approver, an approval service or root."""
     components = engine.components
     authorizer = await components.authorizers.load(request)
     pending = _find_pending(components, request)
     reviewer = _Reviewer(components, request, authorizer)
-    if not (authorizer.is_root or reviewer.is_requester(pending) or reviewer.is_approver(pending)):
+    is_participant = reviewer.is_requester(pending) or reviewer.is_approver(pending)
+    if not (authorizer.is_root or is_participant or _is_approval_service(authorizer, request)):
         raise deny_request(request)
     return Response(data={**reviewer.describe(pending), **_describe_data(components, authorizer, pending)})
+
+
+def _is_approval_service(authorizer: Authorizer, request: Request) -> bool:
+    """Return whether the caller has `sudo` on all accessors, and a policy that was written to read their requests.
+
+    The rule alone is not enough, because policies for OpenBao give it to every requester and approver.
+    """
+    has_sudo = authorizer.has_sudo(Operation.LIST, "auth/token/accessors/")
+    return has_sudo and authorizer.evaluate(request, is_granted_by_exact_rule)
 
 
 def _describe_data(components: Components, authorizer: Authorizer, pending: PendingRequest) -> dict[str, Any]:
