@@ -103,7 +103,7 @@ class Authorizer:
         query = target.query
         if "//" in "/" + query.path:  # the pipeline rejects it, because some handlers would trim the slashes
             return _DENIED
-        return decide(self._acl, query, query.operations[0])
+        return decide(self._acl.home_acl if target.is_handled_at_home else self._acl, query, query.operations[0])
 
     async def require_equivalents(
         self, request: Request, equivalents: Iterable[Query], *, needs_grants: bool = True

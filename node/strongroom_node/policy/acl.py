@@ -300,6 +300,11 @@ class ACL:
             entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
         return None if entry is None else entry[1]
 
+    @property
+    def home_acl(self) -> "ACL":
+        """Return the caller's ACL in the namespace that issued its token."""
+        return self
+
     def list_rule_paths(self, path: str) -> list[str]:
         """Return a path as the rules spell it, which differs between the layers of a nested ACL."""
         return [path]

@@ -1,46 +1,20 @@
 """A route that Vault lacks cannot bypass the rules that were written for the objects that it reaches.
 
-`interop/test_openapi.py` checks that each such route has a declaration.
+`test_added_interfaces.py` checks that each such route has a declaration, and `test_equivalent_restrictions.py` tries
+all declarations.
 """
 
-import json
-import re
 from contextlib import nullcontext
 
 import pytest
 from support.harness.namespaces import EVERYTHING, create_namespaces, create_token
 from support.harness.node import running_node
-from support.harness.routes import list_declarations
+from support.samples.rules import CONTROL_GROUP, allow, deny
 
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
 from strongroom_storage.entry import KEY_BYTES_MAX
 
-CONTROL_GROUP = 'control_group { factor "f" { identity { group_names = ["g"]\n approvals = 1 } } }'
 SSH = 'path "ssh/*" { capabilities = ["create", "read", "update", "delete", "list"] }\n'
-
-
-def allow(pattern, *capabilities):
-    return f'\npath "{pattern}" {{ capabilities = {json.dumps(capabilities)} }}'
-
-
-def deny(pattern):
-    return f'\npath "{pattern}" {{ capabilities = ["deny"] }}'
-
-
-async def test_deny_on_an_equivalent_request_denies_every_route_that_declares_it(node):
-    declarations = [(route, path) for route, path in await list_declarations(node) if path.equivalents]
-    token = await node.token("p")
-    assert len(declarations) > 25
-    for route, declaration in declarations:
-        path = route.mount.path + re.sub(r"\{[^}]+\}", "x", declaration.pattern)
-        for operation, template, applies_to in declaration.equivalents:
-            relative = re.sub(r"\{[^}]+\}", "x", template)
-            assert operation in route.match(relative, operation)[0].handlers, f"{template} has no {operation}"
-            assert (applies_to or operation) in declaration.handlers
-            await node.policy("p", EVERYTHING + deny(route.mount.path + relative))
-            body = {name: "x" for name in re.findall(r"\{(\w+)\}", template) if name not in declaration.captures}
-            error = await node.expect_error((applies_to or operation).value, path, token, body)
-            assert isinstance(error, PolicyDenied), (path, template)
 
 
 @pytest.fixture(params=[("", ""), ("team/", "team/"), ("", "team/")], ids=["root", "namespace", "guest"])

@@ -27,6 +27,8 @@ class ObservedRequest:
     response: Response | None = None
     written_keys: list[str] = field(default_factory=list)
     """The full storage keys that the request put or deleted, without those of a request that it sent itself."""
+    handler_keys: list[str] | None = None
+    """The keys that the handler wrote, as opposed to steps such as wrapping; None if the handler was not called."""
     has_failed: bool = True
 
 
@@ -62,6 +64,7 @@ def record_requests() -> Iterator[list[ObservedRequest]]:
 def pytest_configure(config: pytest.Config) -> None:
     patch = pytest.MonkeyPatch()
     patch.setattr(Pipeline, "handle", _observe_requests(Pipeline.handle))
+    patch.setattr(Pipeline, "_run_handler", _observe_handlers(Pipeline._run_handler))
     patch.setattr(Barrier, "submit", _observe_writes(Barrier.submit))
     config.add_cleanup(patch.undo)
 
@@ -94,6 +97,18 @@ def _observe_requests(handle):
                 listener(observed)
 
     return handle_and_report
+
+
+def _observe_handlers(run_handler):
+    async def run_and_record(pipeline, handler, route, request):
+        (observed,) = _current_request.get()
+        start = len(observed.written_keys)
+        try:
+            return await run_handler(pipeline, handler, route, request)
+        finally:
+            observed.handler_keys = observed.written_keys[start:]
+
+    return run_and_record
 
 
 def _observe_writes(submit):

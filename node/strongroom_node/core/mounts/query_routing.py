@@ -10,6 +10,7 @@ from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import FieldInvalid
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
+from strongroom_node.sdk.treatment import NamespaceFrom
 from strongroom_storage.entry import KEY_BYTES_MAX
 
 
@@ -21,6 +22,11 @@ class RoutedQuery:
     route: Route | None = None
     declaration: Path | None = None
     captures: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def is_handled_at_home(self) -> bool:
+        """Return whether the namespace of the caller's token handles the request, whichever one it addresses."""
+        return self.declaration is not None and self.declaration.namespace_from is NamespaceFrom.CALLER
 
 
 def find_route(router: Router, path: str) -> Route | None:

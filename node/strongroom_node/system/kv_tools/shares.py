@@ -35,13 +35,13 @@ async def _may_read_secret(authorizer: Authorizer, path: str) -> bool:
     return (await authorizer.load_decision(Operation.READ, path)).allowed
 
 
-async def _may_wrap(components: Components, authorizer: Authorizer, request: Request) -> bool:
+async def _may_wrap(authorizer: Authorizer, request: Request) -> bool:
     """Return whether the caller could wrap the same values at `sys/wrapping/wrap`.
 
-    That path is granted in the token's own namespace. A token of an ancestor is therefore only checked for a `deny`.
+    The token's own namespace decides that request. A `deny` in this one counts too, because the share is stored here.
     """
-    if request.auth is not None and request.auth.namespace != components.namespace.token_namespace_id:
-        return not authorizer.is_denied(Operation.UPDATE, WRAP_PATH)
+    if authorizer.is_denied(Operation.UPDATE, WRAP_PATH):
+        return False
     return (
         await authorizer.load_decision(Operation.UPDATE, WRAP_PATH, request.get("data"), request.get("ttl"))
     ).allowed
@@ -54,7 +54,7 @@ async def create_share(engine: "SystemEngine", request: Request) -> Response:
     path, data, ttl = request.get("path", ""), request.get("data"), request.get("ttl")
     if not path or not data or ttl < 1:
         raise BadRequest("path and data are required, and ttl must be at least one second")
-    if not await _may_read_secret(authorizer, path) or not await _may_wrap(components, authorizer, request):
+    if not await _may_read_secret(authorizer, path) or not await _may_wrap(authorizer, request):
         raise deny_request(request)
     share = Share(
         components.namespace.path + path,

@@ -50,6 +50,8 @@ _OPERATIONS: Final = ("read", "list", "scan", "write", "create", "update", "patc
 _SUDO_FIELDS: Final = ("token", "accessor", "policies", "entity_id", "remote_address")
 POLICY_EXEMPT_PATHS_HONORING_DENY: Final = frozenset(
     {"sys/control-group/deny", "sys/control-group/pending", "sys/explain", "sys/search", "sys/watch"}
+    | {"sys/mfa/webauthn/passkeys", "sys/mfa/webauthn/remove", "sys/mfa/webauthn/rename"}
+    | {"sys/wrapping/share", "sys/wrapping/share/withdraw"}
 )
 """Paths that need no policy, but whose handlers honor a `deny`."""
 
@@ -286,6 +288,8 @@ def _compile_and_explain(
     `caller_info_paths` are the `sys/` paths that return data only about the caller.
     """
     query, declaration = target.query, target.declaration
+    if target.is_handled_at_home:
+        subject = replace(subject, namespace=subject.layers[0].namespace, layers=subject.layers[:1])
     acl, explanation, namespace = _explain_layers(subject, query, caller_info_paths, now)
     operations = query.operations
     if operations[0] in _WRITE_OPERATIONS and (declaration is None or has_existence_check(declaration)):
