@@ -15,7 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
-from support.pytest_plugins import request_observer, teardown_timeout
+from support.pytest_plugins import key_ownership, request_observer, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
@@ -64,6 +64,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(ForkServer())
     config.pluginmanager.register(teardown_timeout)
     config.pluginmanager.register(request_observer)
+    config.pluginmanager.register(key_ownership)
     if config.option.quick:
         settings.load_profile("quick")
 

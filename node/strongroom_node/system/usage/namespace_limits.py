@@ -8,10 +8,10 @@ from strongroom_node.namespaces.limits import Usage
 from strongroom_node.namespaces.store import NamespaceLimits, NamespaceRecord
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Int, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path, allow_in_namespaces
 from strongroom_node.sdk.records import apply_request_fields
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
 if TYPE_CHECKING:
@@ -85,6 +85,7 @@ _LIMITS: Final[dict[str, Field]] = {
     "max_namespaces": Int("Maximum number of descendant namespaces; 0 for no limit.", ignores_null=True),
     "rate": Int("Maximum requests per second on each node, across all clients; 0 for no limit.", ignores_null=True),
 }
+_LIKE_LISTING: Final = (Equivalent(Operation.LIST, "namespaces/"),)
 
 PATHS: Final = allow_in_namespaces(
     Path(
@@ -99,14 +100,14 @@ PATHS: Final = allow_in_namespaces(
             "namespaces": Int("Descendant namespaces."),
             **_LIMITS,
         },
-        reaches=Reach.OWN_OBJECTS,
+        reaches=_LIKE_LISTING,
         help="Show the usage of this namespace with its descendants, or list the usage of each child.",
     ),
     Path(
         "quotas/namespace",
         fields=PAGE_FIELDS,
         list=list_children_with_limits,
-        reaches=Reach.OWN_OBJECTS,
+        reaches=_LIKE_LISTING,
         help="List the child namespaces that have limits.",
     ),
     Path(

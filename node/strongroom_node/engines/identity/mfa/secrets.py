@@ -217,7 +217,8 @@ PATHS = (
         "mfa/method/totp/admin-verify",
         fields={**_METHOD_AND_ENTITY, **_PASSCODE},
         update=verify_for_entity,
-        reaches=Reach.OWN_OBJECTS,
+        # It completes an administrator's enrollment. In other hands, wrong passcodes could lock any entity out.
+        reaches=(Equivalent(Operation.UPDATE, "mfa/method/totp/admin-generate"),),
         help="Verify and consume an entity's passcode.",
         title="Test an entity's TOTP device",
     ),
