@@ -2,23 +2,22 @@
 
 import re
 import sys
-from contextlib import suppress
 from pathlib import Path
 
-import hvac
 import pytest
-from support.harness.node import running_node
-from support.harness.routes import list_declarations
 from support.servers.conda import find_program
 from support.servers.server import running_dev
+from support.suites.declarations.reference_api import (
+    RECORDING,
+    format_recording,
+    read_operations,
+    read_vault_operations,
+)
 
-from strongroom_node.auth import registry as auth_registry
-from strongroom_node.engines import registry as engine_registry
 from strongroom_node.http.decode import SNAPSHOT_HEADERS, SNAPSHOT_PARAMETERS
 
 pytestmark = pytest.mark.interop
 
-VERBS = ("get", "post", "patch", "delete")
 COMPATIBILITY_PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"
 UNDECLARED_FIELDS = {
     "Vault overrides the value too": {
@@ -85,38 +84,6 @@ DOCUMENT_ARTIFACTS = re.compile(
     r"|delete /sys/plugins/catalog/\{\}"  # deregistration without a type, which shares its pattern with a listing
 )
 """Operations that differ only in how a document describes them."""
-UNLISTED_VAULT_PATHS = re.compile(
-    r"/sys/(raw|storage/raft/(configuration|remove-peer|autopilot/\w+|snapshot|snapshot-force))"
-    r"|/pki/keys/generate/\{\}|/secret/(data|metadata|\{\})"
-)
-"""Paths that Vault has, but that a dev server's document omits or spells differently."""
-
-
-def read_operations(server, *, ignore_missing_types=False):
-    """Mount every engine and auth method that we have, and return the field names by path and verb."""
-    client = hvac.Client(server.address, server.token)
-    ignored = [hvac.exceptions.InvalidRequest] if ignore_missing_types else []
-    for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
-        with suppress(*ignored):
-            client.sys.enable_secrets_engine(name)
-    for name in auth_registry.BUILTIN.keys() - {"token"}:
-        with suppress(*ignored):
-            client.sys.enable_auth_method(name)
-    document = client.adapter.get("/v1/sys/internal/specs/openapi")
-    client.adapter.close()
-    operations = {}
-    for path, item in document["paths"].items():
-        for verb in item.keys() & VERBS:
-            parameters = [*item.get("parameters", ()), *item[verb].get("parameters", ())]
-            captures = {parameter["name"] for parameter in parameters if parameter["in"] == "path"}
-            fields = {parameter["name"] for parameter in parameters} - captures
-            for content in item[verb].get("requestBody", {}).get("content", {}).values():
-                if reference := content["schema"].get("$ref"):
-                    fields |= (
-                        document["components"]["schemas"][reference.rpartition("/")[2]].get("properties", {}).keys()
-                    )
-            operations[re.sub(r"\{\w+\}", "{}", path).rstrip("/"), verb] = fields, captures
-    return operations
 
 
 def find_operation(ours, path, verb):
@@ -128,22 +95,11 @@ def find_operation(ours, path, verb):
 
 @pytest.fixture(scope="module")
 def theirs():
-    with running_dev({"CHECKPOINT_DISABLE": "1"}, find_program("vault", "vault")) as vault:
-        return read_operations(vault)
+    return read_vault_operations()
 
 
-async def test_every_route_that_vault_lacks_declares_what_it_reaches(theirs):
-    known = {path for path, _verb in theirs}
-    async with running_node() as node:
-        declarations = await list_declarations(node)
-    undeclared = [
-        name
-        for route, path in declarations
-        if path.reaches is None and not path.unauthenticated
-        if (name := re.sub(r"\{[^}]+\}", "{}", f"/{route.mount.path}{path.pattern}").rstrip("/")) not in known
-        if not UNLISTED_VAULT_PATHS.fullmatch(name)
-    ]
-    assert undeclared == [], "set `reaches` on these paths: a wildcard in a policy for Vault covers them"
+def test_recording_of_vaults_api_is_current(theirs):
+    assert RECORDING.read_text() == format_recording(theirs)
 
 
 @pytest.fixture(scope="module")

@@ -20,6 +20,7 @@ from strongroom_node.sdk.fields import (
     StringList,
     Text,
 )
+from strongroom_node.sdk.internal._field_aliases import find_inherited_patterns
 
 Fields = Mapping[str, Field]
 
@@ -48,9 +49,6 @@ _NUMBERS: Final = (Int(), SignedDuration())
 
 _IMPLIED_FIELDS: Final[Fields] = {"policies": _LIST, "token_policies": _LIST}
 """The fields that every plugin reads as a list of case-insensitive names, although its paths declare nothing here."""
-
-_VAULT_NAMES: Final = {"second_username": "username"}
-"""The declared fields that Vault lacks and that have the effect of one of its fields, whose constraints then apply."""
 
 
 class Violation(NamedTuple):
@@ -83,8 +81,8 @@ def find_violation(
         is_denial = constraint == "denied_parameters"
         for name, value in data.items() if values_by_name else ():
             patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
-            if patterns is None and name in _VAULT_NAMES and name in fields and (is_denial or "*" in allowed):
-                patterns = values_by_name.get(_VAULT_NAMES[name])
+            if patterns is None:
+                patterns = find_inherited_patterns(name, value, fields, values_by_name, is_denial=is_denial)
             if patterns:
                 field = fields.get(name) or _IMPLIED_FIELDS.get(name.lower())
                 comparisons += _count_comparisons(value, field or _LIST, patterns, COMPARISONS_MAX - comparisons)

@@ -71,6 +71,8 @@ class Field:
     options: tuple[str, ...] = ()
     syntax: str = ""
     values_from: str = field(default="", kw_only=True)
+    alias_of: tuple[str, ...] = field(default=(), kw_only=True)
+    """The other fields of the path that this one sets or overrides. A policy's constraints on them apply to it too."""
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False

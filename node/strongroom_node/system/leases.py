@@ -185,7 +185,10 @@ def _parse_prefix(request: Request) -> str:
     return prefix
 
 
-_LEASE: Final[dict[str, Field]] = {"lease_id": Text("The lease ID."), "url_lease_id": Text("The lease ID, in the URL.")}
+_LEASE: Final[dict[str, Field]] = {
+    "lease_id": Text("The lease ID."),
+    "url_lease_id": Text("The lease ID, in the URL.", alias_of=("lease_id",)),
+}
 _SYNC: Final[dict[str, Field]] = {"sync": Bool("Whether to wait until the revocation is complete.", default=True)}
 _RENEW: Final[dict[str, Field]] = {**_LEASE, "increment": Duration("Requested TTL in seconds, counted from now.")}
 _REVOKE: Final[dict[str, Field]] = {**_LEASE, **_SYNC}

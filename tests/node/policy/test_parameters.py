@@ -226,7 +226,7 @@ def test_constraint_on_the_username_of_a_static_role_applies_to_its_second_usern
         users = ("app2", "postgres")
         return [user for user in users if not find_violation({"second_username": user}, allowed, denied, (), fields)]
 
-    assert list_permitted({"username": Text(), "second_username": Text()}) == permitted_users
+    assert list_permitted({"username": Text(), "second_username": Text(alias_of=("username",))}) == permitted_users
 
 
 def test_undeclared_second_username_is_independent_of_the_username():

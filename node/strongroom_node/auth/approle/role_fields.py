@@ -26,6 +26,8 @@ def _declare_field_path(last_segment: str, field: str, deprecated: str = "") -> 
     # Vault rejects an empty `secret_id_bound_cidrs` on this path, so null must not clear the CIDR restriction either.
     ignores_null = field == "secret_id_bound_cidrs"
     fields: dict[str, Field] = {name: replace(ROLE_FIELDS[name], ignores_null=ignores_null) for name in names}
+    if deprecated == "bound_cidr_list":  # the only name that Vault accepts on this path
+        fields[field] = replace(fields[field], alias_of=(deprecated,))
 
     async def read(engine: AppRoleEngine, request: Request) -> Response | None:
         role = ROLES.find(engine, request)

@@ -11,6 +11,7 @@ from strongroom_node.auth.aws.engine import EC2, EC2_INSTANCE_TYPE, IAM, ROLES, 
 from strongroom_node.sdk.cloud.aws.client import AWSErrorResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Name, StringList, Text
+from strongroom_node.sdk.internal._field_aliases import declare_token_aliases
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -174,6 +175,7 @@ PATHS = (
             "role_tag": Text("Key of the EC2 tag that holds the role tag."),
             **TOKEN_FIELDS,
             **DEPRECATED_TOKEN_FIELDS,
+            **declare_token_aliases("bound_cidrs", "num_uses"),
         },
         describe=_describe_role,
         write=write,

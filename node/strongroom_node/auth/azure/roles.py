@@ -6,6 +6,7 @@ from strongroom_node.auth.azure.bindings import UNBOUND_IDENTITY_MESSAGE
 from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine, Role
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Name, StringList
+from strongroom_node.sdk.internal._field_aliases import declare_token_aliases
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -51,7 +52,13 @@ async def _write_role(engine: AzureAuthEngine, request: Request) -> Response | N
 
 PATHS = ROLES.paths(
     "role/{name}",
-    fields={"name": Name("Name of the role."), **_BINDINGS, **TOKEN_FIELDS, **DEPRECATED_TOKEN_FIELDS},
+    fields={
+        "name": Name("Name of the role."),
+        **_BINDINGS,
+        **TOKEN_FIELDS,
+        **DEPRECATED_TOKEN_FIELDS,
+        **declare_token_aliases("bound_cidrs"),
+    },
     describe=_describe_role,
     write=_write_role,
     has_create=True,

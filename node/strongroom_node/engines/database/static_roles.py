@@ -41,7 +41,8 @@ FIELDS: Final = {
     "username": Text("Existing user whose password is rotated.", common=True, ignores_null=True),
     "second_username": Text(
         "Second existing user. Rotations alternate between the two users, "
-        "so the previous credentials stay valid for one more rotation period."
+        "so the previous credentials stay valid for one more rotation period.",
+        alias_of=("username",),
     ),
     "rotation_period": Duration("Time between rotations.", common=True),
     "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),

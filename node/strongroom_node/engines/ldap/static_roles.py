@@ -136,7 +136,9 @@ _ROLE_FIELDS: Final = {
         max_length=DN_CHARACTERS_MAX,
     ),
     "rotation_period": Duration("Time between rotations.", common=True),
-    "rotation_schedule": Text("Rotation schedule as a cron expression in UTC, instead of a period."),
+    "rotation_schedule": Text(
+        "Rotation schedule as a cron expression in UTC, instead of a period.", alias_of=("rotation_period",)
+    ),
     "rotation_window": Duration("How long after each scheduled time the rotation may still run."),
 }
 _LAST_ROTATION: Final = {"last_vault_rotation": Text("When the password was last rotated.")}

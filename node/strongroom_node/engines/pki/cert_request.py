@@ -57,7 +57,9 @@ FIELDS: Final[dict[str, Field]] = {
     "user_ids": StringList("User IDs in the subject.", **_LIST_LIMITS),
     "exclude_cn_from_sans": Bool("Whether to exclude the common name from the SANs."),
     "ttl": Duration("TTL of the certificate. Default: the role's.", common=True),
-    "not_before": Text("Start of the validity period, such as 2030-01-31T00:00:00Z."),
+    "not_before": Text(
+        "Start of the validity period, such as 2030-01-31T00:00:00Z.", alias_of=("not_before_duration",)
+    ),
     "not_after": Text("Expiry time, instead of `ttl`."),
 }
 

@@ -174,7 +174,8 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     "private_key": Text("The private key in PEM.", secret=True, syntax="file"),
     "public_key": Text("The public key in OpenSSH format.", syntax="file"),
     "external_key_ref": Text(
-        "Reference to a signing key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs)."
+        "Reference to a signing key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs).",
+        alias_of=("managed_key_name", "managed_key_id"),
     ),
     "managed_key_id": _UNSUPPORTED_MANAGED_KEY_FIELD,
     "managed_key_name": _UNSUPPORTED_MANAGED_KEY_FIELD,

@@ -276,7 +276,8 @@ _HYBRID_FIELDS: Final = dict.fromkeys(
     ("hybrid_key_type_ec", "hybrid_key_type_pqc"), Ignored("Hybrid key types are not supported.")
 )
 EXTERNAL_KEY_FIELD: Final = Text(
-    "For type external-key: the key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs)."
+    "For type external-key: the key in an HSM or KMS, as CONFIG:KEY (see sys/external-keys/configs).",
+    alias_of=("managed_key_name", "managed_key_id"),
 )
 TYPE_NAMES: Final = (*KEY_TYPES, VAULT_MLDSA_TYPE)
 PARAMETER_SET_FIELD: Final = Text("Parameter set of a key of type ml-dsa: 44, 65 or 87.")

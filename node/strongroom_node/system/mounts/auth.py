@@ -69,7 +69,9 @@ PATHS = allow_in_namespaces(
         fields={
             **ENABLE_FIELDS,
             "path": MountPath("Path of the mount below auth/."),
-            "token_type": Text("Type of the tokens that the auth method issues.", ignores_null=True),
+            "token_type": Text(
+                "Type of the tokens that the auth method issues.", ignores_null=True, alias_of=("config",)
+            ),
         },
         read=read_method,
         update=enable_method,

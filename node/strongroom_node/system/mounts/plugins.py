@@ -235,7 +235,7 @@ PLUGIN_FIELDS: Final[dict[str, Field]] = {"type": Text("Type of the plugin."), "
 _REGISTRATION_FIELDS: Final[dict[str, Field]] = {
     "command": SpaceSeparatedText("Name of the binary in plugin_directory."),
     "sha256": Text("SHA-256 of the binary, in hexadecimal."),
-    "sha_256": Text("Deprecated alias of sha256."),
+    "sha_256": Text("Deprecated alias of sha256.", alias_of=("sha256",)),
     "version": Text("Semantic version of the plugin. Default: the version that it reports, if any."),
     "args": _ArgumentList("Arguments of the command."),
     "env": _ArgumentList("Environment variables of the plugin, as KEY=value.", secret=True),

@@ -230,7 +230,10 @@ KEY_FIELDS: Final[dict[str, Field]] = {
     ),
     "key_bits": Int("Key size in bits, or 44, 65 or 87 for mldsa; 0 for the key type's default.", default=0),
     "key_name": Text("Name of the key."),
-    "external_key_ref": Text("For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` (see sys/external-keys)."),
+    "external_key_ref": Text(
+        "For `kms`: the key in an HSM or KMS, as `CONFIG:KEY` (see sys/external-keys).",
+        alias_of=("managed_key_name", "managed_key_id"),
+    ),
     **dict.fromkeys(
         ("managed_key_id", "managed_key_name"),
         Ignored("Managed keys are not supported; use `kms` with external_key_ref."),

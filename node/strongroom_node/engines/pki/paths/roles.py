@@ -190,13 +190,17 @@ _FIELDS: Final[dict[str, Field]] = {
     "ttl": Duration("Default TTL of certificates."),
     "max_ttl": Duration("Maximum TTL of certificates.", common=True),
     "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
-    "not_before": Text("Fixed start of the validity period for all certificates."),
+    "not_before": Text("Fixed start of the validity period for all certificates.", alias_of=("not_before_duration",)),
     "not_before_bound": Text(
-        "Limit on a request's `not_before`: permit, duration or forbid.", default="permit", ignores_null=True
+        "Limit on a request's `not_before`: permit, duration or forbid.",
+        default="permit",
+        ignores_null=True,
+        alias_of=("not_before_duration",),
     ),
     "allow_backdating": Bool(
         "Whether a request's `not_before` may be more than `not_before_duration` in the past. "
-        "Writing `not_before_bound=permit` enables this."
+        "Writing `not_before_bound=permit` enables this.",
+        alias_of=("not_before_duration",),
     ),
     "not_after": Text("Fixed expiry time for all certificates."),
     "not_after_bound": Text(

@@ -393,7 +393,8 @@ _OPTION_FIELDS: Final[dict[str, Field]] = {
     "tidy_acme": Bool("Delete ACME accounts whose certificates have expired. Orders are deleted automatically."),
     "safety_buffer": Duration("How long after its expiry a certificate is deleted."),
     "revoked_safety_buffer": Duration(
-        "How long after its expiry a revoked certificate is deleted. Default: safety_buffer."
+        "How long after its expiry a revoked certificate is deleted. Default: safety_buffer.",
+        alias_of=("safety_buffer",),
     ),
     "issuer_safety_buffer": Duration("How long after its expiry an issuer is deleted."),
     "acme_account_safety_buffer": Duration("How long after its last certificate expires an ACME account is deleted."),

@@ -13,7 +13,7 @@ from support.harness.node import running_node
 from support.harness.routes import is_checked_by_handler, list_declarations, list_operations
 from support.pytest_plugins.request_observer import record_requests
 from support.samples.rules import CONTROL_GROUP, allow, deny
-from support.suites.handler_checks import AREAS, DATA, WITHOUT_CASE, Case, Site
+from support.suites.declarations.handler_checks import AREAS, DATA, WITHOUT_CASE, Case, Site
 
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
