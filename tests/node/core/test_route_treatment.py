@@ -9,6 +9,7 @@ from pathlib import Path
 from support.harness.routes import list_declarations
 
 from strongroom_node.core.hold import is_rejected_on_hold
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import OnSecondary
 
@@ -20,9 +21,9 @@ def format_rule(rule):
 
 
 def format_reach(reach):
-    if not isinstance(reach, tuple):
-        return reach and reach.value
-    return ",".join(f"{(own or operation).value}>{operation.value}:{path}" for operation, path, own in reach)
+    if isinstance(reach, Equivalent):
+        return f"{(reach.applies_to or reach.operation).value}>{reach.operation.value}:{reach.path}"
+    return ",".join(map(format_reach, reach)) if isinstance(reach, tuple) else reach and reach.value
 
 
 def describe_treatment(route, path):
