@@ -383,6 +383,9 @@ class SimNode:
     def set_peers(self, addresses: dict[str, str]) -> None:
         self.peers = addresses
 
+    def announce_generation(self, status: wire.GenerationStatus) -> None:
+        """Do nothing: the simulated network has no connections to close."""
+
 
 class World:
     """The simulated cluster, network and clients.
@@ -639,7 +642,7 @@ class World:
         caller, callee = self.rng.sample(list(self.nodes.values()), 2)
         if caller.core is None or callee.core is None or callee.name not in caller.peers:
             return
-        if callee.peers and caller.name not in callee.peers:
+        if callee.core.configuration.members.voters and caller.name not in callee.peers:
             self.counts["refused as no member"] += 1
             self.post(callee.name, caller.name, wire.NotMember())
 

@@ -10,6 +10,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import ClusterDiskStatus, assess_cluster_disks
 from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.fence import GenerationFence
 from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
@@ -35,6 +36,8 @@ class ClusterConfiguration:
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
         self.removal_reported_by: set[str] = set()  # nodes reporting that this node is not a member
+        self.fence = GenerationFence(context)
+        self._logged_members = Members()  # differs from `members` while `peers.json` overrides the log
         self._members_index = 0  # index of the current configuration entry
         self._encoded_members: tuple[int, bytes] | None = _NO_CONFIGURATION  # the current configuration, as in the log
 
@@ -91,6 +94,7 @@ class ClusterConfiguration:
         self._encoded_members = latest
         self._members_index, stored = (0, self._context.machine.members()) if latest is None else latest
         members = Members() if stored is None else decode_members(stored)
+        self._logged_members = members
         if self.quorum_recovery is not None and not self.quorum_recovery.is_superseded_by(members):
             self._members_index, members = 0, self.quorum_recovery.members
         if self._raft.is_leader:
@@ -112,6 +116,7 @@ class ClusterConfiguration:
             )
         self.members = members
         self._update_peers()
+        self._update_fence()
 
     def force_adopt_latest(self) -> None:
         """Adopt the latest configuration even if the log is unchanged, because the stored configuration may differ."""
@@ -132,6 +137,12 @@ class ClusterConfiguration:
         """Return whether the current configuration comes from `peers.json` and is not in the log yet."""
         return self.quorum_recovery is not None and self.members is self.quorum_recovery.members
 
+    @property
+    def is_replacing_members(self) -> bool:
+        """Return whether `peers.json` lists other voters or learners than the log does."""
+        members, logged = self.members, self._logged_members
+        return members.voters.keys() != logged.voters.keys() or members.learners.keys() != logged.learners.keys()
+
     def find_members_to_propose(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
         if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
@@ -142,16 +153,38 @@ class ClusterConfiguration:
             return replace(self.members, format=common_format)
         return None
 
-    def complete_quorum_recovery(self) -> None:
-        """End a `peers.json` recovery once the store holds a newer configuration, which then takes precedence."""
+    def on_members_applied(self) -> None:
+        """Handle a new configuration in the store, which ends a `peers.json` recovery if it is newer."""
+        if self.quorum_recovery is not None and self.quorum_recovery.is_superseded_by(self._read_applied_members()):
+            self._end_recovery()
+        self._update_fence()
+
+    def drop_redundant_recovery(self, leader_commit_index: int) -> None:
+        """End a `peers.json` recovery on a follower whose leader has already committed the same members.
+
+        That happens if the nodes get the file one after another. The follower would otherwise ignore all later
+        membership changes, and undo them when it is elected.
+        """
+        is_caught_up = self._context.journal.configuration_index <= leader_commit_index <= self._raft.commit_index
+        if self.is_recovering_quorum and is_caught_up and not self.is_replacing_members:
+            self._end_recovery()
+            self.force_adopt_latest()
+
+    def _end_recovery(self) -> None:
+        self.quorum_recovery = None
+        self._context.on_recovery_completed()
+
+    def _read_applied_members(self) -> Members:
         stored = self._context.machine.members()
-        if (
-            self.quorum_recovery is not None
-            and stored is not None
-            and self.quorum_recovery.is_superseded_by(decode_members(stored))
-        ):
-            self.quorum_recovery = None
-            self._context.on_recovery_completed()
+        return Members() if stored is None else decode_members(stored)
+
+    def _update_fence(self) -> None:
+        self.fence.update(
+            self.members,
+            logged_generation=self._logged_members.generation,
+            applied_generation=self._read_applied_members().generation,
+            is_recovering=self.quorum_recovery is not None,
+        )
 
     # Peers
 

@@ -32,6 +32,10 @@ class RaftNetwork(Protocol):
         """Set the members to stay connected to, excluding this node."""
         ...
 
+    def announce_generation(self, status: wire.GenerationStatus) -> None:
+        """Send this node's status to all current and future peers, and close the connections that it rules out."""
+        ...
+
 
 class SnapshotWriter(Protocol):
     """An incoming snapshot."""
@@ -177,7 +181,8 @@ class RaftContext:
     """The context in which a node's consensus runs.
 
     `name` is this node's ID. `random` returns a number in [0, 1). `on_recovery_completed` is called once the
-    configuration in `quorum_recovery` is no longer needed.
+    configuration in `quorum_recovery` is no longer needed. `save_fence` persists the value of `fenced_by_generation`
+    for the next start, and returns whether it succeeded.
     """
 
     name: str
@@ -192,6 +197,8 @@ class RaftContext:
     sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None
     on_recovery_completed: Callable[[], None] = lambda: None
+    fenced_by_generation: int = 0
+    save_fence: Callable[[int], bool] = lambda _generation: True
     syncobj_fixes: SyncObjFixes = ALL_SYNCOBJ_FIXES
     events: RaftEventLogger = field(init=False)
 

@@ -94,6 +94,7 @@ class RaftCore:
         )  # fmt: skip
         self.restore_coordinator.delete_unreferenced_staged_states()
         self.configuration.adopt_latest()
+        self.elections.skip_terms_of_lost_nodes()
         self.elections.campaign_if_sole_voter()
 
     # Interface for the driver and the node
@@ -200,6 +201,7 @@ class RaftCore:
         if journal.is_full:
             journal.discard_unwritten()
             raise ProposalDiskFull("no space left to bootstrap a cluster")
+        self.configuration.fence.expect_cluster(members)
         self.configuration.adopt_latest()
         self.elections.campaign_if_sole_voter()
 
@@ -239,6 +241,16 @@ class RaftCore:
         self.configuration.connect(peer, peer_format)
         self.wake()
 
+    def on_peer_generation(self, peer: str, status: wire.GenerationStatus, *, is_dialed: bool) -> None:
+        """Handle a peer's generations. If they fence this node, it stops leading or following at once."""
+        fence = self.configuration.fence
+        was_fenced = fence.is_fenced
+        fence.record_peer_status(peer, status, is_dialed=is_dialed)
+        if fence.is_fenced and not was_fenced:
+            self.elections.step_down("the cluster was recovered with peers.json")
+            self.reads.fail_all()
+            self.wake()
+
     def on_disconnected(self, peer: str) -> None:
         """Handle a lost connection."""
         self.events.log(RaftEvent.DISCONNECTED, peer=peer)
@@ -265,6 +277,7 @@ class RaftCore:
     def rejoin(self) -> None:
         """Rejoin as after a restart: wait an election timeout for a leader before campaigning."""
         self.configuration.removal_reported_by.clear()
+        self.configuration.fence.log_if_left_out()
         self.elections.record_leader_contact()
         self.raft.step_down()
         self.elections.campaign_if_sole_voter()
@@ -377,8 +390,8 @@ class RaftCore:
         self.deferred_ack.drop()
         # It is unknown whether the snapshot includes these proposals. They will time out with an unknown outcome.
         self.entries.pending.clear()
-        self.configuration.complete_quorum_recovery()
         self.configuration.force_adopt_latest()
+        self.configuration.on_members_applied()
         self._follower_reads.complete_ready_reads(index)
         self.restore_coordinator.delete_unreferenced_staged_states()
 
@@ -387,6 +400,8 @@ class RaftCore:
     def receive(self, peer: str, message: wire.Message) -> None:
         """Handle a message from an authenticated peer."""
         if self.failure is not None or peer == self.name:
+            return
+        if self.configuration.members.generation and self._is_from_lost_node(peer, message):
             return
         with self._fail_stop:
             if self.configuration.removal_reported_by and type(message) is not wire.NotMember:
@@ -400,6 +415,14 @@ class RaftCore:
             else:
                 self._dispatch_message(peer, message)
                 self.wake()
+
+    def _is_from_lost_node(self, peer: str, message: wire.Message) -> bool:
+        """Return whether a non-member sent a message in a term that this log has left behind.
+
+        A lost node of an older version reports no generation. A response would tell it the term that it has to exceed.
+        """
+        last_term = self.journal.last_term
+        return peer not in self.configuration.progress and getattr(message, "term", last_term) < last_term
 
     def _dispatch_message(self, peer: str, message: wire.Message) -> None:  # noqa: C901, PLR0912  -- one case per type
         match message:
@@ -430,7 +453,7 @@ class RaftCore:
                 self.configuration.record_not_member(peer)
             case wire.StagedSnapshotChunk() | wire.StageAck() | wire.StageCancel():
                 self.restore_coordinator.receive(peer, message)
-            case wire.ReadRequest() | wire.ReadReply() | wire.DiskHealthReport():
+            case wire.ReadRequest() | wire.ReadReply() | wire.DiskHealthReport() | wire.GenerationStatus():
                 raise AssertionError("this message is handled on arrival")
             case _:
                 assert_never(message)

@@ -21,6 +21,9 @@ from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
 _NEVER: Final = float("inf")
 
+RECOVERY_TERM_STEP: Final = 1_000_000
+"""The terms that a quorum recovery skips: more than the lost nodes would use in three days of constant elections."""
+
 # Reasons for losing leadership.
 REASON_NO_QUORUM: Final = "lost contact with a quorum"
 REASON_NEWER_TERM: Final = "another node has a newer term"
@@ -130,6 +133,16 @@ class Elections:
             self._raft.step_down()
         return False
 
+    def skip_terms_of_lost_nodes(self) -> None:
+        """Enter a term that the nodes which `peers.json` left out will not reach.
+
+        Both sides would otherwise elect a leader for the next term, and log matching would take their different
+        entries for the same.
+        """
+        term = self._context.journal.last_term + RECOVERY_TERM_STEP
+        if self._configuration.is_replacing_members and self._raft.term < term:
+            self.enter_term(term)
+
     def step_down(self, reason: str) -> None:
         """Step down without changing the term."""
         self._step_down_reason = reason
@@ -153,7 +166,7 @@ class Elections:
         if raft.is_leader:
             self._pre_votes = None
             return
-        if not self._configuration.is_voter:
+        if not self._configuration.is_voter or self._configuration.fence.is_fenced:
             raft.election_deadline = _NEVER
             return
         if raft.election_deadline == _NEVER:

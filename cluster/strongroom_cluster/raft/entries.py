@@ -129,7 +129,7 @@ class EntryPipeline:
                 # leave the cluster before the next replication round.
                 self._leader_replication.send_round()
         elif data[0] == KIND_MEMBERS:
-            self._configuration.complete_quorum_recovery()
+            self._configuration.on_members_applied()
         return term
 
     def _record_apply_stats(self, entries: int, duration_seconds: float) -> None:

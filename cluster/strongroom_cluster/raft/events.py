@@ -47,6 +47,7 @@ class RaftEvent(StrEnum):
     PEER_DISK_STATUS = "peer disk space changed"
     REMOVAL_REPORTED = "peers report that this node was removed"
     MEMBER_AGAIN = "peer reports that this node is a member again"
+    FENCED = "node fenced after a quorum recovery"
     STOPPED = "consensus stopped"
 
 
@@ -120,6 +121,11 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     ),
     RaftEvent.REMOVAL_REPORTED: EventSpec("This node was removed while it was down", 0.0, "warning"),
     RaftEvent.MEMBER_AGAIN: EventSpec("This node is a member again"),
+    RaftEvent.FENCED: EventSpec(
+        "This node has data from before a quorum recovery, and serves nothing unless the recovered cluster lists it",
+        _UNREACHABLE_INTERVAL_SECONDS,
+        "error",
+    ),
     RaftEvent.STOPPED: EventSpec("Raft stopped after a failure that left this node's state unreliable", 0.0, "error"),
 }
 

@@ -17,7 +17,7 @@ from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS, DiskStatus
 from strongroom_cluster.raft.journal_writer import JournalWriter
-from strongroom_cluster.raft.messages import AppendEntries, Message
+from strongroom_cluster.raft.messages import AppendEntries, GenerationStatus, Message
 from strongroom_cluster.raft.proposals import InFlightProposals, resolve_proposal
 from strongroom_cluster.raft.read_batcher import ReadIndexBatcher
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -115,8 +115,12 @@ class RaftLog(NotifyingLog):
 
     @property
     def is_excluded(self) -> bool:
-        """Return whether a majority of the other voters currently report that this node is not a member."""
-        return self.core.configuration.is_excluded
+        """Return whether its peers have removed this node, or recovered the cluster without it.
+
+        A fence does not count while the log is stopped: the node must start to find out whether it is still listed.
+        """
+        configuration = self.core.configuration
+        return configuration.is_excluded or (self._is_running and configuration.fence.is_left_out)
 
     @property
     def lacks_acknowledged_entries(self) -> bool:
@@ -155,6 +159,8 @@ class RaftLog(NotifyingLog):
     @property
     def is_membership_current(self) -> bool:
         """Return whether this node is leader or follows one. If not, its member list may lack a new member."""
+        if not self.members.voters or self.core.configuration.fence.is_fenced:
+            return False
         return self.core.raft.is_leader or self.core.elections.has_recent_leader_contact
 
     async def start(self) -> None:
@@ -294,6 +300,14 @@ class RaftLog(NotifyingLog):
             self.core.receive(peer, message)
             if self._is_paused and type(message) is AppendEntries:
                 self.on_heartbeat()
+
+    def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
+        """Report a peer's generations to the core."""
+        self.core.on_peer_generation(peer, status, is_dialed=is_dialed)
+
+    def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
+        """Return why a quorum recovery rules out a connection, or ""."""
+        return self.core.configuration.fence.find_rejection_reason(peer, status, is_dialed=is_dialed)
 
     def on_connected(self, peer: str, peer_format: int) -> None:
         """Report a new connection to the core."""

@@ -16,6 +16,8 @@ from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIN
 # The largest entry plus its envelope. All other messages are far smaller.
 FRAME_BYTES_MAX: Final = COMMAND_BYTES_MAX + (64 << 10)
 ENTRIES_MAX: Final = 4096
+# The first format whose nodes send `GenerationStatus`.
+FIRST_FENCING_FORMAT: Final = 6
 
 _KINDS: Final = frozenset({KIND_COMMAND, KIND_NOOP, KIND_MEMBERS, KIND_RESTORE})
 
@@ -184,6 +186,14 @@ class DiskHealthReport(_RaftMessage, frozen=True, tag=15):
     is_hung: bool
 
 
+class GenerationStatus(_RaftMessage, frozen=True, tag=16):
+    """The quorum recoveries that the sender knows of (see `fence.py`). The defaults mean that there was none."""
+
+    logged_generation: Number = 0  # of the latest configuration in its log
+    committed_generation: Number = 0  # the latest that it knows to be committed, here or on a peer
+    is_recovering: bool = False  # whether it has a `peers.json` that is not committed yet
+
+
 Message = (
     AppendEntries
     | AppendResponse
@@ -201,6 +211,7 @@ Message = (
     | StageAck
     | StageCancel
     | DiskHealthReport
+    | GenerationStatus
 )
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))

@@ -36,7 +36,9 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
     QuorumRecoveryRejected,
     complete_quorum_recovery,
+    load_fence,
     load_quorum_recovery,
+    save_fence,
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
@@ -75,8 +77,9 @@ _REMOVAL_GRACE_SECONDS: Final = 5.0
 # The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
 # its certificate. A primary must also know its secondaries, which it queries before it serves. The commit index is
 # saved whenever one of these records changes, so that a restart replays the change. Otherwise, a node could restart
-# with a CA that its peers no longer trust, and could never connect to them to learn the new CA.
-_STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY)
+# with a CA that its peers no longer trust, and could never connect to them to learn the new CA. It
+# could also forget that a quorum recovery is committed, and admit the lost nodes.
+_STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY, MEMBERS_KEY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +140,7 @@ class RaftStore:
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
+        log.watch_leader(lambda _leader: transport.disconnect_non_members())
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group_commit.reject_queued_writes)
         components.machine.on_replaced.append(self._on_store_replaced)
@@ -165,6 +169,10 @@ class RaftStore:
     def bootstrap(self) -> None:
         """Bootstrap a single-node cluster. Raises ProposalRejected unless the store is new."""
         self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=LATEST_FORMAT))
+
+    def expect_cluster(self, members: Members) -> None:
+        """Prepare to receive the log of the cluster that has admitted this node. Call before `start_raft`."""
+        self.log.core.configuration.fence.expect_cluster(members)
 
     async def start(self) -> None:
         """Start limiting the resident memory of the store's mapping."""
@@ -328,7 +336,6 @@ def _open_store(
             watermark_storage=watermark,
             trailing_entries=settings.trailing_entries,
         )
-        quorum_recovery = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
         context = RaftContext(
             name=settings.node_id,
             journal=raft_journal,
@@ -339,8 +346,10 @@ def _open_store(
             space=DiskSpace(_choose_reserve_bytes(path, settings)),
             disk_health=disk_watch.health,
             stats=stats,
-            quorum_recovery=quorum_recovery,
+            quorum_recovery=_prepare_recovery(path, settings.node_id, machine, raft_journal, clock()),
             on_recovery_completed=lambda: complete_quorum_recovery(path),
+            fenced_by_generation=load_fence(path, _decode_stored_members(raft_machine.members())),
+            save_fence=partial(_try_save_fence, state_thread, path),
         )
         log = RaftLog(context, disk_watch, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
         cleanup.pop_all()
@@ -350,10 +359,19 @@ def _open_store(
         decode_typed_entry,
     )  # fmt: skip
     log.after_apply(checkpointer.after_apply)
-    log.watch_leader(lambda _leader: transport.disconnect_non_members())
     files = StoreFiles(directory, backend, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
     return RaftStore(settings, files, components, log, transport, clock, handler, state_thread)
+
+
+def _try_save_fence(state_thread: DiskThread, path: Path, generation: int) -> bool:
+    """Persist the fence and return whether that succeeded. If not, it still holds until the process exits."""
+    try:
+        state_thread.run(partial(save_fence, path, generation))
+    except (DiskTimedOut, OSError) as error:
+        _log.warning("quorum recovery: cannot save the fence", error=str(error))
+        return False
+    return True
 
 
 def _choose_reserve_bytes(path: Path, settings: RaftSettings) -> int:

@@ -8,11 +8,14 @@ logged with a rate limit.
 import asyncio
 import socket
 import ssl
+from contextlib import suppress
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
 from strongroom_cluster.raft.messages import (
+    FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
+    GenerationStatus,
     Message,
     MessageInvalid,
     MessageTypeUnknown,
@@ -32,8 +35,9 @@ from strongroom_storage.aligned_timers import sleep_aligned
 PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
-# that. The greeting is identical in all format versions.
+# that. After a quorum recovery, the sender's `GenerationStatus` follows in the same frame, if the peer reads it.
 GREETING: Final = b"strongroom-raft/1"
+_GREETING_BYTES_MAX: Final = 128  # a status has at most 21 bytes today
 _LENGTH_BYTES: Final = 4
 
 # Messages are dropped above this backlog. The leader's limits on in-flight data are lower, so a backlog of this size
@@ -42,6 +46,8 @@ _UNSENT_BYTES_MAX: Final = 64 << 20
 
 # Redial delay after being rejected as a non-member. If the node is added, a member dials it.
 NOT_MEMBER_REDIAL_SECONDS: Final = 5.0
+# Redial delay after a rejection by a node in a quorum recovery. A lost node must learn soon that it was committed.
+RECOVERY_REDIAL_SECONDS: Final = 0.5
 # Timeout for the peer's greeting, which an authenticated node sends immediately.
 GREETING_TIMEOUT_SECONDS: Final = 2.0
 # A peer needs one connection, but several overlap while it reconnects.
@@ -63,11 +69,19 @@ class TransportReceiver(Protocol):
 
     @property
     def is_membership_current(self) -> bool:
-        """Return whether the local configuration can be trusted: this node is leader or hears from one."""
+        """Return whether the local configuration can be trusted: there is one, and this node has a leader."""
         ...
 
     def receive(self, peer: str, message: Message) -> None:
         """Handle a message from an authenticated peer."""
+        ...
+
+    def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
+        """Handle a peer's generations, before its other messages. `is_dialed` means that this node connected to it."""
+        ...
+
+    def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
+        """Return why a quorum recovery rules out a connection, or "". Peers of older versions have no `status`."""
         ...
 
     def on_connected(self, peer: str, peer_format: int) -> None:
@@ -96,6 +110,7 @@ class MTLSTransport:
         self.traffic: dict[str, PeerTraffic] = {} if traffic is None else traffic
         self.is_isolated = False
         """Whether a failover drill makes this node drop all messages, sent and received, with its connections open."""
+        self.generation_status = GenerationStatus()
         self._timings = timings
         self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}
@@ -103,7 +118,7 @@ class MTLSTransport:
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open_links: set[_Link] = set()
         self._links_changed = asyncio.Event()  # set when a link closes or its CA is retired
-        self._rejected_until: dict[str, float] = {}  # redial times for peers that sent `NotMember`
+        self._rejected_until: dict[str, float] = {}  # redial times for peers after a rejection
         self._receiver: TransportReceiver | None = None
         self._context: ssl.SSLContext | None = None
 
@@ -122,13 +137,13 @@ class MTLSTransport:
 
     def create_link(self) -> asyncio.Protocol:
         """Create the server side of a connection for which the cluster listener has completed the TLS handshake."""
-        return _Link(self, is_dialed=False)
+        return _Link(self)
 
     def start(self, receiver: TransportReceiver, credentials: NodeCredentials) -> None:
         """Dial the members and report events to `receiver`."""
         self._receiver = receiver
         self.apply_credentials(credentials)
-        self._dial_all()
+        self._dial_all(is_starting=True)
 
     async def close(self) -> None:
         """Close all connections without notifying the receiver. The transport can be started again."""
@@ -159,29 +174,38 @@ class MTLSTransport:
             del self.traffic[name]
         leader = None if self._receiver is None else self._receiver.leader
         for name in set(self._links) - set(addresses):
-            # Keep all connections if this node has no configuration, because it is about to receive one. Always keep
-            # the connection to the leader, because a node that is catching up applies old configurations, which may
-            # not include the leader yet.
-            if addresses and name != leader:
+            # A node that is catching up applies old configurations, which may not include the leader yet.
+            if name != leader:
                 self._links[name].abort()
         if self._context is not None:
-            self._dial_all()
+            self._dial_all(is_starting=False)
+
+    def announce_generation(self, status: GenerationStatus) -> None:
+        """Send this node's status to all current and future peers, and close the connections that it rules out."""
+        self.generation_status = status
+        self._rejected_until.clear()
+        for link in self._open_links:
+            if link.peer_format >= FIRST_FENCING_FORMAT:
+                link.send_message(status)
+        for link in list(self._links.values()):
+            self._enforce_fence(link)
 
     # Connecting
 
-    def _dial_all(self) -> None:
+    def _dial_all(self, *, is_starting: bool) -> None:
         for name in self._addresses:
             if name not in self._dialers:
-                self._dialers[name] = asyncio.get_running_loop().create_task(self._keep_connected(name))
+                self._dialers[name] = asyncio.create_task(self._keep_connected(name, is_starting=is_starting))
 
-    async def _keep_connected(self, peer: str) -> None:
+    async def _keep_connected(self, peer: str, *, is_starting: bool) -> None:
         """Dial a peer whenever it is disconnected.
 
-        The node with the lower ID waits longer, because its connection is discarded if both nodes dial.
+        The node with the lower ID waits longer, because its connection is discarded if both nodes dial. A starting node
+        does not wait, so that it learns of a quorum recovery before its first election.
         """
         timings = self._timings
         redial_seconds = timings.reconnect_delay_seconds if self.name > peer else 3 * timings.reconnect_delay_seconds
-        if self.name < peer:
+        if self.name < peer and not is_starting:
             await asyncio.sleep(redial_seconds)
         now = asyncio.get_running_loop().time
         last_connected_at = now()
@@ -214,7 +238,7 @@ class MTLSTransport:
 
     async def _dial(self, peer: str) -> None:
         host, _, port = self._addresses[peer].rpartition(":")
-        link = _Link(self, is_dialed=True)
+        link = _Link(self, dialed_member=(peer, self._addresses[peer]))
         await asyncio.get_running_loop().create_connection(
             lambda: link, host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
         )
@@ -231,8 +255,10 @@ class MTLSTransport:
             link.abort()
             return
         if self._is_non_member(peer):
-            self.rejection_log.report_rejection("not a member of this cluster", peer)
-            link.send_and_close(NotMember())
+            self._reject_non_member(link)
+            return
+        self.check_generation(link)
+        if link.is_closed:
             return
         previous_link = self._links.get(peer)
         if previous_link is not None:
@@ -249,10 +275,11 @@ class MTLSTransport:
     def admit_link(self, link: "_Link") -> bool:
         """Return whether to accept a link after its handshake. Reject non-members and a peer's excess connections."""
         self._open_links.add(link)
-        if self._is_non_member(link.peer):
-            self.rejection_log.report_rejection("not a member of this cluster", link.peer)
-            link.send(GREETING)
-            link.send_and_close(NotMember())
+        if link.is_dialed and link.dialed_member != (link.peer, self._addresses.get(link.peer)):
+            link.abort()  # a greeting would tell the wrong node that it is a member
+        elif self._is_non_member(link.peer):
+            link.send_greeting()
+            self._reject_non_member(link)
         elif sum(other.peer == link.peer for other in self._open_links) > LINKS_PER_PEER_MAX:
             self.rejection_log.report_rejection("too many connections from one node", link.peer)
             link.abort()
@@ -262,7 +289,7 @@ class MTLSTransport:
 
     def _is_non_member(self, peer: str) -> bool:
         """Return whether a peer is certainly not a member. Without a leader, the local configuration may be stale."""
-        if not self._addresses or peer in self._addresses or self._receiver is None:
+        if peer in self._addresses or self._receiver is None:
             return False
         return self._receiver.is_membership_current and peer != self._receiver.leader
 
@@ -270,8 +297,36 @@ class MTLSTransport:
         """Send `NotMember` to non-members and close their connections. Call when there is a leader again."""
         for peer, link in list(self._links.items()):
             if not link.is_closed and self._is_non_member(peer):
-                self.rejection_log.report_rejection("not a member of this cluster", peer)
-                link.send_and_close(NotMember())
+                self._reject_non_member(link)
+
+    def _reject_non_member(self, link: "_Link") -> None:
+        reason = "not a member of this cluster"
+        if self.generation_status.logged_generation:
+            reason += "; if it was lost before the quorum recovery, stop it and empty its storage"
+        self.rejection_log.report_rejection(reason, link.peer)
+        link.send_and_close(NotMember())
+
+    def check_generation(self, link: "_Link") -> None:
+        """Report the generations of a link's peer, and close the link if they rule it out."""
+        if self._receiver is not None and link.peer_status is not None:
+            self._receiver.on_peer_generation(link.peer, link.peer_status, is_dialed=link.is_dialed)
+        self._enforce_fence(link)
+
+    def _enforce_fence(self, link: "_Link") -> None:
+        if self._receiver is None or link.is_closed:
+            return
+        reason = self._receiver.find_rejection_reason(link.peer, link.peer_status, is_dialed=link.is_dialed)
+        if reason:
+            self.rejection_log.report_rejection(reason, link.peer)
+            if link.is_dialed:
+                self._delay_redial(link.peer)
+            link.send_and_close(None)
+
+    def _delay_redial(self, peer: str) -> None:
+        link = self._links.get(peer)
+        is_recovering = link is not None and link.peer_status is not None and link.peer_status.is_recovering
+        delay = RECOVERY_REDIAL_SECONDS if is_recovering else NOT_MEMBER_REDIAL_SECONDS
+        self._rejected_until[peer] = asyncio.get_running_loop().time() + delay
 
     def unregister_link(self, link: "_Link") -> None:
         """Unregister a closed link."""
@@ -285,7 +340,7 @@ class MTLSTransport:
     def on_message(self, peer: str, message: Message) -> None:
         """Pass a link's message to the receiver."""
         if type(message) is NotMember:
-            self._rejected_until[peer] = asyncio.get_running_loop().time() + NOT_MEMBER_REDIAL_SECONDS
+            self._delay_redial(peer)
         if self._receiver is not None and not self.is_isolated:
             self._receiver.receive(peer, message)
 
@@ -293,12 +348,14 @@ class MTLSTransport:
 class _Link(asyncio.Protocol):
     """One TLS connection to a peer."""
 
-    def __init__(self, owner: MTLSTransport, *, is_dialed: bool) -> None:
+    def __init__(self, owner: MTLSTransport, *, dialed_member: tuple[str, str] | None = None) -> None:
         self._owner = owner
-        self.is_dialed = is_dialed  # whether this node opened the connection
+        self.dialed_member = dialed_member  # the ID and address that this node dialed
+        self.is_dialed = dialed_member is not None  # whether this node opened the connection
         self.has_retired_ca = False  # whether the peer's CA is no longer trusted
         self.peer = ""
         self.peer_format = OLDEST_FORMAT  # the latest format version that the peer supports
+        self.peer_status: GenerationStatus | None = None  # None if the peer's version reports none
         self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
@@ -318,8 +375,14 @@ class _Link(asyncio.Protocol):
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
         if not self._owner.admit_link(self):
             return
-        self.send(GREETING)
+        self.send_greeting()
         asyncio.get_running_loop().call_later(GREETING_TIMEOUT_SECONDS, self._require_greeting)
+
+    def send_greeting(self) -> None:
+        """Send the first frame."""
+        status = self._owner.generation_status
+        has_status = self.peer_format >= FIRST_FENCING_FORMAT and status != GenerationStatus()
+        self.send(GREETING + encode(status) if has_status else GREETING)
 
     def send_message(self, message: Message) -> None:
         """Send a message in a format version that the peer supports. Drop it if the peer does not know its type."""
@@ -330,7 +393,7 @@ class _Link(asyncio.Protocol):
     def send(self, body: bytes) -> None:
         """Write a frame, unless the peer has stopped reading."""
         transport, traffic = self._transport, self.traffic
-        if transport is not None and transport.get_write_buffer_size() < _UNSENT_BYTES_MAX:
+        if transport is not None and not self.is_closed and transport.get_write_buffer_size() < _UNSENT_BYTES_MAX:
             transport.write(len(body).to_bytes(_LENGTH_BYTES, "big") + body)
             traffic.messages_sent += 1
             traffic.bytes_sent += _LENGTH_BYTES + len(body)
@@ -345,13 +408,16 @@ class _Link(asyncio.Protocol):
         """Abort the connection and ignore any data already received."""
         self.is_closed = True
         if self._transport is not None:
-            self._transport.abort()
+            # A canceled handshake task closes a rejected link again, and asyncio then cannot abort it.
+            with suppress(AttributeError):
+                self._transport.abort()
 
-    def send_and_close(self, message: Message) -> None:
-        """Send a final message and close, ignoring further input. Only the first call has an effect."""
+    def send_and_close(self, message: Message | None) -> None:
+        """Send a final message, if any, and close, ignoring further input. Only the first call has an effect."""
         if self._transport is None or self.is_closed or self._transport.is_closing():
             return  # an asyncio TLS transport cannot be aborted after a second close, even if the first was the peer's
-        self.send_message(message)
+        if message is not None:
+            self.send_message(message)
         self.is_closed = True
         self._transport.close()
         asyncio.get_running_loop().call_later(_FINAL_MESSAGE_TIMEOUT_SECONDS, self.abort)
@@ -377,7 +443,7 @@ class _Link(asyncio.Protocol):
         del buffer[:offset]
 
     def _check_frame_size(self, size: int) -> None:
-        if size > (FRAME_BYTES_MAX if self._has_received_greeting else len(GREETING)):
+        if size > (FRAME_BYTES_MAX if self._has_received_greeting else _GREETING_BYTES_MAX):
             raise MessageInvalid("a frame is too large")
 
     def _require_greeting(self) -> None:
@@ -394,8 +460,16 @@ class _Link(asyncio.Protocol):
                 message = decode(body)
             except MessageTypeUnknown:
                 return
-            self._owner.on_message(self.peer, message)
-        elif body == GREETING:
+            if type(message) is GenerationStatus:
+                self.peer_status = message
+                self._owner.check_generation(self)
+            else:
+                self._owner.on_message(self.peer, message)
+        elif body.startswith(GREETING):
+            status = GenerationStatus() if body == GREETING else decode(body[len(GREETING) :])
+            if type(status) is not GenerationStatus:
+                raise MessageInvalid("the peer's greeting is malformed")
+            self.peer_status = status if self.peer_format >= FIRST_FENCING_FORMAT else None
             self._has_received_greeting = True
             self._owner.register_link(self)
         else:

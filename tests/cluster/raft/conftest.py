@@ -25,6 +25,7 @@ TIMINGS = RaftTimings(
     election_timeout_seconds_max=0.9,
     quorum_timeout_seconds=0.6,
     tick_interval_seconds=0.01,
+    connect_timeout_seconds=10,
 )
 
 
@@ -39,12 +40,14 @@ class Cluster:
         self.stores: dict[str, RaftStore] = {}
         self.failures: list[BaseException] = []
 
-    async def start(self, name: str, *, bootstrap: bool = True) -> RaftStore:
+    async def start(self, name: str, *, bootstrap: bool = True, joins: Members | None = None) -> RaftStore:
         address = self.addresses.setdefault(name, f"127.0.0.1:{find_free_port()}")
         host, _, port = address.rpartition(":")
         settings = RaftSettings(name, host, int(port), address, TIMINGS)
         store = open_raft_store(self.folder / name, settings, on_failure=self.failures.append)
-        if bootstrap and not store.log.core.journal.last_index:
+        if joins is not None:
+            store.expect_cluster(joins)
+        elif bootstrap and not store.log.core.journal.last_index:
             store.log.core.bootstrap(self.initial_members)
         self.stores[name] = store
         await store.start()

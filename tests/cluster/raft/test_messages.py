@@ -25,6 +25,7 @@ SAMPLES = [
     wire.StageAck(4, bytes(16), 4, False, False, 1),
     wire.StageCancel(4, bytes(16)),
     wire.DiskHealthReport(3000, False),
+    wire.GenerationStatus(1000, 1000, False),
 ]
 
 

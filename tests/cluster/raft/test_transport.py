@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 from structlog.testing import capture_logs
+from support.harness.polling import wait_until
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
 from strongroom_cluster.network import listener
@@ -39,12 +40,19 @@ class EventRecorder:
     def __init__(self) -> None:
         self.messages: list[tuple[str, wire.Message]] = []
         self.events: list[str] = []
+        self.statuses: dict[str, wire.GenerationStatus] = {}
         self.reads: dict[str, int] = {}
         self.changed = asyncio.Event()
 
     def receive(self, peer: str, message: wire.Message) -> None:
         self.messages.append((peer, message))
         self.changed.set()
+
+    def on_peer_generation(self, peer: str, status: wire.GenerationStatus, *, is_dialed: bool) -> None:
+        self.statuses[peer] = status
+
+    def find_rejection_reason(self, peer: str, status: wire.GenerationStatus | None, *, is_dialed: bool) -> str:
+        return ""
 
     def on_connected(self, peer: str, reads: int) -> None:
         self.events.append(f"+{peer}")
@@ -244,6 +252,38 @@ async def test_certificate_of_another_ca_is_rejected(server) -> None:
     )
 
 
+async def test_node_without_peers_rejects_a_non_member(server) -> None:
+    server[0].set_peers({})
+    await assert_rejected(server, create_client_context("n2"), build_frame(GREETING) + VOTE, "not a member")
+
+
+async def test_greeting_with_another_message_than_a_status_is_rejected(server) -> None:
+    await assert_rejected(
+        server, create_client_context(), build_frame(GREETING + wire.encode(wire.Vote(1))), "malformed"
+    )
+
+
+@pytest.mark.parametrize("peer_format", [1, 5, 6])
+async def test_greeting_has_the_generation_only_for_a_peer_that_reads_it(server, peer_format) -> None:
+    status = wire.GenerationStatus(1000, 1000)
+    server[0].announce_generation(status)
+    context = create_client_context("n7", protocols=(f"strongroom-raft/{peer_format}",))
+    greeting = GREETING + wire.encode(status) if peer_format == 6 else GREETING
+    assert (await send_raw(server[0], context, b"")).startswith(build_frame(greeting))
+
+
+async def test_generation_is_not_sent_to_another_node_at_the_dialed_address(server) -> None:
+    server_transport, recorder = server
+    other = create_transport("n2", n0=f"127.0.0.1:{server_transport.port}")
+    other.announce_generation(wire.GenerationStatus(1000, 1000))
+    other_recorder = EventRecorder()
+    other_recorder.is_membership_current = False
+    other.listen(other_recorder)
+    await wait_until(lambda: other.rejection_log.count >= 2)
+    await other.shut_down()
+    assert recorder.statuses == other_recorder.statuses == {}
+
+
 async def test_non_member_is_rejected(server) -> None:
     await assert_rejected(server, create_client_context("n7"), build_frame(GREETING) + VOTE, "not a member")
 
@@ -293,7 +333,7 @@ async def test_send_and_close_never_closes_a_transport_twice(is_closing, expecte
         close=lambda: calls.append("close"),
         abort=lambda: calls.append("abort"),
     )
-    link = transport._Link(SimpleNamespace(), is_dialed=False)
+    link = transport._Link(SimpleNamespace())
     link._transport = connection
     for _ in range(2):
         link.send_and_close(wire.NotMember())

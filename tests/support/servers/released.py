@@ -7,7 +7,8 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
-RELEASE_COMMITS = {"0.1.0": FIRST, "0.2.0": "7ce299e", "0.3.0": "64e7ff1", "0.4.0": "11689e0"}
+PREVIOUS = "1680784"
+RELEASE_COMMITS = {"0.1.0": FIRST, "0.2.0": "7ce299e", "0.3.0": "64e7ff1", "0.4.0": "11689e0", "0.5.0": PREVIOUS}
 LAYERS = ("storage", "cluster", "node", "client")
 
 

@@ -39,10 +39,13 @@ APPLIED_PEERS_FILE: Final = "peers.json.applied"
 # Next to the log, or in `raft/` under the configured path, where Vault expects it.
 _PEERS_FILE_LOCATIONS: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
 RECOVERY_FILE: Final = "rescue"
+FENCE_FILE: Final = "fenced"
+"""Holds the generation of a recovery that this node has learned of, but not applied (see `raft/fence.py`)."""
 
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
+_GENERATION_DIGITS_MAX: Final = 18  # fits a message's 63 bits
 _PEER_KEYS: Final = frozenset({"id", "address", "non_voter"})
 
 
@@ -136,7 +139,7 @@ def start_quorum_recovery(directory: Path, node_id: str, current_members: Member
         raise QuorumRecoveryRejected(f"{path}: this node has no cluster state to recover; remove the file")
     # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
     # node may not have.
-    generation = max(current_members.generation + 1, int(now))
+    generation = max(current_members.generation + 1, load_fence(directory, current_members) + 1, int(now))
     members = Members(members.voters, members.learners, generation, current_members.format)
     body = codec.pack([_FORMAT, encode_members(members), current_members.generation])
     replace_file(directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
@@ -186,3 +189,22 @@ def complete_quorum_recovery(directory: Path) -> None:
     (directory / RECOVERY_FILE).unlink(missing_ok=True)
     sync_directory(directory)
     _log.info("quorum recovery completed")
+
+
+def load_fence(directory: Path, members: Members) -> int:
+    """Return the generation that fences a node with the configuration `members`, or 0."""
+    try:
+        content = (directory / FENCE_FILE).read_bytes()
+    except FileNotFoundError:
+        return 0
+    # A corrupt file still shows that there is a later generation.
+    return int(content) if content.isdigit() and len(content) <= _GENERATION_DIGITS_MAX else members.generation + 1
+
+
+def save_fence(directory: Path, generation: int) -> None:
+    """Persist the generation that fences this node. 0 lifts the fence."""
+    if generation:
+        replace_file(directory / FENCE_FILE, str(generation).encode())
+    else:
+        (directory / FENCE_FILE).unlink(missing_ok=True)
+        sync_directory(directory)

@@ -5,6 +5,7 @@ from msgspec import structs
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
+from strongroom_cluster.raft.disk.journal import LogDiverged
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.log_matching import DeferredAck, match_entries
@@ -57,6 +58,8 @@ class FollowerReplication:
         if not self.accept_leader(peer, message.term, message.round):
             return
         context, raft = self._context, self._raft
+        if self._configuration.fence.is_fenced:
+            self._require_common_history(message)
         # A restore entry is accepted only once this node has received (staged) the state that the entry installs.
         message = self._restore_coordinator.truncate_at_unstaged_restore(peer, message)
         if context.space.is_full and message.entries:
@@ -79,7 +82,24 @@ class FollowerReplication:
         else:
             raft.handle_append_entries(peer, message.term, commit)
         self._configuration.adopt_latest()
+        # A new leader's commit index may be outdated until it covers an entry of its own term.
+        if self._configuration.quorum_recovery is not None and context.journal.term_at(commit) == message.term:
+            self._configuration.drop_redundant_recovery(message.commit)
         self._acknowledge_append(peer, match.match_index, message)
+
+    def _require_common_history(self, message: wire.AppendEntries) -> None:
+        """Raise LogDiverged if this node applied entries that the recovered cluster lacks.
+
+        Log matching assumes that applied entries match, and would acknowledge them.
+        """
+        applied_index = self._raft.applied_index
+        applied_term = self._context.journal.term_at(applied_index) or 0
+        positions = [(message.previous_index, message.previous_term), *(entry[1:] for entry in message.entries)]
+        if any(index <= applied_index and term > applied_term for index, term in positions):
+            raise LogDiverged(
+                "the cluster was recovered with peers.json, without entries that this node has applied: move this"
+                " node's storage directory aside, and let it join again"
+            )
 
     def on_heartbeat(self, peer: str, message: wire.AppendEntries) -> bool:
         """Handle a heartbeat on the fast path if it carries nothing new. Return whether it was handled."""

@@ -49,7 +49,7 @@ class ReadIndexProtocol:
         """
         deadline = now() + self._context.timings.read_timeout_seconds
         # `is_excluded`: a majority of the other voters report that this node is not a member.
-        if self._configuration.is_removed or self._configuration.is_excluded:
+        if self._configuration.is_removed or self._configuration.is_excluded or self._configuration.fence.is_fenced:
             callback(None)
         elif self._raft.is_leader:
             self._leader_reads.add(callback, deadline)

@@ -56,6 +56,7 @@ class PendingMember:
             raise BadRequest(f"failed to join raft cluster: {error}") from error
         _log.info("join request accepted", members=",".join(grant.members.addresses))
         store = self._store
+        store.expect_cluster(grant.members)
         await store.start_raft(grant.credentials)
         try:
             async with asyncio.timeout(DATA_TIMEOUT_SECONDS) as self._data_timeout:
