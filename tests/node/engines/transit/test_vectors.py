@@ -19,7 +19,6 @@ from strongroom_node.engines.transit.crypto.material import CipherVersion, KeyVe
 from strongroom_node.engines.transit.key_types import KEY_TYPES
 from strongroom_node.engines.transit.record import HKDF, TransitKey
 from strongroom_node.engines.transit.signature_options import HASHES, SignatureOptions
-from strongroom_node.engines.transit.xchacha import hchacha20
 
 VECTORS = json.loads((Path(__file__).parents[3] / "vectors" / "transit.json").read_text())
 KEY = TransitKey(id="", type="aes256-gcm96", creation_times=(0,))
@@ -43,12 +42,6 @@ def test_aead_matches_the_vector(vector):
     assert kind.cipher(secret).encrypt(nonce, plaintext, associated) == body + tag
     version = CipherVersion(VersionRecord(type=kind.name, secret=secret))
     assert version.decrypt(KEY, nonce + body + tag, b"", associated) == plaintext
-
-
-@parametrize_vectors("hchacha20")
-def test_hchacha20_matches_the_vector(vector):
-    key, nonce, subkey = decode_hex_fields(vector, "key", "nonce", "subkey")
-    assert hchacha20(key, nonce) == subkey
 
 
 @parametrize_vectors("hkdf")

@@ -29,6 +29,12 @@ def test_changing_any_nonce_byte_fails_decryption(at):
         cipher.decrypt(changed, sealed, b"")
 
 
+@pytest.mark.parametrize("size", [0, 15, 16])
+def test_truncated_ciphertext_fails_like_a_wrong_tag(size):
+    with pytest.raises(InvalidTag):
+        XChaCha20Poly1305(KEY).decrypt(NONCE, bytes(size), None)
+
+
 def test_sizes_are_validated_and_repr_omits_the_key():
     with pytest.raises(ValueError, match="32 bytes"):
         XChaCha20Poly1305(bytes(16))
