@@ -7,10 +7,11 @@ import ssl
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 from urllib.parse import urljoin, urlsplit
 
-import httptools
+import h11
 from cryptography import x509
 from cryptography.hazmat import asn1
 
@@ -44,6 +45,7 @@ The limits are needed because an unresponsive host keeps a validation in flight 
 
 HTTP_PORT: Final = 80
 TLS_PORT: Final = 443
+_REQUEST_HEADERS: Final = ((b"Connection", b"close"), (b"User-Agent", b"Strongroom-ACME"), (b"Accept", b"*/*"))
 _ALPN: Final = "acme-tls/1"
 _ACME_IDENTIFIER_OID: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 
@@ -195,45 +197,35 @@ def _create_unverified_context(protocols: Sequence[str] = ()) -> ssl.SSLContext:
 # --- challenge types
 
 
+@dataclass
 class _HTTPResponse:
-    """The parts of an HTTP response that validation needs."""
+    """The parts of an HTTP response that validation needs. The status is 0 if no complete head arrived."""
 
-    def __init__(self) -> None:
-        self.location = ""
-        self.body = b""
-        self.is_complete = False
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if name.lower() == b"location":
-            self.location = value.decode("latin-1")
-
-    def on_body(self, chunk: bytes) -> None:
-        self.body += chunk[: BODY_BYTES_MAX - len(self.body)]
-
-    def on_message_complete(self) -> None:
-        self.is_complete = True
+    status: int = 0
+    location: str = ""
+    body: bytes = b""
 
 
 async def _validate_http_01(name: str, proof: ChallengeProof, config: Config) -> None:
     """Check that the web server returns the key authorization at the challenge URL."""
     url = f"http://{f'[{name}]' if ':' in name else name}/.well-known/acme-challenge/{proof.token}"
     for _ in range(REDIRECTS_MAX + 1):
-        status, response = await _fetch_url(url, config)
-        if status // 100 == 3 and response.location:
+        response = await _fetch_url(url, config)
+        if response.status // 100 == 3 and response.location:
             try:
                 url = urljoin(url, response.location)
             except ValueError:
                 raise ACMEProblem("connection", f"{name} redirects to a malformed URL") from None
             continue
-        if status != 200 or response.body.strip() != proof.key_authorization.encode():
+        if response.status != 200 or response.body.strip() != proof.key_authorization.encode():
             raise ACMEProblem(
-                "incorrectResponse", f"{name} responded with status {status} and without the key authorization"
+                "incorrectResponse", f"{name} responded with status {response.status} and without the key authorization"
             )
         return
     raise ACMEProblem("connection", f"{name} redirects more than {REDIRECTS_MAX} times")
 
 
-async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
+async def _fetch_url(url: str, config: Config) -> _HTTPResponse:
     """Fetch a URL over HTTP or HTTPS, on the scheme's default port only."""
     try:
         url_parts = urlsplit(url)
@@ -247,21 +239,34 @@ async def _fetch_url(url: str, config: Config) -> tuple[int, _HTTPResponse]:
     tls = _create_unverified_context() if url_parts.scheme == "https" else None
     async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
         host_header = f"[{host}]" if ":" in host else host
-        writer.write(b"GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n" % (path, host_header.encode("idna")))
-        writer.write(b"User-Agent: Strongroom-ACME\r\nAccept: */*\r\n\r\n")
-        response = _HTTPResponse()
-        parser = httptools.HttpResponseParser(response)
-        bytes_read = 0
+        connection = h11.Connection(h11.CLIENT)
         try:
-            while not response.is_complete and bytes_read < _HEADER_BYTES_MAX and len(response.body) < BODY_BYTES_MAX:
-                chunk = await reader.read(4096)
-                if not chunk:
-                    break
-                bytes_read += len(chunk)
-                parser.feed_data(chunk)
-            return parser.get_status_code(), response
-        except httptools.HttpParserError:
+            headers = [(b"Host", host_header.encode("idna")), *_REQUEST_HEADERS]
+            writer.write(connection.send(h11.Request(method="GET", target=path, headers=headers)))
+            return await _read_response(connection, reader)
+        except h11.ProtocolError:
             raise ACMEProblem("connection", f"{host} did not send a valid HTTP response") from None
+
+
+async def _read_response(connection: h11.Connection, reader: asyncio.StreamReader) -> _HTTPResponse:
+    """Read a response until it ends, the server closes or a size limit is reached. Raises h11.ProtocolError."""
+    response = _HTTPResponse()
+    bytes_read = 0
+    while len(response.body) < BODY_BYTES_MAX:
+        match connection.next_event():
+            case h11.NEED_DATA if bytes_read < _HEADER_BYTES_MAX and (chunk := await reader.read(4096)):
+                bytes_read += len(chunk)
+                connection.receive_data(chunk)
+            case h11.InformationalResponse():
+                pass
+            case h11.Response() as head:
+                response.status = head.status_code
+                response.location = dict(head.headers).get(b"location", b"").decode("latin-1")
+            case h11.Data(data=data):
+                response.body += data[: BODY_BYTES_MAX - len(response.body)]
+            case _:
+                break
+    return response
 
 
 async def _validate_dns_01(name: str, proof: ChallengeProof, config: Config) -> None:
