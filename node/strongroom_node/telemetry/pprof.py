@@ -1,16 +1,14 @@
 """Profiles in the format of `go tool pprof`, and as readable text. No I/O.
 
-The format is defined in github.com/google/pprof, proto/profile.proto. Its few fields are encoded by hand, because a
-protocol buffers library would be a large dependency for this one use.
+The format is defined in github.com/google/pprof, proto/profile.proto.
 """
 
 import gzip
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Annotated, NamedTuple
 
-_WIRE_TYPE_VARINT: Final = 0
-_WIRE_TYPE_BYTES: Final = 2
+from strongroom_node.sdk.parsing.protobuf_messages import encode_message
 
 
 class StackFrame(NamedTuple):
@@ -36,6 +34,54 @@ class Profile:
     duration_nanoseconds: int = 0
 
 
+# The messages of profile.proto. A name is an index into the string table.
+
+
+@dataclass
+class _ValueType:
+    name: Annotated[int, 1]
+    unit: Annotated[int, 2]
+
+
+@dataclass
+class _Sample:
+    location_ids: Annotated[list[int], 1]
+    values: Annotated[list[int], 2]
+
+
+@dataclass
+class _Line:
+    function_id: Annotated[int, 1]
+    line: Annotated[int, 2]
+
+
+@dataclass
+class _Location:
+    id: Annotated[int, 1]
+    line: Annotated[_Line, 4]
+
+
+@dataclass
+class _Function:
+    id: Annotated[int, 1]
+    name: Annotated[int, 2]
+    system_name: Annotated[int, 3]
+    file_name: Annotated[int, 4]
+
+
+@dataclass
+class _ProfileMessage:
+    sample_types: Annotated[list[_ValueType], 1]
+    samples: Annotated[list[_Sample], 2]
+    locations: Annotated[list[_Location], 4]
+    functions: Annotated[list[_Function], 5]
+    string_table: Annotated[list[str], 6]
+    time_nanoseconds: Annotated[int, 9]
+    duration_nanoseconds: Annotated[int, 10]
+    period_type: Annotated[_ValueType | None, 11]
+    period: Annotated[int, 12]
+
+
 def format_text(profile: Profile) -> str:
     """Format the stacks as text, highest values first."""
     lines = [" ".join(f"{name}/{unit}" for name, unit in profile.sample_types)]
@@ -54,49 +100,28 @@ def encode_pprof(profile: Profile, time_nanoseconds: int) -> bytes:
     def intern_string(text: str) -> int:
         return string_table.setdefault(text, len(string_table))
 
-    def encode_value_type(value_type: tuple[str, str]) -> bytes:
-        return _encode_int_field(1, intern_string(value_type[0])) + _encode_int_field(2, intern_string(value_type[1]))
-
-    parts = [_encode_bytes_field(1, encode_value_type(value_type)) for value_type in profile.sample_types]
-    for stack, values in profile.stacks.items():
-        location_ids = [frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack]
-        parts.append(_encode_bytes_field(2, _encode_packed_field(1, location_ids) + _encode_packed_field(2, values)))
-    for frame, location_id in frame_ids.items():
-        function_id = function_ids.setdefault(frame[:2], len(function_ids) + 1)
-        line = _encode_int_field(1, function_id) + _encode_int_field(2, frame.line)
-        parts.append(_encode_bytes_field(4, _encode_int_field(1, location_id) + _encode_bytes_field(4, line)))
-    for (name, file), function_id in function_ids.items():
-        function_fields = (
-            _encode_int_field(2, intern_string(name))
-            + _encode_int_field(3, intern_string(name))
-            + _encode_int_field(4, intern_string(file))
-        )
-        parts.append(_encode_bytes_field(5, _encode_int_field(1, function_id) + function_fields))
-    period = (
-        _encode_bytes_field(11, encode_value_type(profile.sample_types[-1])) + _encode_int_field(12, profile.period)
-        if profile.period
-        else b""
+    sample_types = [_ValueType(intern_string(name), intern_string(unit)) for name, unit in profile.sample_types]
+    samples = [
+        _Sample([frame_ids.setdefault(frame, len(frame_ids) + 1) for frame in stack], list(values))
+        for stack, values in profile.stacks.items()
+    ]
+    locations = [
+        _Location(location_id, _Line(function_ids.setdefault(frame[:2], len(function_ids) + 1), frame.line))
+        for frame, location_id in frame_ids.items()
+    ]
+    functions = [
+        _Function(function_id, intern_string(name), intern_string(name), intern_string(file))
+        for (name, file), function_id in function_ids.items()
+    ]
+    message = _ProfileMessage(
+        sample_types,
+        samples,
+        locations,
+        functions,
+        list(string_table),
+        time_nanoseconds,
+        profile.duration_nanoseconds,
+        sample_types[-1] if profile.period else None,
+        profile.period,
     )
-    parts += [_encode_bytes_field(6, text.encode(errors="replace")) for text in string_table]
-    parts += [_encode_int_field(9, time_nanoseconds), _encode_int_field(10, profile.duration_nanoseconds), period]
-    return gzip.compress(b"".join(parts), 6, mtime=0)
-
-
-def _encode_varint(value: int) -> bytes:
-    encoded = bytearray()
-    while value > 0x7F:
-        encoded.append(value & 0x7F | 0x80)
-        value >>= 7
-    return bytes([*encoded, value])
-
-
-def _encode_int_field(field: int, value: int) -> bytes:
-    return _encode_varint(field << 3 | _WIRE_TYPE_VARINT) + _encode_varint(value)
-
-
-def _encode_bytes_field(field: int, value: bytes) -> bytes:
-    return _encode_varint(field << 3 | _WIRE_TYPE_BYTES) + _encode_varint(len(value)) + value
-
-
-def _encode_packed_field(field: int, values: Iterable[int]) -> bytes:
-    return _encode_bytes_field(field, b"".join(map(_encode_varint, values)))
+    return gzip.compress(encode_message(message), 6, mtime=0)

@@ -21,7 +21,7 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, WireValue, decode_message
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.batch import decode_canonical_base64url
-from strongroom_node.tokens.ids import SERVICE_PREFIX
+from strongroom_node.tokens.ids import SERVICE_PREFIX, SERVICE_TOKEN_CHARACTERS_MAX
 from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES, ROOT_POLICY, deduplicate_names
 
 _LEGACY_BATCH_PREFIX: Final = "b.AA"
@@ -113,7 +113,7 @@ def extract_stored_token(token: str) -> str:
 
     Vault ignores the signature too: the stored token is the secret.
     """
-    if not token.startswith(SERVICE_PREFIX) or len(token) > _SIGNED_CHARACTERS_MAX:
+    if not token.startswith(SERVICE_PREFIX) or not SERVICE_TOKEN_CHARACTERS_MAX < len(token) <= _SIGNED_CHARACTERS_MAX:
         return token
     try:
         signed_message = decode_message(decode_base64url(token[len(SERVICE_PREFIX) :]))

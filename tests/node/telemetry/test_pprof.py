@@ -58,9 +58,11 @@ def test_encoded_profile_follows_the_pprof_format(stacks):
             entry = dict(decode_fields(value))
             line = dict(decode_fields(entry[4]))
             function = functions[line[1]]
-            locations[entry[1]] = StackFrame(texts[function[2]], texts[function[4]], line[2])
+            locations[entry[1]] = StackFrame(texts[function.get(2, 0)], texts[function.get(4, 0)], line.get(2, 0))
     samples = [dict(decode_fields(value)) for number, value in message if number == 2]
-    assert {tuple(locations[n] for n in decode_packed(s[1])): tuple(decode_packed(s[2])) for s in samples} == stacks
+    assert {
+        tuple(locations[n] for n in decode_packed(s.get(1, b""))): tuple(decode_packed(s[2])) for s in samples
+    } == stacks
     kinds = [dict(decode_fields(value)) for number, value in message if number == 1]
     assert [(texts[kind[1]], texts[kind[2]]) for kind in kinds] == list(profile.sample_types)
     assert {number: value for number, value in message if number in (9, 10, 12)} == {9: 77, 10: 5, 12: 10_000_000}

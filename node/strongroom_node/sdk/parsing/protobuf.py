@@ -5,9 +5,6 @@ from typing import Final
 WireValue = int | bytes
 """A varint or fixed-width number, or the content of a length-delimited field."""
 
-_VARINT: Final = 0
-_DELIMITED: Final = 2
-_FIXED_SIZE_BY_WIRE_TYPE: Final = {1: 8, 5: 4}
 _VARINT_BITS_MAX: Final = 70
 
 
@@ -16,7 +13,10 @@ class ProtobufInvalid(ValueError):
 
 
 def read_varint(data: bytes, offset: int) -> tuple[int, int]:
-    """Return the number at an offset and the offset after it. Raises ProtobufInvalid."""
+    """Return the number at an offset and the offset after it. Raises ProtobufInvalid.
+
+    Snappy and Vault's snapshots use varints outside of messages, for which the library has no public function.
+    """
     value = shift = 0
     try:
         while (byte := data[offset]) >= 0x80:
@@ -32,34 +32,9 @@ def read_varint(data: bytes, offset: int) -> tuple[int, int]:
 
 def decode_message(data: bytes) -> dict[int, list[WireValue]]:
     """Return the values of each field number, in their order. Raises ProtobufInvalid."""
-    fields: dict[int, list[WireValue]] = {}
-    offset, end = 0, len(data)
-    value: WireValue
-    while offset < end:
-        tag = data[offset]
-        if tag < 0x80:  # most tags and lengths have one byte, and calling `read_varint` would double the time
-            offset += 1
-        else:
-            tag, offset = read_varint(data, offset)
-        wire_type = tag & 7
-        if wire_type == _DELIMITED:
-            if offset < end and (length := data[offset]) < 0x80:
-                offset += 1
-            else:
-                length, offset = read_varint(data, offset)
-            value = data[offset : offset + length]
-            offset += length
-        elif wire_type == _VARINT:
-            value, offset = read_varint(data, offset)
-        elif wire_type in _FIXED_SIZE_BY_WIRE_TYPE:
-            value = int.from_bytes(data[offset : offset + _FIXED_SIZE_BY_WIRE_TYPE[wire_type]], "little")
-            offset += _FIXED_SIZE_BY_WIRE_TYPE[wire_type]
-        else:
-            raise ProtobufInvalid
-        if (number := tag >> 3) in fields:
-            fields[number].append(value)
-        else:
-            fields[number] = [value]
-    if offset > end or 0 in fields:
-        raise ProtobufInvalid
-    return fields
+    from strongroom_node.sdk.parsing import _protobuf_codec  # noqa: PLC0415  -- loads protobuf
+
+    try:
+        return _protobuf_codec.decode_fields(data)
+    except _protobuf_codec.ERRORS:
+        raise ProtobufInvalid from None

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid
+from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid, decode_message
 from strongroom_node.sdk.parsing.protobuf_messages import encode_message, parse_message
 
 
@@ -20,6 +20,7 @@ class Sample:
     names: Annotated[list[str], 4] = field(default_factory=list)
     counts: Annotated[dict[str, int], 5] = field(default_factory=dict)
     ratio: Annotated[float, 6] = 0.0
+    sizes: Annotated[list[int], 7] = field(default_factory=list)
     flag: Annotated[bool | None, 16] = None
 
 
@@ -35,6 +36,7 @@ class Sample:
         (Sample(names=["a", ""]), "2201612200"),
         (Sample(counts={"a": 1}), "2a050a01611001"),
         (Sample(ratio=1.5), "31000000000000f83f"),
+        (Sample(sizes=[1, 150]), "3a03019601"),
         (Sample(flag=False), "800100"),
     ],
 )
@@ -51,6 +53,23 @@ def test_unknown_field_is_skipped_and_missing_map_value_is_zero():
 def test_wrong_wire_type_or_invalid_text_is_rejected(encoded):
     with pytest.raises(ProtobufInvalid):
         parse_message(Sample, bytes.fromhex(encoded))
+
+
+def test_unsigned_number_and_lone_surrogate_are_encoded():
+    assert encode_message(Sample(2**64 - 2, "\ud800")) == encode_message(Sample(-2, "?"))
+
+
+def test_message_may_be_nested_deeper_than_the_librarys_limit():
+    message = Sample()
+    for _ in range(120):
+        message = Sample(child=message)
+    assert parse_message(Sample, encode_message(message)) == message
+
+
+@pytest.mark.parametrize("encoded", ["0001", "0b0c", "0e", "0880", "1205"])
+def test_field_zero_group_or_truncated_field_is_rejected_without_a_schema(encoded):
+    with pytest.raises(ProtobufInvalid):
+        decode_message(bytes.fromhex(encoded))
 
 
 @given(st.binary(max_size=20))
