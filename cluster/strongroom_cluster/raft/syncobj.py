@@ -1,4 +1,4 @@
-"""The only module that imports pysyncobj, which provides elections, votes, log matching and the commit rule.
+"""The only module that imports pysyncobj, which provides roles, terms, elections, votes and the commit rule.
 
 Its threads, sockets, files and use of pickle are replaced or disabled. `SyncObjRaft` overrides private names of one
 exact version, and `require_private_names` prevents startup if any is missing. The overrides fix behavior observed in

@@ -1,6 +1,6 @@
 """CRL assembly from pre-encoded entries (RFC 5280, section 5). No I/O.
 
-The CRL builder of `cryptography` is not used, because it takes 1.3 s for 100,000 entries and needs the private key.
+The CRL builder of `cryptography` is not used, because it takes 1.3 s for 100,000 entries and signs synchronously.
 """
 
 from collections.abc import Sequence

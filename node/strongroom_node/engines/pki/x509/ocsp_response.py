@@ -1,6 +1,6 @@
 """Encode OCSP responses (RFC 6960, section 4.2.1). The functions do no I/O.
 
-The response builder of `cryptography` is not used, because it needs the private key.
+The response builder of `cryptography` is not used, because it signs synchronously and needs a parsed issuer.
 """
 
 from time import gmtime, strftime

@@ -1,7 +1,8 @@
 """CA signatures, and certificate assembly from encoded parts. Pure, but RSA and ML-DSA take milliseconds.
 
-The `cryptography` library encodes names, extensions and keys. Its builders are not used, because they need the private
-key, which may be external. They also parse each part again, which costs more than the signature.
+The `cryptography` library encodes names, extensions and keys. Its builders are not used, because they sign
+synchronously, and would block a thread while an external key signs. They also need a parsed issuer, which the library
+cannot provide for every imported CA.
 
 The signing methods return `Steps`: a generator that yields wherever its scheduler may pause it.
 """
