@@ -30,6 +30,7 @@ DRILLS = {
     "step-down": Plan(processes.step_down, 20, 3),
     "rolling-restart": Plan(processes.rolling_restart, 5, 1),
     "upgrade": Plan(upgrades.upgrade, 3, 1, upgrades.prepare),
+    "upgrade-previous": Plan(upgrades.upgrade, 3, 1, upgrades.prepare_previous),
     "mixed-versions": Plan(upgrades.mixed_versions, 10, 0, upgrades.prepare),
     "change-members": Plan(members.change_members, 3, 1),
     "torn-log": Plan(disks.torn_log, 10, 1),

@@ -7,18 +7,25 @@ from collections.abc import Callable
 from drills.load import running_balanced_load
 from drills.stage import REST_SECONDS, Drill, Skipped
 from support.harness.clusters.cluster import Node
-from support.servers.released import ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY
 
+from strongroom_cluster.formats import LATEST_FORMAT
 
-def prepare(drill: Drill) -> None:
-    """Start with the first release on every node."""
+
+def prepare(drill: Drill, commit: str = FIRST) -> None:
+    """Start with a release on every node."""
     folder = drill.cluster.folder / "released"
     folder.mkdir()
     try:
-        drill.cluster.binary = unpack(folder)
+        drill.cluster.binary = unpack(folder, commit)
     except ReleaseMissing as error:
         raise Skipped(str(error)) from error
+
+
+def prepare_previous(drill: Drill) -> None:
+    """Start with the previous release on every node."""
+    prepare(drill, PREVIOUS)
 
 
 async def upgrade(drill: Drill) -> None:
@@ -59,7 +66,9 @@ async def _alternate(drill: Drill, should_continue: Callable[[int], bool]) -> No
                     await restart(node, is_upgrade=is_upgrade)
         for node in (*first, last):
             await restart(node, is_upgrade=True)
-        await drill.wait(lambda: cluster.format() > 1, "the cluster writes what only the new version reads")
+        await drill.wait(
+            lambda: cluster.format() == LATEST_FORMAT, "the cluster writes what only the new version reads"
+        )
         await asyncio.sleep(REST_SECONDS)
     drill.report.add_durations("restart", seconds)
     drill.report.add_client_counts(load)

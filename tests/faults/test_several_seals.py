@@ -195,7 +195,8 @@ def test_cluster_of_a_release_gains_a_second_seal_once_its_last_node_is_upgraded
     cluster.activate(upgraded[0])
     cluster.seal = format_static_seals("main", "other")
     reload_all(cluster, upgraded)
-    assert "requires storage format 5" in run_operator(cluster, cluster.leader(), "change-seal", "-init", status=2)
+    if commit in map(released.RELEASE_COMMITS.get, ("0.1.0", "0.2.0", "0.3.0", "0.4.0")):
+        assert "requires storage format 5" in run_operator(cluster, cluster.leader(), "change-seal", "-init", status=2)
     restart(last, BINARY)
     cluster.wait(lambda: cluster.format() >= 5, "format 5")
     run_ceremony(cluster, ["change-seal"])

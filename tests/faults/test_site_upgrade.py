@@ -9,7 +9,7 @@ from drills import load
 from drills.sites import NewSecretWriters
 from support.harness.clusters.cluster import PATIENT, Cluster
 from support.harness.clusters.sites import running_sites
-from support.servers.released import ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -48,11 +48,12 @@ def verify_audit_log(site, audit_log):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.parametrize("commit", [LAST_BUILD_OF_FORMAT_4, PREVIOUS])
 @pytest.mark.parametrize("order", [("west", "east"), ("east", "west")], ids=["secondary-first", "primary-first"])
-async def test_upgrade_of_two_sites_under_load_loses_nothing(tmp_path, monkeypatch, order):
+async def test_upgrade_of_two_sites_under_load_loses_nothing(tmp_path, monkeypatch, order, commit):
     monkeypatch.setattr(load, "PAUSE_SECONDS", 0.1)  # about 120 requests a second
     try:
-        binary = unpack(tmp_path, LAST_BUILD_OF_FORMAT_4)
+        binary = unpack(tmp_path, commit)
     except ReleaseMissing as error:
         pytest.skip(str(error))
     clusters = {name: Cluster(tmp_path / name, binary=binary, environment=PATIENT) for name in order}

@@ -1,4 +1,4 @@
-"""Joining and snapshot restore in a cluster with nodes of the first release and of this version."""
+"""Joining and snapshot restore in a cluster with nodes of an earlier release and of this version."""
 
 import http.client
 from collections.abc import Iterator
@@ -7,27 +7,34 @@ from pathlib import Path
 
 import pytest
 from support.harness.clusters.cluster import Cluster, Node
-from support.servers.released import ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
+FORMATS = {FIRST: OLDEST_FORMAT, PREVIOUS: 5}
+
+
+@pytest.fixture(params=FORMATS)
+def commit(request: pytest.FixtureRequest) -> str:
+    return request.param
+
 
 @pytest.fixture
-def released(tmp_path: Path) -> Path:
+def released(tmp_path: Path, commit: str) -> Path:
     folder = tmp_path / "released"
     folder.mkdir()
     try:
-        return unpack(folder)
+        return unpack(folder, commit)
     except ReleaseMissing as error:
         pytest.skip(str(error))
 
 
 @pytest.fixture
 def cluster(tmp_path: Path, released: Path) -> Iterator[Cluster]:
-    """Yield a cluster with one node of the first release."""
+    """Yield a cluster with one node of the release."""
     cluster = Cluster(tmp_path / "cluster", 1, binary=released)
     cluster.patience = 120
     try:
@@ -78,7 +85,7 @@ def assert_restore_works(cluster: Cluster) -> None:
 def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_the_upgrade(
     cluster: Cluster, released: Path
 ) -> None:
-    join(cluster, BINARY)  # the leader is of the first release
+    join(cluster, BINARY)  # the leader is of the release
     assert_restore_works(cluster)
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
@@ -89,19 +96,20 @@ def test_mixed_version_cluster_restores_snapshots_and_rejects_old_nodes_after_th
         lambda: "runs an older version than the cluster" in late.log, "an older node is told why it is refused"
     )
     cluster.stop(late)
-    with pytest.raises(ServerDidNotStart, match="MembersInvalid"):
+    with pytest.raises(ServerDidNotStart, match=r"MembersInvalid|upgrade this node"):
         restart_with(cluster, cluster["n0"], released)
 
 
-def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, released: Path) -> None:
+def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, released: Path, commit: str) -> None:
     join(cluster, released)
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.activate(cluster["n0"])
     join(cluster, released)
-    assert cluster.format() == OLDEST_FORMAT
+    assert cluster.format() == FORMATS[commit]
     assert_restore_works(cluster)
 
 
+@pytest.mark.parametrize("commit", [FIRST])
 def test_usage_is_counted_in_a_mixed_cluster_and_reported_as_incomplete(cluster: Cluster) -> None:
     cluster.extra += "workers = 0\n"
     upgraded = join(cluster, BINARY)
@@ -119,6 +127,7 @@ def test_usage_is_counted_in_a_mixed_cluster_and_reported_as_incomplete(cluster:
     assert cluster.root(cluster.leader(), "GET", "sys/usage/callers").data["from"]
 
 
+@pytest.mark.parametrize("commit", [FIRST])
 def test_first_release_rejects_a_snapshot_of_a_newer_format(cluster: Cluster, released: Path, tmp_path: Path) -> None:
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "the node writes the newest format")
