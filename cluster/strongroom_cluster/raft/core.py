@@ -22,7 +22,6 @@ from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.entries import EntryPipeline
 from strongroom_cluster.raft.events import RaftEvent
-from strongroom_cluster.raft.fail_stop import FailStop
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.log_matching import DeferredAck
 from strongroom_cluster.raft.replication.follower import FollowerReplication
@@ -49,7 +48,7 @@ class RaftCore:
         self.stats = context.stats
         self.wake = wake
         self.failure: BaseException | None = None
-        self._fail_stop = FailStop(self.fail)
+        self._fail_stop = _FailStop(self.fail)
         self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
@@ -503,3 +502,20 @@ class _CallbackDispatcher:
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership."""
         self._core.elections.on_lost_leadership()
+
+
+class _FailStop:
+    """A context manager that passes any `Exception` to `fail`, because the state of the node is then unknown."""
+
+    def __init__(self, fail: Callable[[BaseException], None]) -> None:
+        self._fail = fail
+
+    def __enter__(self) -> None:
+        """Enter the guarded block."""
+
+    def __exit__(self, _error_type: object, error: BaseException | None, _traceback: object) -> bool:
+        """Pass an `Exception` to `fail` and suppress it. Let any other `BaseException` propagate."""
+        if isinstance(error, Exception):
+            self._fail(error)
+            return True
+        return False
