@@ -25,7 +25,7 @@ _URL_PASSWORD: Final = re.compile(rf"(://[^\s/@:]*+:)(?!@){_PASSWORD_RUN}\$?{_PA
 
 _ADDRESS_SEPARATOR: Final = re.compile(r",(?=[^,:@*]*+[:@*])")
 _ADDRESS: Final = re.compile(r"([^/?#@]*+//)?([^/?#\\]*+)(.*)", re.DOTALL)
-_USER_WITH_PASSWORD: Final = re.compile(r"[^:\[]*+:[^A-Za-z]*+[A-Za-z]")
+_USER_WITH_PASSWORD: Final = re.compile(r"(?!\s*+https?:)[^:,\[]*+:[^a-z,]*+[a-z]", re.IGNORECASE)
 _QUERY_OR_FRAGMENT: Final = re.compile(r"([?#]).+", re.DOTALL)
 
 

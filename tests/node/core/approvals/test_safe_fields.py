@@ -96,6 +96,8 @@ def test_every_safe_field_that_is_named_like_a_url_is_an_address_field():
         ("url", "https://evil.example:443#@good.example", "https://evil.example:443#<redacted>"),
         ("url", "https://evil.example/@good.example", "https://evil.example/@good.example"),
         ("url", "ldap://good#x,ldap://evil,u@good", "ldap://good#<redacted>,ldap://evil,<redacted>@good"),
+        ("url", "ldap://evil:389,a,u@good", "ldap://evil:389,a,<redacted>@good"),
+        ("url", "https:evil.example/@good", "https:evil.example/@good"),  # a browser adds the slashes
         ("binddn", "admin@example.com", "admin@example.com"),
         ("binddn", "see ldap://admin:p$w!@dc", "see ldap://admin:<redacted>@dc"),
         ("binddn", {"a": ["ldap://admin:pw@dc", 1]}, {"a": ["ldap://admin:<redacted>@dc", 1]}),
