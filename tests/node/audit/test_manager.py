@@ -201,3 +201,11 @@ async def test_slow_receiver_gets_no_duplicates(node, tmp_path):
             while data.count(b"\n") < 10:
                 data += await asyncio.to_thread(received.recv, 1 << 16)
     assert len(list_response_paths(data)) == 5
+
+
+async def test_operator_who_disables_a_device_is_recorded_in_the_others(node, tmp_path):
+    await enable_device(node, file_path="discard")
+    await enable_device(node, name="other", file_path=f"{tmp_path}/other.log")
+    await node.request("delete", "sys/audit/log")
+    await wait_until(lambda: b'"sys/audit/log"' in (tmp_path / "other.log").read_bytes())
+    assert b'"delete"' in (tmp_path / "other.log").read_bytes()

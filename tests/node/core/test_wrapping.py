@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+from functools import partial
 
 import msgspec
 import pytest
@@ -11,6 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 
+from strongroom_node.core.ceremonies.endpoints import handle_ceremony_request
 from strongroom_node.core.wrapping import INVALID_TOKEN
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.request import Operation, Request
@@ -207,6 +209,15 @@ async def test_wrapping_jwt_is_signed_and_unwraps_from_body_or_header(node):
     second = await wrap_as_jwt(node, policies=["default"])
     assert parse_body(await node.request("update", "sys/wrapping/unwrap", second.wrap_info.token))["auth"]
     assert await expect_bad_request(node, "sys/wrapping/unwrap", token=second.wrap_info.token) == INVALID_TOKEN
+
+
+async def test_jwt_with_the_signing_key_from_before_a_rekey_is_rejected(node):
+    token = (await wrap_as_jwt(node, policies=["default"])).wrap_info.token
+    assert await node.request("update", "sys/wrapping/lookup", token=token)
+    send = partial(handle_ceremony_request, node.core.seal_manager, "PUT", is_authorized=True)
+    nonce = (await send("sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}))["nonce"]
+    await send("sys/rekey/update", {"key": node.share, "nonce": nonce})
+    assert await expect_bad_request(node, "sys/wrapping/unwrap", token=token) == INVALID_TOKEN
 
 
 async def test_forged_jwt_is_rejected(node):

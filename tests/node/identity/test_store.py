@@ -6,6 +6,7 @@ import dataclasses
 import msgspec
 import pytest
 from support.harness.mounted import build_mount
+from support.harness.node import running_node
 
 from strongroom_node.identity import entities, groups
 from strongroom_node.identity.store import IdentityStore
@@ -233,6 +234,18 @@ async def test_an_alias_belongs_to_one_entity(identity):
 
     with pytest.raises(BadRequest, match="alias with combination of mount accessor and name already exists"):
         await run_in_transaction(identity, steal)
+
+
+async def test_name_on_another_or_a_replaced_auth_method_is_another_entity():
+    entity_ids = set()
+    role = {"role_id": "ann", "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1/32"}
+    async with running_node() as node:
+        for path in ("a", "b", "a"):
+            await node.request("delete", f"sys/auth/{path}")
+            await node.request("update", f"sys/auth/{path}", type="approle")
+            await node.request("update", f"auth/{path}/role/ann", **role)
+            entity_ids.add((await node.request("update", f"auth/{path}/login", "", role_id="ann")).auth.entity_id)
+    assert len(entity_ids) == 3
 
 
 async def test_deleting_a_mount_deletes_its_aliases(identity):

@@ -26,6 +26,36 @@ def test_core_dumps_are_disabled():
     assert run_in_child(code) == "0 (0, 0)"
 
 
+def test_process_of_the_same_user_cannot_read_the_memory():
+    code = """
+import ctypes, os
+if os.getuid() == 0:  # root may read any process
+    try:
+        os.setgid(65534)
+        os.setuid(65534)
+    except OSError:
+        raise SystemExit(print("only root"))
+    ctypes.CDLL(None).prctl(4, 1, 0, 0, 0)  # the change of user has cleared PR_SET_DUMPABLE
+
+def is_readable_by_child():
+    if os.fork() == 0:
+        try:
+            os.read(os.open(f"/proc/{os.getppid()}/environ", os.O_RDONLY), 1)
+        except PermissionError:
+            os._exit(1)
+        os._exit(0)
+    return os.wait()[1] == 0
+
+before = is_readable_by_child()
+process_memory.disable_core_dumps()
+print(before, is_readable_by_child())
+"""
+    output = run_in_child(code)
+    if output == "only root":
+        pytest.skip("this user namespace has no unprivileged user")
+    assert output == "True False"
+
+
 def test_low_memlock_limit_is_reported_before_locking(monkeypatch):
     monkeypatch.setattr(process_memory, "_has_capability", lambda _number: False)
     monkeypatch.setattr(resource, "getrlimit", lambda _name: (65536, 65536))

@@ -150,6 +150,15 @@ async def test_listener_certificate_includes_the_chain_for_every_issuer_type(con
     assert chain[1:] == ([] if hierarchy == "root" else [issuer]), "clients have the root already"
 
 
+async def test_listener_gets_no_certificate_from_a_path_outside_its_policy(core, config, tmp_path):
+    (tmp_path / "data").mkdir()
+    with capture_logs() as logs:
+        await wait_for_renewal(core, replace(config, address="greedy", tls_pki_path="pki/sign/admin"), config)
+    (failure,) = (entry for entry in logs if entry["event"] == "certificate was not renewed")
+    assert failure["listener"] == "greedy"
+    assert "policy" in failure["reason"] or "permission denied" in failure["reason"]
+
+
 async def test_failed_renewal_does_not_block_other_listeners(core, config, tmp_path):
     (tmp_path / "data").mkdir()
     missing_directory = replace(config, address="lost", tls_cert_file=str(tmp_path / "gone" / "listener.pem"))

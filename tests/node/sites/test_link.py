@@ -159,3 +159,12 @@ async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
     await pair.until(lambda: context.last_error or pair.west.phase != "copying")
     assert pair.west.phase == "copying"
     assert "truncated" in context.last_error
+
+
+async def test_secondary_cannot_make_the_primary_accept_a_copy_or_log_entries(pair, peer):
+    await peer.send(peer.activation)
+    copy_part = await peer.send(CopyRequest(b"id"))
+    await pair.east.request("update", "sys/policies/acl/a", policy="# a")
+    for records in (copy_part, await peer.send(Pull(copy_part.position, b""))):
+        with pytest.raises(LinkFailed, match="malformed"):
+            await peer.send(records)

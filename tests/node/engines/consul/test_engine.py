@@ -87,3 +87,18 @@ async def test_invalid_certificate_is_stored_with_a_warning_unless_it_would_repl
 
 async def test_role_without_policies_is_rejected_with_vaults_error_message(node):
     assert str(await node.expect_error("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")
+
+
+@pytest.mark.integration
+async def test_stored_token_is_not_sent_to_a_new_address(node):
+    with running_fake() as first, running_fake() as second:
+        await node.request(
+            "update", "consul/config/access", "root", {"address": first.address, "token": "marked-token"}
+        )
+        await node.request("update", "consul/roles/app", consul_policies="a")
+        second.add_response("PUT", "acl/bootstrap", {"SecretID": "other-token"})
+        await node.request("update", "consul/config/access", "root", {"address": second.address})
+        await node.expect_error("read", "consul/creds/app")
+    sent = "".join(str(request.headers) for request in second.requests)
+    assert "other-token" in sent
+    assert "marked-token" not in sent

@@ -121,6 +121,16 @@ async def test_rejected_pushes_trigger_a_backoff(validator, user, push, duo):
     assert len(duo.requests) == request_count
 
 
+async def test_attempt_limit_holds_on_a_node_that_has_only_the_stored_state(validator, mfa, clock, user, push, duo):
+    duo.people["ann"] = "no"
+    for _ in range(SERVICE_ATTEMPTS_MAX):
+        with pytest.raises(PermissionDenied, match="did not approve"):
+            await validator.validate([build_enforcement(push)], user, {push: ()})
+    successor = MFAValidator(mfa, ServiceEnvironment(now=clock, send_request=duo.request))
+    with pytest.raises(PermissionDenied, match="try again"):
+        await successor.validate([build_enforcement(push)], user, {push: ()})
+
+
 async def test_service_outage_does_not_count_as_a_failed_attempt(validator, user, push, duo):
     duo.is_away = True
     for _ in range(2 * SERVICE_ATTEMPTS_MAX):
