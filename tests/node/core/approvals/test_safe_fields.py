@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.harness.routes import list_declarations
 
+from strongroom_node.core.approvals.credentials import ADDRESSES_MAX
 from strongroom_node.core.approvals.redaction import REDACTED, get_safe_names, select_kv_content, select_safe_data
 from strongroom_node.core.approvals.safe_fields import ADDRESS_FIELDS, SAFE_FIELDS
 from strongroom_node.sdk.fields import AnyValue, Ignored, KeyValue, Map, Placeholder, Text
@@ -106,6 +107,11 @@ def test_every_safe_field_that_is_named_like_a_url_is_an_address_field():
 def test_only_the_credential_in_a_safe_field_is_redacted(name, value, shown):
     assert select_safe_data(LDAP, CONFIG, {name: value}) == {name: shown}
     assert select_safe_data(LDAP, CONFIG, {name: shown}) == {name: shown}  # stored data is filtered again
+
+
+def test_excessive_list_of_addresses_is_masked_as_text_and_hides_no_host():
+    shown = select_safe_data(LDAP, CONFIG, {"url": "ldap://a#," * ADDRESSES_MAX + "ldap://user:pw@evil"})
+    assert shown["url"].endswith(",ldap://user:<redacted>@evil")
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n", " ", "\\n", ""])
