@@ -27,6 +27,10 @@ KIND ?= raft
 B ?=
 VERSION =
 
+# Each test process collects all tests first, so more than sixteen gain little.
+CORES ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 16 ? cores : 16)))
+WORKERS ?= $(CORES)
+
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
 
 # If this were set, every test server would recompile the modules that changed since the installation.
@@ -123,12 +127,21 @@ changed: $(READY) ## Check what changed since main (or BASE=commit) and run its 
 
 .PHONY: quick
 quick: $(READY)
-	@$(BIN)/pytest -n 2 --dist worksteal --quick -m "not slow and not integration" $(ARGS) \
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal --quick --part main -m "not slow and not integration" $(ARGS) \
 	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
-test: $(READY) ## Run the unit, property and integration tests (about fifteen minutes on two cores)
-	@$(BIN)/pytest -n 2 --dist worksteal -m "not slow" -rs $(ARGS) $(TESTS)
+test: $(READY) ## Test every package and a real cluster (five minutes on two cores); `make integration` runs the rest
+	@echo "Collecting the tests (WORKERS=$(WORKERS)); the first time takes about a minute"
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part main -rfEs $(ARGS) $(TESTS)
+	@echo 'The remaining tests of real servers and databases take longer: run `make integration`'
+
+# These tests wait for elections and TTLs for about a third of their time.
+.PHONY: integration
+integration: WORKERS = $(shell echo $$(($(CORES) * 3 / 2)))
+integration: $(READY)
+	@echo "Collecting the tests (WORKERS=$(WORKERS))"
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part rest -rfEs $(ARGS) $(TESTS)
 
 .PHONY: coverage
 coverage: $(READY) ## List the branches that the tests do not take (TESTS=tests/node/sites); see also `make guards`
@@ -147,7 +160,7 @@ guards: $(READY)
 # Many scenarios wait for TTLs to expire, so they run on more workers than there are cores.
 .PHONY: conformance
 conformance: $(READY) ## Compare the responses to the scenarios with OpenBao's, which the first run records
-	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n 4 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
+	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n $$((2 * $(WORKERS))) --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
 # The part that CI runs: at most six minutes on two idle cores.
 INTEROP_CI := $(addprefix tests/interop/,terraform takeover handback/test_kv.py handback/test_system.py test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
@@ -162,11 +175,11 @@ SET ?= all
 
 .PHONY: interop
 interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (needs micromamba; SET=ci for CI's part)
-	@$(BIN)/pytest -n 2 --dist worksteal -rs $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`)) $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -rs $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`)) $(ARGS)
 
 .PHONY: ui
 ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make lint-ui` and `make screenshot`
-	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) $(if $(filter tests,$(TESTS)),tests/ui,$(TESTS))
+	@$(BIN)/pytest -n $(WORKERS) -m slow -rs $(ARGS) $(if $(filter tests,$(TESTS)),tests/ui,$(TESTS))
 
 .PHONY: screenshot
 screenshot: $(READY)
@@ -207,7 +220,7 @@ full: $(addprefix full-,$(AREA)) ## Run the long tests of one area, such as AREA
 
 .PHONY: fuzz
 fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
-	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_schemathesis.py tests/fuzz
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_schemathesis.py tests/fuzz
 
 # --- Benchmarks
 

@@ -15,7 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
-from support.pytest_plugins import key_ownership, request_observer, teardown_timeout
+from support.pytest_plugins import key_ownership, parts, request_observer, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
@@ -46,7 +46,8 @@ os.environ["VAULT_WORKERS"] = "0"
 urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHandler({})))
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.register(parts)
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )

@@ -73,7 +73,7 @@ full-external-keys: $(READY) ## Sign with SoftHSM in the workers of three nodes 
 
 .PHONY: full-faults
 full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
-	@$(BIN)/pytest -n 2 --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/faults
 
 .PHONY: full-image
 full-image: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap, helm)
@@ -85,7 +85,7 @@ full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptio
 
 .PHONY: full-install
 full-install: $(READY) ## Install the wheel and the repository URL elsewhere, and run the README's commands
-	@$(BIN)/pytest -n 2 -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
+	@$(BIN)/pytest -n $(WORKERS) -m slow -rs $(ARGS) tests/packaging/test_install.py tests/packaging/test_client_package.py tests/packaging/test_plugins.py
 
 .PHONY: full-laptop
 full-laptop: $(READY) ## Run the tests of the CLI, client and agent as on macOS and Windows, and `run` through failovers
@@ -133,7 +133,7 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 # Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it. Only tests use Authlib.
 NEWEST := $(VENV)/newest
 NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
-NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n 2 --dist worksteal \
+NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n $(WORKERS) --dist worksteal \
   -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning
 
 .PHONY: full-newest

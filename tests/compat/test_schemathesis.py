@@ -1,6 +1,6 @@
 """Schemathesis generates invalid requests from our OpenAPI document. A server error or a timeout fails the test.
 
-`make test` runs a short form with fixed inputs. `make fuzz` runs for `STRONGROOM_FUZZ_SECONDS` with random inputs, and
+`make integration` runs a short, fixed form. `make fuzz` runs for `STRONGROOM_FUZZ_SECONDS` with random inputs, and
 prints the seed of a failure. `STRONGROOM_FUZZ_SEED` replays a seed; CI sets one, so that an older bug cannot fail an
 unrelated change.
 """

@@ -1,4 +1,4 @@
-"""The suites of the database storage on the oldest and the newest MySQL. `make test` runs them on MariaDB."""
+"""The suites of the database storage on the oldest and the newest MySQL. `make integration` runs them on MariaDB."""
 
 # ruff: noqa: F401, F403 -- pytest collects the imported tests again, with this module's fixtures
 

@@ -45,6 +45,7 @@ def test_text_without_actions_is_unchanged(text):
 
 
 @given(st.binary().map(from_bytes) | st.text())
+@pytest.mark.smoke
 def test_quoted_string_literal_renders_as_the_original_text(text):
     assert render("{{ " + quote(text) + " }}") == text
 

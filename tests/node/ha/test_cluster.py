@@ -29,6 +29,7 @@ def read(cluster: Cluster, node, path: str, **options):
     return cluster.root(node, "GET", f"secret/data/{path}", **options).data["data"]["value"]
 
 
+@pytest.mark.smoke
 def test_write_through_any_node_is_immediately_readable_on_every_node(shared: Cluster) -> None:
     for number, writer in enumerate([*shared] * 3):
         write(shared, writer, "turn", number)
@@ -39,6 +40,7 @@ def lists_all_nodes(cluster: Cluster, node) -> bool:
     return len(cluster.root(node, "GET", "sys/ha-status").data["nodes"]) == len([*cluster])
 
 
+@pytest.mark.smoke
 def test_all_nodes_report_the_same_single_active_node(shared: Cluster) -> None:
     leader = shared.leader()
     shared.wait(lambda: all(lists_all_nodes(shared, node) for node in shared), "each standby has told of itself")
@@ -62,6 +64,7 @@ def test_all_nodes_report_the_same_single_active_node(shared: Cluster) -> None:
     }
 
 
+@pytest.mark.smoke
 def test_revoked_token_is_rejected_immediately_on_every_node(shared: Cluster) -> None:
     nodes = [*shared]
     for number in range(6):
@@ -201,6 +204,7 @@ def test_wrapping_and_cubbyholes_work_through_any_node(shared: Cluster) -> None:
         assert shared.root(unwrapper, "GET", "cubbyhole/mine").data == {"a": wrapper.name}
 
 
+@pytest.mark.smoke
 def test_client_that_disables_forwarding_is_redirected(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
     no_forwarding = {"X-Vault-No-Request-Forwarding": "1"}
@@ -236,6 +240,7 @@ def test_index_header_of_a_write_can_be_required_on_any_node(shared: Cluster) ->
     assert "X-Vault-Index" not in shared.root(standby, "GET", "secret/data/indexed").headers
 
 
+@pytest.mark.smoke
 def test_forwarded_errors_match_those_of_the_active_node(shared: Cluster) -> None:
     leader, standby = shared.leader(), shared.standbys()[0]
     cases = [
@@ -298,6 +303,7 @@ def test_cluster_ca_key_and_root_key_are_not_readable_through_sys_raw(tmp_path) 
 # --- failover and membership
 
 
+@pytest.mark.smoke
 def test_leader_crash_loses_no_acknowledged_write(tmp_path) -> None:
     with running_cluster(tmp_path) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
@@ -322,6 +328,19 @@ def test_leader_crash_loses_no_acknowledged_write(tmp_path) -> None:
         cluster.wait(lambda: cluster.health(leader) == 429, "the node that stood still follows")
         for node in cluster:
             assert cluster.root(node, "GET", "secret/data/once").data["metadata"]["version"] == 1
+
+
+@pytest.mark.smoke
+def test_all_nodes_auto_unseal_after_a_crash_of_the_whole_cluster(tmp_path) -> None:
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
+        write(cluster, cluster["n0"], "before", "x")
+        for node in cluster:
+            cluster.kill(node)
+        for node in cluster:
+            cluster.start(node)
+        cluster.wait(lambda: {cluster.health(node) for node in cluster} == {200, 429}, "all nodes are unsealed")
+        assert [read(cluster, node, "before") for node in cluster] == ["x"] * 3
 
 
 def test_node_without_a_quorum_serves_no_request(tmp_path) -> None:

@@ -42,6 +42,7 @@ async def node(proxy, monkeypatch):
         yield running
 
 
+@pytest.mark.smoke
 async def test_policies_come_from_all_pages_of_groups_and_from_the_user(node):
     short = (await node.request(*LOGIN, password=PASSWORD)).auth
     assert sorted(short.policies) == ["default", "local", "ops", "own", "shop"]

@@ -76,6 +76,7 @@ async def test_unsuitable_snapshot_is_rejected(node, source):
     await expect_rejection(node, pack_snapshot(source.build_files()), "was modified")
 
 
+@pytest.mark.smoke
 async def test_catch_up_is_repeatable_but_never_goes_back(node, source):
     older, newer = source.save_snapshot(), source.save_snapshot()
     assert (await node.catch_up(newer))["applied"]

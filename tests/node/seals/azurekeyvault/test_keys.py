@@ -66,6 +66,7 @@ class TestAzureKeyVault(SealSuite):
         return rotate
 
 
+@pytest.mark.smoke
 async def test_managed_hsm_works_with_the_identity_of_the_virtual_machine(azure):
     hsm = azure.key_vaults.add_vault("hsm", "managedhsm.azure.net")
     hsm.rotate_key("root")

@@ -47,6 +47,7 @@ def source(tmp_path):
     return source
 
 
+@pytest.mark.smoke
 async def test_source_with_auto_unseal_catches_up_without_its_seal_but_unauthenticated(source, tmp_path, monkeypatch):
     convert_in_this_process(monkeypatch)
     async with held_node(source, source.save_snapshot(), tmp_path, old_config=[f"{tmp_path}/old.hcl"]) as node:

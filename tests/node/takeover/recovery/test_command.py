@@ -20,6 +20,7 @@ pytestmark = pytest.mark.integration
 OTHER_KEY = "77" * 32
 
 
+@pytest.mark.smoke
 async def test_latest_state_is_planned_then_written_once_and_starts_on_hold(rig):
     async with rig.run_source() as old:
         await old.request("update", "sys/mounts/database", type="database")

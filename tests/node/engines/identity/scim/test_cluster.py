@@ -4,8 +4,6 @@ import ssl
 
 import httpx2
 import pytest
-from scim2_client.engines.httpx2 import SyncSCIMClient
-from scim2_tester import Status, check_server
 from support.harness.clients.scim import register_cluster_client
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.sites import DR, running_sites
@@ -30,6 +28,10 @@ def cluster(tmp_path_factory):
 
 
 def test_scim2_tester_reports_no_error_through_a_standby_in_a_namespace(cluster):
+    # These imports would add six seconds to each collection.
+    from scim2_client.engines.httpx2 import SyncSCIMClient
+    from scim2_tester import Status, check_server
+
     cluster.root(cluster.leader(), "PUT", "sys/namespaces/team")
     token = register_cluster_client(cluster, "team/")
     with httpx2.Client(

@@ -42,6 +42,7 @@ async def test_the_old_key_is_deleted_ten_minutes_after_the_new_key_is_in_use(no
     assert set(account.keys) == {foreign, new}
 
 
+@pytest.mark.smoke
 async def test_new_key_is_used_only_once_gcp_accepts_it(node, gcp, account):
     gcp.lag_seconds, gcp.throttle_every, old = 60, 3, await read_key_id(node)
     response = await node.request("update", f"{CONFIG}/rotate-root")

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.integration
 HASH = base64.b64encode(bcrypt.hashpw(b"secret", bcrypt.gensalt(4))).decode()
 
 
+@pytest.mark.smoke
 async def test_userpass_user_keeps_its_legacy_token_settings_and_unsupported_users_are_reported(tmp_path):
     storage = SourceStorage()
     mount = storage.mount("auth/people/", "userpass")

@@ -28,6 +28,7 @@ def put_secret(mount, name, bodies, fields=()):
             mount.put(f"b/versions/{digest[:3]}/{digest[3:]}", encode_protobuf({1: body}))
 
 
+@pytest.mark.smoke
 async def test_secret_is_converted_completely_or_reported_as_omitted(tmp_path):
     storage = SourceStorage()
     mount = mount_versioned(storage.namespace("team"))

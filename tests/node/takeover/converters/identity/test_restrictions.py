@@ -83,6 +83,7 @@ async def test_omitted_entities_are_disabled_and_a_duplicate_alias_omits_both_of
     )
 
 
+@pytest.mark.smoke
 async def test_members_of_an_omitted_group_are_denied_everything(tmp_path):
     storage = SourceStorage()
     storage.put("sys/policy/reader", READ_ALL)

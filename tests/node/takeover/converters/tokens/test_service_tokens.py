@@ -75,6 +75,7 @@ async def test_token_with_an_unsupported_restriction_is_omitted_with_its_descend
     assert "hvs." not in str(node.report)
 
 
+@pytest.mark.smoke
 async def test_token_hierarchy_is_preserved_in_any_storage_key_order_and_across_namespaces(tmp_path):
     storage = SourceStorage()
     tenant = storage.namespace("tenant")

@@ -37,6 +37,7 @@ def test_mount_with_unsupported_config_is_omitted_so_that_it_cannot_fall_back_to
     assert "s3cret" not in str(reasons)
 
 
+@pytest.mark.smoke
 async def test_roles_with_unsupported_restrictions_and_interrupted_changes_are_omitted(tmp_path):
     storage = SourceStorage()
     aws, consul, kubernetes = (storage.mount(f"{name}/", name) for name in ("aws", "consul", "kubernetes"))
