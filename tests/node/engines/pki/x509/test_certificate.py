@@ -5,11 +5,12 @@ import subprocess
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.x509 import ocsp
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.samples.csrs import load_issued
+from support.samples.keys import rsa_key
 from support.samples.lax_der import CA_VARIANTS, CSR_VARIANTS, KEY, build_ca, build_lax_csr, sequence
 
 from strongroom_node.engines.pki.batch import run_unbatched
@@ -23,7 +24,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.encoding import decode_base64
 
 ROLE = {"allow_any_name": True, "enforce_hostnames": False, "key_type": "any", "ttl": "1h"}
-RSA = rsa.generate_private_key(65537, 2048)
+RSA = rsa_key()
 SHA1 = hashes.SHA1()
 
 

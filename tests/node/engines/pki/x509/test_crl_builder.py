@@ -5,10 +5,11 @@ import subprocess
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.samples.keys import rsa_key
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.x509.algorithms import RSASignatureOptions
@@ -22,7 +23,7 @@ from strongroom_node.sdk.crypto.certificates import encode_pem
 pytestmark = pytest.mark.integration
 
 NOW = 1_700_000_000
-RSA = rsa.generate_private_key(65537, 2048)
+RSA = rsa_key()
 KEYS = {
     "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
     "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),

@@ -2,10 +2,11 @@
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding
 from cryptography.hazmat.primitives.hashes import SHA3_256, SHA256, SHA384, SHA512
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.samples.keys import rsa_key
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.records import CertificateURLs, Role
@@ -30,7 +31,7 @@ from strongroom_node.engines.pki.x509.template import ApprovedRequest, Certifica
 from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.errors import BadRequest
 
-RSA = rsa.generate_private_key(65537, 2048)
+RSA = rsa_key()
 KEYS = {
     "p256": (ec.generate_private_key(ec.SECP256R1()), RSASignatureOptions()),
     "p521": (ec.generate_private_key(ec.SECP521R1()), RSASignatureOptions()),
