@@ -41,7 +41,9 @@ OWNERS = (
     ),
     Owner(r"sys/quotas/namespace.*", shared=("namespaces/",), reason="only the limits, which no other route sets"),
     Owner(
-        r"sys/replication/dr/secondary/config", shared=("core/site/",), reason="only settings that no other route sets"
+        r"sys/replication/dr/secondary/config",
+        shared=("core/config/site",),
+        reason="only settings that no other route sets",
     ),
     Owner(r"sys/sync/config", ("sync/config",)),
     Owner(r"sys/takeover/.+", ("core/takeover/",)),

@@ -131,6 +131,7 @@ def is_independent(path, field_name):
     )
 
 
+@pytest.mark.integration
 async def test_constraint_on_a_parameter_applies_to_each_of_its_aliases(node, routes):
     aliases = [
         (name[1:].replace("{}", "x"), alias, original)

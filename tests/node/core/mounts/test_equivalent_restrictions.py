@@ -22,6 +22,8 @@ from strongroom_node.sdk.errors import PermissionDenied, PolicyDenied, RequestEr
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import NamespaceFrom
 
+pytestmark = pytest.mark.integration
+
 CAPABILITIES = ("create", "read", "update", "patch", "delete", "list", "scan", "sudo")
 RESTRICTIONS = {
     "deny": deny,
