@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from strongroom_node.identity import groups, keys
+from strongroom_node.identity import alias_index, groups, keys
 from strongroom_node.identity.records import Alias, Entity, decode_entity, encode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
@@ -24,8 +24,8 @@ def get_by_name(tx: Transaction, name: str) -> Entity | None:
 
 def get_by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
     """Return the entity that has this alias name on the mount, or None."""
-    index_entry = tx.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-    return None if index_entry is None else get(tx, keys.unpack_pair(index_entry)[1])
+    index_entry = alias_index.find_entry(tx, accessor, name)
+    return None if index_entry is None else get(tx, index_entry[1])
 
 
 def build_entity(tx: Transaction, now: int, name: str = "") -> Entity:
@@ -63,14 +63,14 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
             _delete_alias_indexes(tx, alias)
     for alias in after.aliases:
         if before is None or alias not in before.aliases:
-            existing = tx.get(_build_alias_key(alias))
-            if existing is not None and keys.unpack_pair(existing)[0] != alias.id:
+            existing = alias_index.find_entry(tx, alias.mount_accessor, alias.name)
+            if existing is not None and existing[0] != alias.id:
                 raise BadRequest(
                     "alias with combination of mount accessor and name already exists: "
                     "it is already in use by another entity"
                 )
             tx.put(keys.ALIAS + alias.id, alias.owner.encode())
-            tx.put(_build_alias_key(alias), keys.pack_pair(alias.id, alias.owner))
+            alias_index.put_entry(tx, alias)
     tx.put(keys.ENTITY + after.id, encode(after))
 
 
@@ -142,10 +142,6 @@ def _merge_aliases(target: Entity, source: Entity, kept_alias_ids: frozenset[str
     return tuple(aliases.values())
 
 
-def _build_alias_key(alias: Alias) -> str:
-    return f"{keys.ALIAS_NAME}{alias.mount_accessor}/{keys.encode_name(alias.name)}"
-
-
 def _delete_alias_indexes(tx: Transaction, alias: Alias) -> None:
     tx.delete(keys.ALIAS + alias.id)
-    tx.delete(_build_alias_key(alias))
+    alias_index.delete_entry(tx, alias)

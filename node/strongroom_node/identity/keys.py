@@ -7,7 +7,7 @@ entity/group/<id>/<group>           the entity's groups
 entity/joined/<id>                  written whenever the entity joins or leaves a group
 entity/offboarded/<id>              the latest offboarding; it outlives the entity
 alias/id/<id>                       ID of the entity
-alias/name/<accessor>/<name>        ID | ID of the entity
+alias/name/<accessor>/<name>        ID | ID of the entity; `alias_index.py` hashes some names
 group/id/<id>, group/name/<name>    as for entities
 group/member/<id>/<entity>          the group's member entities
 group/size/<id>                     the member count in decimal, if a membership changed in storage format 4 or later

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -9,11 +10,11 @@ import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import entities, groups, keys, offboarding
+from strongroom_node.identity import alias_index, entities, groups, keys, offboarding
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied, TooManyRequests
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import lower_case
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
@@ -184,6 +185,8 @@ class IdentityStore:
         exact_case_name = "" if is_user_input else alias_name
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
+        if alias is not None and alias_index.has_outdated_entry(self.view, alias):
+            await self._reindex_alias(alias)
         is_alias_unchanged = alias is not None and alias == _apply_login_to_alias(
             alias, exact_case_name, new_metadata, custom_metadata
         )
@@ -201,6 +204,13 @@ class IdentityStore:
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
         return entity.id
+
+    async def _reindex_alias(self, alias: Alias) -> None:
+        with suppress(TooManyRequests):  # the login must work in a namespace that has no space left for a longer key
+            with self.view.transaction() as tx:
+                if alias_index.find_entry(tx, alias.mount_accessor, alias.name) == (alias.id, alias.owner):
+                    alias_index.put_entry(tx, alias)
+            await tx.commit()
 
     async def sync_external_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
         """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
@@ -324,8 +334,8 @@ class IdentityStore:
 
     def get_entity_by_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias name on the mount, or None."""
-        index_entry = self.view.get(f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        return None if index_entry is None else self.get_entity(keys.unpack_pair(index_entry)[1])
+        index_entry = alias_index.find_entry(self.view, accessor, name)
+        return None if index_entry is None else self.get_entity(index_entry[1])
 
     def get_entity_by_alias_id(self, alias_id: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""

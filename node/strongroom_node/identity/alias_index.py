@@ -1,0 +1,56 @@
+"""The index from an entity alias's mount and name to the alias and its entity.
+
+An AppRole alias is named after the role ID, which is a credential, and storage keys are not encrypted. From storage
+format 6, such an alias is indexed under the hash of its name. An older entry moves at the next login.
+"""
+
+from hashlib import blake2b
+from typing import Final
+
+from strongroom_node.identity import keys
+from strongroom_node.identity.records import Alias
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+_HASHED_NAME_FORMAT: Final = 6
+_DIGEST_BYTES: Final = 16
+
+
+def find_entry(reader: StorageView | Transaction, accessor: str, name: str) -> tuple[str, str] | None:
+    """Return the IDs of the alias with this name and of its entity, or None."""
+    key = _build_plain_key(accessor, name)
+    entry = reader.get(key) or reader.get(_hash_key(key))
+    return None if entry is None else keys.unpack_pair(entry)
+
+
+def put_entry(tx: Transaction, alias: Alias) -> None:
+    """Index an alias, in place of any entry for its name."""
+    delete_entry(tx, alias)
+    key = _build_plain_key(alias.mount_accessor, alias.name)
+    tx.put(_hash_key(key) if _needs_hash(tx, alias) else key, keys.pack_pair(alias.id, alias.owner))
+
+
+def delete_entry(tx: Transaction, alias: Alias) -> None:
+    """Delete an alias's entry."""
+    plain_key = _build_plain_key(alias.mount_accessor, alias.name)
+    for key in (plain_key, _hash_key(plain_key)):
+        if tx.get(key) is not None:  # a deletion writes its key to the log
+            tx.delete(key)
+
+
+def has_outdated_entry(reader: StorageView | Transaction, alias: Alias) -> bool:
+    """Return whether an alias is indexed under a name that should be hashed."""
+    return _needs_hash(reader, alias) and reader.get(_build_plain_key(alias.mount_accessor, alias.name)) is not None
+
+
+def _needs_hash(reader: StorageView | Transaction, alias: Alias) -> bool:
+    return alias.mount_type == "approle" and reader.is_format_readable(_HASHED_NAME_FORMAT)
+
+
+def _build_plain_key(accessor: str, name: str) -> str:
+    return f"{keys.ALIAS_NAME}{accessor}/{keys.encode_name(name)}"
+
+
+def _hash_key(plain_key: str) -> str:
+    """Replace a key's name with a hash, which the mount's accessor salts. No encoded name starts with `#`."""
+    return f"{plain_key.rpartition('/')[0]}/#{blake2b(plain_key.encode(), digest_size=_DIGEST_BYTES).hexdigest()}"
