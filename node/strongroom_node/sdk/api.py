@@ -37,7 +37,7 @@ from strongroom_node.sdk.login import Login, Renewal
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.usernames import UsernameTemplate
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Auth, Response, Secret, listing
@@ -61,6 +61,7 @@ __all__ = [
     "Engine",
     "EngineType",
     "EventSender",
+    "Exposure",  # what a request leaves with its caller
     "Field",
     "Ignored",  # a Vault field that is accepted but has no effect
     "Int",

@@ -53,6 +53,29 @@ class Where(Enum, metaclass=AliasedEnumType):
     ACTIVE = "active"  # the active node: the state is only in its memory, or the effect is outside the store
 
 
+class Exposure(Enum):
+    """What a request leaves with its caller. The report of an offboarding lists what may outlive their tokens."""
+
+    NOTHING = "nothing"
+    LEASE = "lease"  # a secret that stops working when its lease is revoked
+    TRANSIENT = "transient"  # a secret that expires within minutes, or is useless once the caller is offboarded
+    UNKNOWN = "unknown"  # it depends on the request, which is listed for review
+    STATIC_SECRET = "static secret"  # a stored secret, which must be rotated
+    # The other members are credentials that an offboarding does not revoke. The report shows their values.
+    ACCESS_TOKEN = "access token"
+    CA_KEY = "CA key"
+    CERTIFICATE = "certificate"
+    CREDENTIAL = "credential"
+    IDENTITY_TOKEN = "identity token"
+    PASSWORD = "password"
+    SECRET_ID = "secret ID"
+    SSH_CERTIFICATE = "SSH certificate"
+    TOKEN = "token"
+
+
+_DeclaredExposure = Exposure | Callable[[Mapping[str, str]], Exposure] | None
+
+
 @renamed_fields(
     answer="response_fields",
     again="rebuild_response",
@@ -215,6 +238,12 @@ class Path:
     Otherwise the UI sends back what it has read, and makes the user enter the fields that a read omits."""
     issues_own_credentials: bool = False
     """Whether the path only creates new credentials and changes nothing that exists, so that it works on hold."""
+    read_exposure: _DeclaredExposure = None
+    """What a read leaves with its caller, or a function that derives that from the URL captures.
+
+    None means `UNKNOWN`, except for a built-in path without `side_effects` or a secret response field."""
+    write_exposure: _DeclaredExposure = None
+    """Like `read_exposure`, for create, update and patch. None means `UNKNOWN`."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)
@@ -312,7 +341,7 @@ class Path:
 
 
 class Hints(TypedDict, total=False):
-    """The web UI fields of a `Path`, as keyword arguments of functions that build paths."""
+    """The descriptive fields of a `Path`, as keyword arguments of functions that build paths."""
 
     title: str
     button: str
@@ -322,6 +351,8 @@ class Hints(TypedDict, total=False):
     ui_hidden: bool
     shown_once: bool
     keeps_omitted_fields: bool
+    read_exposure: _DeclaredExposure
+    write_exposure: _DeclaredExposure
     # The deprecated names of `form_sections`, `ui_shown_if` and `ui_hidden`.
     topics: Mapping[str, str]
     offered_if: tuple[Mapping[str, bool | tuple[str, ...]], ...]

@@ -229,7 +229,7 @@ class Records(Generic[T]):
         `describe` builds the data of a read response and must omit secrets. With `has_create`, a policy needs `create`
         for new records and `update` for existing ones; otherwise it needs `update` for both. Vault decides this per
         path. A singleton is not listed, and cannot be deleted unless `delete` is given. `response_fields` is as in
-        `Path`, and `hints` tell the web UI how to display the record's path.
+        `Path`, and `hints` describe the record's path, mostly for the web UI.
 
         `sys/settings` reports the output of `describe` as operator configuration, unless `setting` is False.
         With `describe` or `build_record`, `read` or `write` replaces only the handler. Such a write returns no data.

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import StringList, Text, Unsupported
-from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.token import TokenEntry
@@ -86,6 +86,7 @@ PATHS = allow_in_namespaces(
         fields={**_PATHS_FIELDS, "token": Text("Token to check.", secret=True)},
         update=read_token_capabilities,
         where=Where.ANY_NODE,
+        write_exposure=Exposure.NOTHING,
         help="List a token's capabilities on the given paths.",
     ),
     Path(
@@ -93,6 +94,7 @@ PATHS = allow_in_namespaces(
         fields={**_PATHS_FIELDS, "accessor": Text("Accessor of the token to check.")},
         update=read_accessor_capabilities,
         where=Where.ANY_NODE,
+        write_exposure=Exposure.NOTHING,
         help="List the capabilities of an accessor's token on the given paths.",
     ),
     Path(
@@ -105,6 +107,7 @@ PATHS = allow_in_namespaces(
         update=read_self_capabilities,
         where=Where.ANY_NODE,
         describes_caller=True,
+        write_exposure=Exposure.NOTHING,
         help="List the calling token's capabilities on the given paths.",
     ),
 )

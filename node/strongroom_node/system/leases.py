@@ -13,7 +13,7 @@ from strongroom_node.expiration.leases import LeaseStore
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Text
-from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.treatment import NamespaceFrom
@@ -212,11 +212,19 @@ PATHS: Final = allow_in_namespaces(
         update=lookup_lease,
         where=Where.ANY_NODE,
         namespace_from=NamespaceFrom.LEASE,
+        write_exposure=Exposure.NOTHING,
         help="Look up a lease.",
     ),
     Path("leases/lookup", fields=_LIST, list=list_leases, sudo=True, help="List leases."),
     Path("leases/lookup/{prefix+}", fields=_LIST, list=list_leases, sudo=True, help="List leases below a prefix."),
-    Path("leases/renew", fields=_RENEW, update=renew_lease, namespace_from=NamespaceFrom.LEASE, help="Renew a lease."),
+    Path(
+        "leases/renew",
+        fields=_RENEW,
+        update=renew_lease,
+        namespace_from=NamespaceFrom.LEASE,
+        write_exposure=Exposure.NOTHING,
+        help="Renew a lease.",
+    ),
     Path(
         "leases/renew/{url_lease_id+}",
         fields=_RENEW,
@@ -231,6 +239,7 @@ PATHS: Final = allow_in_namespaces(
         update=revoke_lease,
         namespace_from=NamespaceFrom.LEASE,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Revoke a lease.",
     ),
     Path(

@@ -12,7 +12,7 @@ from strongroom_node.namespaces.store import NamespaceRecord
 from strongroom_node.namespaces.visibility import list_accessible_paths
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Int, Map, MountPath, StringList, Text, Unsupported
-from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.system.self_service import deny_request
@@ -198,6 +198,7 @@ PATHS: Final = allow_in_namespaces(
         fields=_NO_PATH_FIELDS,
         update=lock_namespace,
         response_fields=_UNLOCK_KEY_FIELDS,
+        write_exposure=Exposure.CREDENTIAL,
         help=_LOCK_HELP,
     ),
     Path(
@@ -205,6 +206,7 @@ PATHS: Final = allow_in_namespaces(
         fields=_DESCENDANT_PATH_FIELDS,
         update=lock_namespace,
         response_fields=_UNLOCK_KEY_FIELDS,
+        write_exposure=Exposure.CREDENTIAL,
         help=_LOCK_HELP,
     ),
     Path(

@@ -11,7 +11,7 @@ from strongroom_node.policy.store import StoredPolicy
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Bool, CasePreservingName, Duration, Ignored, Int, Text
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_top_level_response, listing
 
@@ -226,6 +226,7 @@ PATHS = allow_in_namespaces(
         "policies/password/{name}/generate",
         fields=_NAME,
         read=generate_password,
+        read_exposure=Exposure.UNKNOWN,
         help="Generate a password.",
         title="Generate a password",
     ),

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import BASE64_LENGTH_MAX, Ignored, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -120,6 +120,7 @@ PATHS = (
         delete=delete_entry,
         list=list_keys,
         sudo=True,
+        read_exposure=Exposure.STATIC_SECRET,
         help="Read, write or delete a raw storage entry behind the barrier.",
     ),
 )

@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, Where, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, Where, allow_in_namespaces
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.sdk.treatment import NamespaceFrom
@@ -73,6 +73,7 @@ PATHS: Final = allow_in_namespaces(
         update=echo_data_for_wrapping,
         accepts_any_fields=True,
         namespace_from=NamespaceFrom.CALLER,
+        write_exposure=Exposure.TRANSIENT,
         help="Wrap any JSON object.",
     ),
     Path(
@@ -81,6 +82,7 @@ PATHS: Final = allow_in_namespaces(
         update=unwrap_response,
         namespace_from=NamespaceFrom.CALLER,
         takes_wrapping_token=True,
+        write_exposure=Exposure.UNKNOWN,
         help="Return the wrapped response and revoke the wrapping token.",
         title="Unwrap a response",
         shown_once=True,
@@ -91,6 +93,7 @@ PATHS: Final = allow_in_namespaces(
         update=rewrap_response,
         namespace_from=NamespaceFrom.CALLER,
         takes_wrapping_token=True,
+        write_exposure=Exposure.TRANSIENT,
         help="Move a wrapped response to a new wrapping token.",
         title="Rewrap a response",
         shown_once=True,

@@ -9,7 +9,7 @@ import msgspec
 from strongroom_node.sdk.engine import Engine, EngineType, MountContext
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, DurationText, Field, Int, KeyValue, StringList, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token import TokenEntry
@@ -307,12 +307,27 @@ _ACCESSOR: Final[dict[str, Field]] = {"accessor": Text("The token's accessor.")}
 _INCREMENT: Final[dict[str, Field]] = {"increment": Duration("Requested TTL in seconds, counted from now.")}
 
 PATHS: Final = (
-    Path("create", fields=_CREATE_FIELDS, update=create_child, help="Create a token.", shown_once=True),
-    Path("create-orphan", fields=_CREATE_FIELDS, update=create_orphan, help="Create an orphan token.", shown_once=True),
+    Path(
+        "create",
+        fields=_CREATE_FIELDS,
+        update=create_child,
+        write_exposure=Exposure.UNKNOWN,
+        help="Create a token.",
+        shown_once=True,
+    ),
+    Path(
+        "create-orphan",
+        fields=_CREATE_FIELDS,
+        update=create_orphan,
+        write_exposure=Exposure.TOKEN,
+        help="Create an orphan token.",
+        shown_once=True,
+    ),
     Path(
         "create/{role_name}",
         fields={"role_name": Text("Name of the role"), **_CREATE_FIELDS},
         update=create_against_role,
+        write_exposure=Exposure.TOKEN,
         help="Create a token against a role.",
     ),
     Path(
@@ -323,6 +338,8 @@ PATHS: Final = (
         where=Where.ANY_NODE,
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.TOKEN_OR_CALLER,
+        read_exposure=Exposure.NOTHING,
+        write_exposure=Exposure.NOTHING,
         help="Look up a token's properties.",
         title="Look up a token",
     ),
@@ -334,6 +351,8 @@ PATHS: Final = (
         where=Where.ANY_NODE,
         response_fields=TOKEN_DETAILS,
         namespace_from=NamespaceFrom.CALLER,
+        read_exposure=Exposure.NOTHING,
+        write_exposure=Exposure.NOTHING,
         help="Look up the properties of the caller's token.",
         title="Look up your token",
     ),
@@ -343,6 +362,7 @@ PATHS: Final = (
         update=lookup_accessor,
         where=Where.ANY_NODE,
         response_fields=TOKEN_DETAILS,
+        write_exposure=Exposure.NOTHING,
         help="Look up a token's properties by accessor.",
         title="Look up by accessor",
     ),
@@ -358,6 +378,7 @@ PATHS: Final = (
         fields={**_TOKEN, **_INCREMENT},
         update=renew_token,
         namespace_from=NamespaceFrom.TOKEN,
+        write_exposure=Exposure.NOTHING,
         help="Renew a token.",
     ),
     Path(
@@ -365,12 +386,17 @@ PATHS: Final = (
         fields={**_TOKEN, **_INCREMENT},
         update=renew_self,
         namespace_from=NamespaceFrom.CALLER,
+        write_exposure=Exposure.NOTHING,
         help="Renew the caller's token.",
         title="Renew your token",
         ui_shown_if=({"token.renewable": True},),
     ),
     Path(
-        "renew-accessor", fields={**_ACCESSOR, **_INCREMENT}, update=renew_accessor, help="Renew a token by accessor."
+        "renew-accessor",
+        fields={**_ACCESSOR, **_INCREMENT},
+        update=renew_accessor,
+        write_exposure=Exposure.NOTHING,
+        help="Renew a token by accessor.",
     ),
     Path(
         "revoke",
@@ -378,6 +404,7 @@ PATHS: Final = (
         update=revoke_token,
         namespace_from=NamespaceFrom.TOKEN,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Revoke a token and its children.",
         title="Revoke a token",
     ),
@@ -386,6 +413,7 @@ PATHS: Final = (
         update=revoke_self,
         namespace_from=NamespaceFrom.CALLER,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Revoke the caller's token and its children.",
         title="Revoke your token",
     ),
@@ -394,6 +422,7 @@ PATHS: Final = (
         fields=_ACCESSOR,
         update=revoke_accessor,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Revoke a token by accessor.",
     ),
     Path(

@@ -7,7 +7,7 @@ from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, A
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -142,6 +142,7 @@ PATHS = (
         fields={**NAME_FIELD, **ROLE_ID_FIELD},
         read=read_role_id,
         update=write_role_id,
+        read_exposure=Exposure.UNKNOWN,
         help="Read or set the role ID of a role.",
     ),
 )

@@ -18,7 +18,7 @@ from strongroom_node.sdk.errors import BadRequest, BadRequestAs500, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Field, Int, KeyValue, Map, StringList, Text
 from strongroom_node.sdk.parsing.cidr import is_within, parse_cidr_blocks
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_uuid
@@ -235,6 +235,7 @@ PATHS = (
         update=generate,
         list=list_accessors,
         response_fields=_CREATE_RESPONSE_FIELDS,
+        write_exposure=Exposure.SECRET_ID,
         help="Generate a secret ID, or list the accessors of existing ones.",
         title="Generate a secret ID",
         ui_shown_if=({"bind_secret_id": True},),
@@ -245,6 +246,7 @@ PATHS = (
         fields={**_CREATE_FIELDS, **_SECRET_ID_FIELD},
         update=register_custom,
         response_fields=_CREATE_RESPONSE_FIELDS,
+        write_exposure=Exposure.SECRET_ID,
         help="Register a custom secret ID.",
         ui_shown_if=({"bind_secret_id": True},),
     ),
@@ -253,6 +255,7 @@ PATHS = (
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=lookup,
         response_fields=_LOOKUP_RESPONSE_FIELDS,
+        write_exposure=Exposure.NOTHING,
         help="Look up a secret ID.",
     ),
     Path(
@@ -260,6 +263,7 @@ PATHS = (
         fields={**NAME_FIELD, **_SECRET_ID_FIELD},
         update=destroy,
         delete=destroy,
+        write_exposure=Exposure.NOTHING,
         help="Destroy a secret ID.",
     ),
     Path(
@@ -267,6 +271,7 @@ PATHS = (
         fields=_ACCESSOR_FIELDS,
         update=lookup_accessor,
         response_fields=_LOOKUP_RESPONSE_FIELDS,
+        write_exposure=Exposure.NOTHING,
         help="Look up a secret ID by its accessor.",
     ),
     Path(
@@ -274,6 +279,7 @@ PATHS = (
         fields=_ACCESSOR_FIELDS,
         update=destroy_accessor,
         delete=destroy_accessor,
+        write_exposure=Exposure.NOTHING,
         help="Destroy a secret ID by its accessor.",
     ),
 )

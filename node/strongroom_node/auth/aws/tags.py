@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import sanitize_policies
@@ -141,6 +141,7 @@ PATHS = (
             "disallow_reauthentication": Bool("Allow only one login for the instance."),
         },
         update=create_tag,
+        write_exposure=Exposure.CREDENTIAL,
         help="Create a role tag, which further restricts a role for an instance.",
         title="Create a role tag",
         ui_shown_if=({"role_tag": True},),

@@ -14,7 +14,7 @@ from strongroom_node.auth.userpass.passwords import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Name, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
@@ -108,6 +108,7 @@ PATHS = (
         write=write,
         has_create=True,
         keeps_omitted_fields=True,
+        write_exposure=Exposure.PASSWORD,
         help="Manage users that may log in.",
         list_help="List users.",
     ),
@@ -115,6 +116,7 @@ PATHS = (
         "users/{username}/password",
         fields={**_USER_FIELD, **_PASSWORD_FIELDS},
         update=write_password,
+        write_exposure=Exposure.PASSWORD,
         help="Set a user's password.",
         title="Set the password",
     ),

@@ -136,6 +136,9 @@ def _print_report(context: Context, report: Body) -> None:
         for row in report["surviving_credentials"]
     ]
     _print_section(context, "Credentials that may outlive them", ("Kind", "Path", "Created", "Lease ID"), credentials)
+    if requests := report.get("requests_to_review"):  # release 0.5.0 lacks the field
+        rows = [[row["operation"], row["path"], format_time(row["last_time"])] for row in requests]
+        _print_section(context, "Requests to review", ("Operation", "Path", "Last Request"), rows)
     limitations = "".join(f"\n  - {escape_controls(text)}" for text in report["limitations"])
     context.streams.print_line(f"\nWhat this report cannot see:{limitations}")
 

@@ -8,7 +8,7 @@ from strongroom_node.engines.aws.sessions import create_session
 from strongroom_node.engines.aws.users import create_user
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -52,6 +52,8 @@ PATHS = tuple(
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.ACCESS_TOKEN,
+        write_exposure=Exposure.ACCESS_TOKEN,
         help="Generate credentials for a role.",
         ui_hidden=prefix == "sts",
         title="Generate credentials",

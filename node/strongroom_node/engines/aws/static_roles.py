@@ -18,7 +18,7 @@ from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.records import ROLES_MAX, Records, apply_request_fields, with_whole_seconds
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -258,6 +258,7 @@ PATHS = (
             "secret_key": Text("The secret access key.", secret=True),
         },
         fields={"name": Text("Name of the static role.", values_from="static-roles")},
+        read_exposure=Exposure.STATIC_SECRET,
         help="Read the current key of a static role.",
         title="Current credentials",
     ),

@@ -17,7 +17,7 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Name, Text
 from strongroom_node.sdk.intents import REJECTIONS, Creation, Intent
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
@@ -180,6 +180,7 @@ PATHS = (
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Create a service principal, or a password of the role's application.",
         title="Generate credentials",
     ),

@@ -26,6 +26,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
+from strongroom_node.sdk.path import Exposure
 from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
 from strongroom_storage.crypto.entropy import random_uuid
 
@@ -146,6 +147,7 @@ PATHS = (
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Create a Consul token, which is deleted when its lease expires.",
         title="Generate a token",
     ),

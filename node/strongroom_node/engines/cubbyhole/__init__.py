@@ -7,7 +7,7 @@ import msgspec
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, MountPath
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -94,6 +94,8 @@ PATHS: Final = (
         exists=secret_exists,
         accepts_any_fields=True,
         usage_omits_path_params=True,
+        read_exposure=Exposure.TRANSIENT,
+        write_exposure=Exposure.TRANSIENT,
         help="Read, write or delete in the token's own storage.",
     ),
     Path(

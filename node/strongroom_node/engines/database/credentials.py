@@ -26,7 +26,7 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, format_multierror
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.intents import Creation
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.transaction import Transaction
@@ -344,6 +344,7 @@ PATHS = (
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Generate a database user, which is deleted when its lease expires.",
         title="Generate credentials",
     ),

@@ -11,7 +11,7 @@ from strongroom_node.engines.database.records import CONFIGS
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.names._equivalents import Equivalent
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.rotation.password_schedule import RotationScheduler
@@ -101,6 +101,7 @@ PATHS = (
             Equivalent(Operation.READ, "config/{name}"),
             Equivalent(Operation.UPDATE, "rotate-root/{name}", applies_to=Operation.READ),
         ),
+        read_exposure=Exposure.STATIC_SECRET,
         help="Read the password of a connection's root user. It is rotated an hour later.",
         title="Read the root password",
         ui_shown_if=({"hide_root": False},),

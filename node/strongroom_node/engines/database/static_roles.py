@@ -23,7 +23,7 @@ from strongroom_node.engines.database.statements import StatementsField, parse_s
 from strongroom_node.sdk.errors import BadRequest, RequestError, format_multierror
 from strongroom_node.sdk.fields import Bool, Duration, KeyValue, Text, Unsupported
 from strongroom_node.sdk.password_policies import check_password_policy
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
@@ -309,6 +309,7 @@ PATHS = (
             "rotation_schedule": Text("Schedule of rotations."),
         },
         fields={"name": Text("Name of the static role.", values_from="static-roles")},
+        read_exposure=Exposure.STATIC_SECRET,
         help="Read the user of a static role, and its password.",
         title="Current credentials",
     ),

@@ -40,7 +40,7 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.intents import Creation
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
@@ -226,6 +226,8 @@ def _declare_key_path(pattern: str, records: Records[ManagedAccount]) -> Path:
             "key_algorithm": Text("Algorithm of the key."),
             "key_type": Text("Format of the key file."),
         },
+        read_exposure=Exposure.LEASE,
+        write_exposure=Exposure.LEASE,
         help="Create a service account key, which is deleted when its lease expires.",
         title="Generate a key",
         ui_shown_if=({"secret_type": (SERVICE_ACCOUNT_KEY,)},),

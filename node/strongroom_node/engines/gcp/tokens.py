@@ -7,7 +7,7 @@ from strongroom_node.engines.gcp.fields import require_account
 from strongroom_node.engines.gcp.records import ACCESS_TOKEN, ROLESETS, STATIC_ACCOUNTS, ManagedAccount
 from strongroom_node.sdk.errors import Internal
 from strongroom_node.sdk.fields import Int, Text, UnixTime
-from strongroom_node.sdk.path import Handler, Path, Where
+from strongroom_node.sdk.path import Exposure, Handler, Path, Where
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -33,6 +33,8 @@ def declare_token_path(pattern: str, prefix: str, handler: Handler) -> Path:
             "token_ttl": Int("Remaining lifetime of the token, in seconds."),
             "expires_at_seconds": UnixTime("Expiry of the token."),
         },
+        read_exposure=Exposure.ACCESS_TOKEN,
+        write_exposure=Exposure.ACCESS_TOKEN,
         help="Generate an OAuth access token.",
         title="Generate an access token",
         ui_shown_if=() if prefix == "impersonated-account" else ({"secret_type": (ACCESS_TOKEN,)},),

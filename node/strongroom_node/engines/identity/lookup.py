@@ -6,7 +6,7 @@ from strongroom_node.engines.identity import entity, group, responses
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -85,6 +85,7 @@ PATHS = (
         update=lookup_entity,
         where=Where.ANY_NODE,
         response_fields=responses.ENTITY,
+        write_exposure=Exposure.NOTHING,
         help="Look up an entity.",
     ),
     Path(
@@ -93,6 +94,7 @@ PATHS = (
         update=lookup_group,
         where=Where.ANY_NODE,
         response_fields=responses.GROUP,
+        write_exposure=Exposure.NOTHING,
         help="Look up a group.",
     ),
 )

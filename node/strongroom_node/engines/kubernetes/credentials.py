@@ -33,7 +33,7 @@ from strongroom_node.sdk.fields import Bool, Duration, Name, StringList, Text
 from strongroom_node.sdk.intents import Creation
 from strongroom_node.sdk.kubernetes.client import KubernetesClient
 from strongroom_node.sdk.kubernetes.selector import parse_selector
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.reservations import Reservation, release_reservation
 from strongroom_node.sdk.response import Response, Secret
@@ -208,6 +208,7 @@ PATHS = (
             "service_account_namespace": Text("Namespace of the service account."),
             "service_account_token": Text("Token of the service account.", secret=True),
         },
+        write_exposure=Exposure.ACCESS_TOKEN,
         help="Issue a service account token.",
         title="Generate a token",
     ),

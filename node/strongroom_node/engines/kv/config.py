@@ -13,7 +13,7 @@ from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.fields import Bool, Int, SignedDuration, Unsupported
 from strongroom_node.sdk.parsing.durations import format_duration
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
 
@@ -98,6 +98,7 @@ FALLBACK_PATHS = (
         list=reject_unversioned_path,
         scan=reject_unversioned_path,
         accepts_any_fields=True,
+        read_exposure=Exposure.UNKNOWN,  # the usage counters shorten a very long path to one that matches here
         help="Secrets of a versioned mount are below data/.",
     ),
 )

@@ -26,7 +26,7 @@ from strongroom_node.engines.kv.store import load_config, load_secret, store_sec
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, FieldInvalid, Int, Map, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import WRITES, Request
 from strongroom_node.sdk.response import Response, build_not_found_response
 from strongroom_storage.transaction import Transaction
@@ -235,6 +235,8 @@ PATHS = (
             "data": Map("The secret; null for a version that was deleted.", secret=True),
             "metadata": Map("Version number, timestamps and custom metadata."),
         },
+        read_exposure=Exposure.STATIC_SECRET,
+        write_exposure=Exposure.STATIC_SECRET,
         help="Write, patch, read and delete data in the key-value store.",
     ),
 )

@@ -17,7 +17,7 @@ from strongroom_node.engines.kv.engine import (
 from strongroom_node.engines.kv.events import emit_change
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -106,6 +106,8 @@ PATHS = (
         locate_record=build_v1_record_key,
         rebuild_response=rebuild_response,
         accepts_any_fields=True,
+        read_exposure=Exposure.STATIC_SECRET,
+        write_exposure=Exposure.STATIC_SECRET,
         help="Store, read and delete secrets.",
         description="The body of a write is the secret: any JSON object with at least one key. A key `ttl` sets the "
         "lease duration that reads return; the secret does not expire.",

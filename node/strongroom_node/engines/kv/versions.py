@@ -16,7 +16,7 @@ from strongroom_node.engines.kv.store import load_config, load_secret, store_sec
 from strongroom_node.engines.kv.upgrade import require_upgraded
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Int, StringList, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
@@ -119,6 +119,7 @@ PATHS = (
         update=require_upgraded(delete),
         rebuild_response=_REBUILD_RESPONSE,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Delete versions; they can be undeleted.",
     ),
     Path(
@@ -126,6 +127,7 @@ PATHS = (
         fields=_FIELDS,
         update=require_upgraded(undelete),
         rebuild_response=_REBUILD_RESPONSE,
+        write_exposure=Exposure.NOTHING,
         help="Undelete versions.",
     ),
     Path(
@@ -134,6 +136,7 @@ PATHS = (
         update=require_upgraded(destroy),
         rebuild_response=_REBUILD_RESPONSE,
         frees_storage=True,
+        write_exposure=Exposure.NOTHING,
         help="Destroy versions permanently.",
     ),
 )

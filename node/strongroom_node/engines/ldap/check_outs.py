@@ -11,7 +11,7 @@ from strongroom_node.engines.ldap.records import ACCOUNTS, LIBRARY_SETS, CheckOu
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sdk.fields import Duration, Name, StringList, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.crypto.entropy import random_uuid
@@ -138,6 +138,7 @@ def _declare_check_in(pattern: str, summary: str, *, is_forced: bool) -> Path:
         update=partial(_check_in, is_forced=is_forced),
         where=Where.ACTIVE,
         response_fields={"check_ins": StringList("Accounts that were checked in.")},
+        write_exposure=Exposure.NOTHING,
         help=summary,
         title="Force a check-in" if is_forced else "Check in",
         button="Check in",
@@ -157,6 +158,7 @@ PATHS = (
             "service_account_name": Text("Name of the account."),
             "password": Text("Password of the account until it is checked in.", secret=True),
         },
+        write_exposure=Exposure.LEASE,
         help="Check out an account.",
         title="Check out",
     ),

@@ -16,7 +16,7 @@ from strongroom_node.sdk.intents import Creation
 from strongroom_node.sdk.ldap.entries import EntryID, normalize_dn
 from strongroom_node.sdk.ldap.ldif import AddRecord, ChangeRecord, parse_ldif
 from strongroom_node.sdk.ldap.results import ResultCode
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.reservations import Reservation, release_reservation
 from strongroom_node.sdk.response import Response, Secret
@@ -117,6 +117,7 @@ PATHS = (
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Create an account.",
         title="Generate credentials",
     ),

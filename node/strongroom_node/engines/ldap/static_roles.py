@@ -16,7 +16,7 @@ from strongroom_node.engines.ldap.records import STATIC_ROLES, StaticRole, with_
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, Unavailable
 from strongroom_node.sdk.fields import Bool, Duration, Ignored, Name, Text, Unsupported
 from strongroom_node.sdk.ldap.entries import normalize_dn
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_warning_response
@@ -183,6 +183,7 @@ PATHS = (
             "last_password": Text("Password before the last rotation.", secret=True),
             "ttl": Duration("Time until the next rotation."),
         },
+        read_exposure=Exposure.STATIC_SECRET,
         help="Read the password of a static role.",
         title="Current credentials",
     ),

@@ -24,6 +24,7 @@ from strongroom_node.sdk.api import (
     Where,
 )
 from strongroom_node.sdk.connections import OPERATION_CREATE, OPERATION_REVOKE
+from strongroom_node.sdk.path import Exposure
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_node.sdk.web import RESPONSE_TIMEOUT_SECONDS
 from strongroom_storage.crypto.entropy import random_bytes
@@ -152,6 +153,7 @@ PATHS = (
         },
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Create a Nomad token, which is deleted when its lease expires.",
         title="Generate a token",
     ),

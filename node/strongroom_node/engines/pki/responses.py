@@ -1,8 +1,10 @@
 """The fields of this engine's responses, for OpenAPI, `path-help` and the web UI."""
 
+from collections.abc import Mapping
 from typing import Final
 
 from strongroom_node.sdk.fields import Field, Map, StringList, Text, UnixTime
+from strongroom_node.sdk.path import Exposure
 
 Fields = dict[str, Field]
 
@@ -68,3 +70,8 @@ INVENTORY: Final[Fields] = {
     "keys": StringList("Serial numbers of the matching certificates."),
     "key_info": Map("The details of each certificate."),
 }
+
+
+def classify_key_generation(captures: Mapping[str, str]) -> Exposure:
+    """Return what a path that generates a CA's key leaves with its caller."""
+    return Exposure.CA_KEY if captures.get("exported") == "exported" else Exposure.UNKNOWN

@@ -19,7 +19,7 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.intents import Creation
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
@@ -101,6 +101,7 @@ PATHS = (
         response_fields={"username": Text("Name of the user."), "password": Text("Password of the user.", secret=True)},
         side_effects=True,
         issues_own_credentials=True,
+        read_exposure=Exposure.LEASE,
         help="Create a user.",
         title="Generate credentials",
     ),

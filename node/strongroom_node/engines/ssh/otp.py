@@ -15,7 +15,7 @@ from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 from strongroom_storage.crypto.entropy import generate_uuid7
@@ -165,6 +165,7 @@ PATHS = (
         },
         update=generate_otp,
         response_fields={"key": Text("The one-time password.", secret=True), "key_type": Text("Always `otp`.")},
+        write_exposure=Exposure.LEASE,
         help="Generate a one-time password.",
         ui_shown_if=({"key_type": ("otp",)},),
         title="Generate a one-time password",

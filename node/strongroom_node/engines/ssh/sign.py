@@ -22,7 +22,7 @@ from strongroom_node.engines.ssh.keypair import SubjectKey
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Field, Int, KeyValue, Text
 from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
@@ -258,6 +258,7 @@ PATHS = (
             "serial_number": Text("Serial number of the certificate."),
             "issuer_id": Text("ID of the signing issuer."),
         },
+        write_exposure=Exposure.SSH_CERTIFICATE,
         help="Sign an SSH key.",
         ui_shown_if=({"key_type": ("ca",)},),
     ),
@@ -279,6 +280,7 @@ PATHS = (
             "private_key": Text("The private key. It cannot be read again.", secret=True),
             "private_key_type": Text("Type of the private key."),
         },
+        write_exposure=Exposure.SSH_CERTIFICATE,
         help="Generate a key pair and sign it.",
         title="Issue a key and certificate",
         ui_shown_if=({"key_type": ("ca",)},),

@@ -6,7 +6,7 @@ from strongroom_node.engines.totp.engine import KEYS, StoredTOTPKey, TOTPEngine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.parsing.durations import format_duration
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -63,6 +63,8 @@ PATHS = (
         read=generate_code,
         update=validate_code,
         response_fields={"code": Text("The current code.", secret=True)},
+        read_exposure=Exposure.TRANSIENT,
+        write_exposure=Exposure.NOTHING,
         help="Read the current code, or validate a code.",
         title="Codes",
         button="Validate",

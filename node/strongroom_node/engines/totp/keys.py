@@ -14,6 +14,7 @@ from strongroom_node.sdk.crypto.totp import ALGORITHMS, SECRET_BYTES_MAX, TOTP
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
+from strongroom_node.sdk.path import Exposure
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
@@ -174,6 +175,7 @@ PATHS = KEYS.paths(
     describe=_describe_key,
     write=write,
     setting=False,
+    write_exposure=Exposure.STATIC_SECRET,
     help="Create, read and delete keys.",
     list_help="List the names of keys.",
     columns=("issuer", "account_name"),

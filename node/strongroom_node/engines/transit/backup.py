@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest, BadRequestAs500
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Text
 from strongroom_node.sdk.names.validation import is_name, validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -135,6 +135,7 @@ PATHS = (
         where=Where.ACTIVE,
         response_fields=responses.BACKUP,
         side_effects=True,
+        read_exposure=Exposure.STATIC_SECRET,
         help="Back up a key.",
         title="Back up",
         ui_shown_if=({"exportable": True, "allow_plaintext_backup": True},),

@@ -39,7 +39,7 @@ from strongroom_node.engines.transit.wire_format import decode_base64_field, enc
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Field, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -253,6 +253,7 @@ PATHS = (
         update=decrypt,
         where=Where.ANY_NODE,
         response_fields=responses.PLAINTEXT,
+        write_exposure=Exposure.UNKNOWN,
         help="Decrypt a ciphertext or a batch of them.",
         title="Decrypt",
         ui_shown_if=({"supports_decryption": True, "soft_deleted": False},),
@@ -268,6 +269,7 @@ PATHS = (
         update=rewrap,
         where=Where.ANY_NODE,
         response_fields=responses.CIPHERTEXT,
+        write_exposure=Exposure.NOTHING,
         help="Re-encrypt ciphertexts with the latest version of their key.",
         title="Rewrap",
         ui_shown_if=({"supports_decryption": True, "soft_deleted": False},),

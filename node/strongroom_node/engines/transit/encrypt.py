@@ -33,7 +33,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, Field, Ignored, Int, Text
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
@@ -250,6 +250,7 @@ PATHS = (
         where=Where.ANY_NODE,
         predict_write=lambda engine, path_fields: engine.get_key(path_fields["name"]) is None,
         response_fields=responses.CIPHERTEXT,
+        write_exposure=Exposure.NOTHING,
         help="Encrypt a plaintext or a batch of them.",
         title="Encrypt",
         ui_shown_if=({"supports_encryption": True, "soft_deleted": False},),
@@ -271,6 +272,7 @@ PATHS = (
         update=generate_data_key,
         where=Where.ANY_NODE,
         response_fields=responses.DATA_KEY,
+        write_exposure=Exposure.UNKNOWN,
         help="Generate a data key.",
         ui_shown_if=({"supports_encryption": True, "soft_deleted": False},),
         shown_once=True,

@@ -1,6 +1,7 @@
 """Plaintext export of keys whose configuration allows it."""
 
 import re
+from collections.abc import Mapping
 from typing import Final, cast
 
 from cryptography.hazmat.primitives import serialization
@@ -23,7 +24,7 @@ from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -140,6 +141,10 @@ async def export(engine: TransitEngine, request: Request) -> Response | None:
     return Response(data={"name": name, "type": key.type, "keys": keys})
 
 
+def _classify_export(captures: Mapping[str, str]) -> Exposure:
+    return Exposure.NOTHING if captures["type"] in {"public-key", "certificate-chain"} else Exposure.STATIC_SECRET
+
+
 _FIELDS: Final[dict[str, Field]] = {
     "type": Text(
         "Type of key to export.",
@@ -159,6 +164,7 @@ PATHS = (
         fields=_FIELDS,
         read=export,
         response_fields=responses.EXPORT,
+        read_exposure=_classify_export,
         help="Export all versions of a key.",
         title="Export",
         ui_shown_if=({"exportable": True, "soft_deleted": False},),
@@ -168,6 +174,7 @@ PATHS = (
         fields={**_FIELDS, "version": Text("Version number, or `latest`.")},
         read=export,
         response_fields=responses.EXPORT,
+        read_exposure=_classify_export,
         help="Export one version of a key.",
     ),
 )

@@ -46,7 +46,7 @@ from strongroom_node.sdk.parsing.encoding import (
     encode_base64,
     encode_base64url,
 )
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -343,6 +343,7 @@ PATHS = (
         update=verify,
         where=Where.ANY_NODE,
         response_fields=responses.VERIFICATION,
+        write_exposure=Exposure.NOTHING,
         help="Verify a signature or an HMAC.",
         title="Verify",
         ui_shown_if=({"soft_deleted": False},),
@@ -353,6 +354,7 @@ PATHS = (
         update=verify,
         where=Where.ANY_NODE,
         response_fields=responses.VERIFICATION,
+        write_exposure=Exposure.NOTHING,
         help="Verify a signature or an HMAC.",
     ),
 )

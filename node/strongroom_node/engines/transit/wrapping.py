@@ -33,7 +33,7 @@ from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey, get_parameter_set
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.crypto.entropy import random_bytes
@@ -253,6 +253,7 @@ PATHS = (
         where=Where.ACTIVE,
         response_fields=responses.WRAPPING_KEY,
         side_effects=True,
+        read_exposure=Exposure.NOTHING,
         help="Read the public key for wrapping keys to import.",
         title="Read the wrapping key",
     ),
@@ -261,6 +262,7 @@ PATHS = (
         fields=_BYOK_FIELDS,
         read=export_wrapped,
         response_fields=responses.EXPORT,
+        read_exposure=Exposure.STATIC_SECRET,
         help="Export a key, wrapped with the destination key.",
         title="Export a wrapped key",
         ui_shown_if=({"exportable": True, "soft_deleted": False},),
@@ -270,6 +272,7 @@ PATHS = (
         fields={**_BYOK_FIELDS, "version": Text("Version number, or `latest`.")},
         read=export_wrapped,
         response_fields=responses.EXPORT,
+        read_exposure=Exposure.STATIC_SECRET,
         help="Export one version of a key, wrapped with the destination key.",
     ),
 )

@@ -15,7 +15,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Text, Unsupported
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Handler, Path, Where
+from strongroom_node.sdk.path import Exposure, Handler, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, WrapInfo, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
@@ -271,6 +271,7 @@ def _declare_action(name: str, handler: Handler, help_text: str, fields: dict[st
         on_secondary=_LOCAL_WITH_STALE_TOKENS
         if name.startswith("primary/")
         else _LOCAL_WITH_STALE_TOKENS | OnSecondary.OPERATION_TOKEN,
+        write_exposure=Exposure.UNKNOWN,
         help=help_text,
     )
 

@@ -9,7 +9,7 @@ import structlog
 from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
@@ -88,6 +88,7 @@ PATHS = (
         on_secondary_write=OnSecondary.NO_REDIRECT,
         upload=True,
         streams=True,
+        read_exposure=Exposure.UNKNOWN,
         help="Save a snapshot of the cluster, or restore one.",
         description=(
             "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node can serve it. A "

@@ -22,7 +22,7 @@ from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, Pe
 from strongroom_node.sdk.fields import Duration, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import JSON, Response, Stream
 from strongroom_node.sdk.token import TokenEntry
@@ -271,6 +271,7 @@ PATHS = (
         },
         streams=True,
         reaches=Reach.CHECKED_BY_HANDLER,
+        write_exposure=Exposure.NOTHING,
         help="Wait for a change of secrets, listings or leases.",
         description="Responses contain no secret values. Each path needs `read`, and each listing `list`, for as "
         "long as the watch lasts. A `deny` on this path forbids watching.",

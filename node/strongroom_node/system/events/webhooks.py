@@ -14,7 +14,7 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Int, StringList, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
@@ -237,6 +237,8 @@ PATHS: Final = (
         sudo=True,
         response_fields=_SETTINGS | _SECRET,
         reaches=(Equivalent(Operation.READ, "events/subscribe/*", applies_to=Operation.UPDATE),),
+        read_exposure=Exposure.NOTHING,
+        write_exposure=Exposure.STATIC_SECRET,
         help="Create, read and delete a webhook.",
     ),
     Path(
@@ -252,6 +254,7 @@ PATHS: Final = (
         sudo=True,
         response_fields=_SECRET,
         reaches=Reach.OWN_OBJECTS,
+        write_exposure=Exposure.STATIC_SECRET,
         help="Replace a webhook's signing secret.",
     ),
     Path(

@@ -20,7 +20,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
 from strongroom_node.sdk.internal._list_fields import TEXT_LIST_TYPES
 from strongroom_node.sdk.names._equivalents import Reach
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.mounts.entries import ENABLE_FIELDS, build_mount_entry
@@ -172,6 +172,7 @@ PATHS: Final = (
             "fingerprint_key": Text("HMAC key for the fingerprints in an import's state file.", secret=True),
         },
         reaches=Reach.OWN_OBJECTS,
+        read_exposure=Exposure.UNKNOWN,
         help="Read the features that this server supports for an import.",
     ),
     Path(

@@ -19,7 +19,7 @@ from strongroom_node.sdk.fields import AnyValue, Int, KeyValue, Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.system.kv_tools.search_cursor import KEY_PURPOSE, ScanPosition, decrypt_cursor, encrypt_cursor
@@ -225,6 +225,7 @@ PATHS: Final = (
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,
+        write_exposure=Exposure.NOTHING,
         help="Find KV secrets by name or custom metadata.",
         description="Returns the secrets whose folder the token may list, and never their values. "
         "A `deny` on this path forbids searching.",

@@ -11,7 +11,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, allow_in_namespaces
+from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_node.system.self_service import authorize_self_service, deny_request
@@ -103,6 +103,7 @@ PATHS: Final = allow_in_namespaces(
         any_token=True,
         response_fields={"shares": AnyValue("Your open links, with accessor, path, shared_at and expire_time.")},
         reaches=Reach.CHECKED_BY_HANDLER,
+        write_exposure=Exposure.TRANSIENT,
         help="Share a secret's values through a wrapping token, or list your open links.",
         description="Needs `read` on the secret, without approval or MFA, and `update` on `sys/wrapping/wrap`. "
         "`sys/audit-find` reports the share and its opening under the secret's path.",

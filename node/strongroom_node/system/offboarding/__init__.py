@@ -70,6 +70,9 @@ PATHS: Final = allow_in_namespaces(
             "surviving_credentials": AnyValue(
                 "Credentials that the person created, with kind, path, last_time, lease_id and expire_time."
             ),
+            "requests_to_review": AnyValue(
+                "Other requests that may have left access, with path, operation, last_time."
+            ),
             "limitations": StringList("What the report cannot see."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,

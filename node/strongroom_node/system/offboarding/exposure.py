@@ -1,39 +1,37 @@
-"""Classify the requests after which a person still knows a secret, or holds a credential without a lease. No I/O."""
+"""Derive from a route's declaration what a request has left with its caller. No I/O."""
 
-import re
 from typing import Final
 
-STATIC_SECRET: Final = "static secret"
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.core.mounts.router import Route
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.sdk.path import Exposure, Path
+from strongroom_node.sdk.request import Operation
 
-_READS: Final = frozenset({"read"})
-_WRITES: Final = frozenset({"create", "update", "patch"})
-_ISSUER: Final = r"(issuer/[^/]+/|root/)?"
-
-_RULES: Final = (
-    ("database aws azure", _READS, r"static-creds/.+", STATIC_SECRET),
-    ("ldap openldap", _READS, r"static-cred/.+", STATIC_SECRET),
-    ("transit", _READS, r"(export/(?!public-key/|certificate-chain/)|backup/).+", STATIC_SECRET),
-    ("totp", _WRITES, r"keys/.+", STATIC_SECRET),
-    ("pki", _WRITES, _ISSUER + r"((issue|sign)/.+|sign-verbatim(/.+)?|sign-intermediate)", "certificate"),
-    ("pki", _WRITES, r"(.+/)?generate/(.+/)?exported", "CA key"),
-    ("ssh", _WRITES, r"(issue|sign)/.+", "SSH certificate"),
-    ("auth:approle", _WRITES, r"role/[^/]+/(custom-)?secret-id", "secret ID"),
-    ("auth:userpass", _WRITES, r"users/[^/]+(/password)?", "password"),
-    ("auth:token", _WRITES, r"create-orphan|create/.+", "token"),
-    ("identity", _READS, r"oidc/token/.+", "identity token"),
-    ("identity", _READS, r"oidc/client/.+", STATIC_SECRET),
-)
-"""Mount types, operations, the path below the mount, and the kind of what the request leaves with the person."""
+EXPOSING_OPERATIONS: Final = frozenset({Operation.READ, Operation.CREATE, Operation.UPDATE, Operation.PATCH})
+"""The other operations return only names, or nothing."""
 
 
-def classify_request(mount_type: str, operation: str, relative_path: str) -> str:
-    """Return `STATIC_SECRET`, a kind of credential, or "". The type of an auth method has the prefix `auth:`."""
-    for mount_types, operations, pattern, kind in _RULES:
-        if mount_type in mount_types.split() and operation in operations and re.fullmatch(pattern, relative_path):
-            return kind
-    return ""
+def classify_request(route: Route, operation: Operation, relative_path: str) -> Exposure | None:
+    """Return what one of `EXPOSING_OPERATIONS` leaves with its caller, or None if the mount has no such path."""
+    match = route.match(relative_path, operation)
+    if match is None:
+        return None
+    path, captures = match
+    declared = path.read_exposure if operation is Operation.READ else path.write_exposure
+    if declared is not None:
+        return declared if isinstance(declared, Exposure) else declared(captures)
+    # Only the built-in paths are tested for responses that contradict these defaults.
+    is_harmless = path.unauthenticated or (operation is Operation.READ and not may_return_secret(path))
+    return Exposure.NOTHING if is_harmless and is_built_in(route, path) else Exposure.UNKNOWN
 
 
-def reveals_value(operation: str) -> bool:
-    """Return whether a request to a KV secret shows that its caller knows the value. The author does, too."""
-    return operation in _READS or operation in _WRITES
+def may_return_secret(path: Path) -> bool:
+    """Return whether the declarations of a path's read, or of its write if it has no read, suggest a secret."""
+    return path.side_effects or any(field.secret for field in path.response_fields.values())
+
+
+def is_built_in(route: Route, path: Path) -> bool:
+    """Return whether a path is not a plugin's. An external plugin may have the name of a built-in type."""
+    names = auth_registry.BUILTIN if route.mount.is_auth else engine_registry.BUILTIN
+    return route.type.built_in_mount_only or (route.type.name in names and path.resolve_declaration is None)

@@ -1,4 +1,4 @@
-"""The report of an offboarding: the static secrets to rotate, and the credentials that outlive the person.
+"""The report of an offboarding: the secrets to rotate, the credentials that outlive the person, and what to review.
 
 Usage counters cover the person's namespace for 30 days. The audit log also covers its descendants and earlier times.
 """
@@ -17,10 +17,11 @@ from strongroom_node.policy.visibility import Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.path import Exposure
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.audit.find import ENTRIES_MAX, find_entries
 from strongroom_node.system.offboarding.access import AUDIT_SEARCH_PARAMETERS, Access
-from strongroom_node.system.offboarding.exposure import STATIC_SECRET, classify_request, reveals_value
+from strongroom_node.system.offboarding.exposure import EXPOSING_OPERATIONS, classify_request
 from strongroom_node.system.offboarding.plan import Plan
 from strongroom_node.system.usage.query import UsageQuery, format_time, iter_cooperatively
 from strongroom_node.usage.rollup import RETENTION_SECONDS
@@ -34,6 +35,11 @@ AUDIT_SEARCH_SECONDS: Final = 10.0
 
 ROWS_MAX: Final = 5000
 """Rows of each list. The most recent ones are kept."""
+
+_WILDCARD: Final = "*"
+"""Replaces the end of a path that the usage counters omit, as in the usage reports."""
+
+_HARMLESS: Final = frozenset({Exposure.NOTHING, Exposure.LEASE, Exposure.TRANSIENT})
 
 _ALWAYS_UNSEEN: Final = (
     "A secret counts as changed once it has a newer version, even if some of its keys kept their values.",
@@ -55,6 +61,7 @@ class Report:
         self._limitations: list[str] = []
         self._secrets: dict[str, dict[str, Any]] = {}
         self._credentials: dict[str, dict[str, Any]] = {}
+        self._unclassified: list[dict[str, Any]] = []
 
     async def build(self, plan: Plan) -> dict[str, Any]:
         """Return the report's fields of the response."""
@@ -72,6 +79,7 @@ class Report:
         return {
             "secrets_to_rotate": self._select_latest(list(self._secrets.values()), "secrets"),
             "surviving_credentials": self._select_latest([*plan.surviving_tokens, *credentials], "credentials"),
+            "requests_to_review": self._select_latest(self._unclassified, "requests to review"),
             "limitations": [*self._limitations, *_ALWAYS_UNSEEN],
         }
 
@@ -82,7 +90,8 @@ class Report:
         return sorted(latest_rows, key=lambda row: row["path"])
 
     def _add_request(self, path: str, operation: str, last_time: int) -> None:
-        self._last_times[path, operation] = max(last_time, self._last_times.get((path, operation), 0))
+        if operation in EXPOSING_OPERATIONS:
+            self._last_times[path, operation] = max(last_time, self._last_times.get((path, operation), 0))
 
     async def _load_usage(self) -> None:
         if not self._home.may_see_usage():
@@ -102,6 +111,8 @@ class Report:
                 continue
             if key.kind is PathKind.EXACT:
                 self._add_request(key.path, key.operation, total.last_time)
+            elif key.kind is PathKind.PREFIX and key.path:
+                self._add_request(key.path + _WILDCARD, key.operation, total.last_time)
             has_overflow |= key.kind is PathKind.OVERFLOW
         if has_overflow:
             self._limitations.append("The usage counters reached a limit, and lack the paths of some requests.")
@@ -159,21 +170,19 @@ class Report:
 
     def _classify_request(self, access: Access, path: str, relative_path: str, operation: str, last_time: int) -> None:
         route = access.authorizer.find_route(relative_path)
-        if route is None:
-            return
-        mount = route.mount
         row = {"path": path, "last_time": format_time(last_time)}
-        if access.components.usage.resolve_secret(relative_path) is not None:
-            written_at = _find_write_time(access, mount, relative_path)
-            if reveals_value(operation) and written_at is not None and written_at <= last_time:
+        exposure = None
+        if route is not None:
+            exposure = classify_request(route, Operation(operation), relative_path.removeprefix(route.mount.path))
+        if route is None or exposure is None or exposure is Exposure.UNKNOWN:  # the mount may have moved, or be gone
+            self._unclassified.append({**row, "operation": operation})
+        elif exposure is Exposure.STATIC_SECRET:
+            is_kv_secret = not path.endswith(_WILDCARD) and access.components.usage.resolve_secret(relative_path)
+            written_at = _find_write_time(access, route.mount, relative_path) if is_kv_secret else 0
+            if written_at is not None and written_at <= last_time:
                 self._secrets[path] = {**row, "updated_time": format_time(written_at)}
-            return
-        mount_type = f"auth:{mount.type}" if mount.is_auth else mount.type
-        kind = classify_request(mount_type, operation, relative_path.removeprefix(mount.path))
-        if kind == STATIC_SECRET:
-            self._secrets[path] = {**row, "updated_time": None}
-        elif kind:
-            self._credentials[path] = {"kind": kind, **row, "lease_id": None, "expire_time": None}
+        elif exposure not in _HARMLESS:
+            self._credentials[path] = {"kind": exposure.value, **row, "lease_id": None, "expire_time": None}
 
 
 def _find_write_time(access: Access, mount: Mount, path: str) -> int | None:

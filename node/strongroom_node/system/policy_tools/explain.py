@@ -29,7 +29,7 @@ from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Bool, Duration
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token import TokenEntry
@@ -415,6 +415,7 @@ PATHS: Final = (
             "hints": StringList("Likely mistakes in the path or the policies."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,
+        write_exposure=Exposure.NOTHING,
         help="Explain why a request is allowed or denied.",
         description="Any token may explain its own requests unless a policy denies this path. The response does not "
         "depend on whether a secret exists.",

@@ -16,7 +16,7 @@ from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.names._equivalents import declare_alias
-from strongroom_node.sdk.path import Handler, Path, Where
+from strongroom_node.sdk.path import Exposure, Handler, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
@@ -141,6 +141,7 @@ def _declare_path(
         where=Where.ACTIVE,
         on_secondary=on_secondary,
         reaches=None if is_unauthenticated else declare_alias(endpoint.removeprefix("sys/"), *_OPERATIONS),
+        write_exposure=Exposure.UNKNOWN,
         help=help_text,
     )
 

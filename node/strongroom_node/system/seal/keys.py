@@ -7,7 +7,7 @@ from strongroom_node.core.ceremonies import rotate as rotation
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, declare_alias
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, build_top_level_response
 from strongroom_node.sdk.treatment import OnSecondary
@@ -153,6 +153,7 @@ PATHS = (
             delete=delete_unseal_key_backup,
             reaches=_declare_backup_alias(pattern, "rekey/backup"),
             on_secondary=on_secondary,
+            read_exposure=Exposure.UNKNOWN,
             help="Backup of the unseal keys from the last rekey.",
         )
         for pattern, on_secondary in (("rekey/backup", OnSecondary.LOCAL), ("rotate/root/backup", _LOCAL_NO_REDIRECT))
@@ -164,6 +165,7 @@ PATHS = (
             delete=delete_recovery_backup,
             reaches=_declare_backup_alias(pattern, "rekey/recovery-key-backup"),
             on_secondary=on_secondary,
+            read_exposure=Exposure.UNKNOWN,
             help="Backup of the recovery keys from the last rekey.",
         )
         for pattern, on_secondary in (

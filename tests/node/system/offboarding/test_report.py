@@ -8,7 +8,6 @@ from support.harness.kv_tools import create_token
 from support.samples.people import People
 
 from strongroom_node.system.offboarding import report
-from strongroom_node.system.offboarding.exposure import STATIC_SECRET, classify_request
 
 BASE = {"sys/offboard/*": "read sudo", "identity/entity/*": "read"}
 WHO = {**BASE, "sys/who": "update sudo"}
@@ -116,23 +115,27 @@ async def test_audit_log_adds_the_reads_in_child_namespaces_for_those_who_may_se
         assert await list_secrets(people, AUDIT | readable) == ["team/kv/data/db", "team/kv/data/rotated"]
 
 
-@pytest.mark.parametrize(
-    ("mount_type", "operation", "path", "kind"),
-    [
-        ("database", "read", "static-creds/app", STATIC_SECRET),
-        ("database", "read", "creds/app", ""),
-        ("transit", "read", "export/encryption-key/k", STATIC_SECRET),
-        ("transit", "read", "export/public-key/k", ""),
-        ("transit", "update", "sign/k", ""),
-        ("pki", "update", "issuer/default/issue/web", "certificate"),
-        ("pki", "update", "intermediate/generate/exported", "CA key"),
-        ("ssh", "update", "sign/ops", "SSH certificate"),
-        ("auth:approle", "list", "role/web/secret-id", ""),
-        ("auth:approle", "update", "role/web/secret-id/lookup", ""),
-    ],
-)
-def test_request_is_classified_by_what_it_leaves_with_the_caller(mount_type, operation, path, kind):
-    assert classify_request(mount_type, operation, path) == kind
+async def test_requests_of_unknown_effect_are_listed_for_review_if_the_caller_may_see_them(people):
+    ann = people.ann.client_token
+    await people.write("sys/policies/acl/later", ann, policy='path "a" { capabilities = ["read"] }')
+    await people.create_token(ann, type="batch", no_parent=True)
+    await people.write("sys/capabilities-self", ann, paths=["a"])
+    await people.write("cubbyhole/note", ann, a="b")
+    for path in ("db/creds", "kv/data/db", "sys/mounts", "auth/token/lookup-self"):  # `db/` is a plugin
+        await people.node.request("read", path, ann)
+    await people.node.request("list", "sys/policies/acl", ann)
+    await people.write("sys/remount", **{"from": "kv", "to": "moved"})
+    paths = [row["path"] for row in (await read_report(people))["requests_to_review"]]
+    assert paths == ["auth/token/create", "db/creds", "kv/data/db", "sys/policies/acl/later"]
+    assert "db/creds" not in str(await read_report(people, WHO))
+
+
+async def test_secret_whose_path_is_too_long_for_the_usage_counters_is_listed_by_its_prefix(people, monkeypatch):
+    monkeypatch.setattr("strongroom_node.usage.counting.PATH_CHARACTERS_MAX", 20)
+    await people.write("kv/data/shop/production/database", people.ann.client_token, data={"a": "b"})
+    await people.node.request("read", "kv/data/shop/production/database", people.ann.client_token)
+    rows = (await read_report(people))["requests_to_review"]
+    assert {(row["operation"], row["path"]) for row in rows} == {("create", "kv/*"), ("read", "kv/*")}
 
 
 async def test_tenant_gets_the_usage_counters_but_nothing_that_needs_the_audit_log(people):

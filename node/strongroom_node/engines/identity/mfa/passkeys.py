@@ -10,7 +10,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Duration, Field, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 
@@ -94,6 +94,7 @@ PATHS = (
             "invitation": Text("Single-use code. The person also needs their first factor or token.", secret=True),
             "expire_time": Text("When the invitation expires."),
         },
+        write_exposure=Exposure.CREDENTIAL,
         help="Invite an entity to enroll a passkey.",
         shown_once=True,
     ),

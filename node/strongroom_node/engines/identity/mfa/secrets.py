@@ -15,7 +15,7 @@ from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Field, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.encoding import encode_base64
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.crypto.entropy import random_bytes
@@ -172,6 +172,7 @@ PATHS = (
         "mfa/method/totp/generate",
         fields=_METHOD,
         update=generate_for_caller,
+        write_exposure=Exposure.TRANSIENT,
         help="Generate the caller's own TOTP secret.",
         title="Enroll in TOTP",
         ui_shown_if=({"token.entity_id": True},),
@@ -194,6 +195,7 @@ PATHS = (
         "mfa/method/totp/admin-generate",
         fields=_METHOD_AND_ENTITY,
         update=generate_for_entity,
+        write_exposure=Exposure.CREDENTIAL,
         help="Generate an entity's TOTP secret.",
         title="Enroll an entity in TOTP",
         shown_once=True,

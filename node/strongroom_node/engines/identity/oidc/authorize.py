@@ -17,7 +17,7 @@ from strongroom_node.engines.identity.oidc.records import Grant, OIDCClient, OID
 from strongroom_node.engines.identity.oidc.store import OPENID
 from strongroom_node.sdk.fields import Int, Text
 from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_plain_response
 from strongroom_node.sdk.web.redirects import matches_redirect_uri
@@ -153,6 +153,8 @@ PATHS = (
         update=authorize,
         where=Where.ACTIVE,
         side_effects=True,
+        read_exposure=Exposure.IDENTITY_TOKEN,
+        write_exposure=Exposure.IDENTITY_TOKEN,
         help="Authorize a client to receive the caller's identity.",
         ui_hidden=True,
     ),

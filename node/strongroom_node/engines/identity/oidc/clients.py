@@ -11,6 +11,7 @@ from strongroom_node.engines.identity.oidc.store import ALLOW_ALL, CLIENT_IDS, C
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Ignored, StringList, Text, Unsupported
+from strongroom_node.sdk.path import Exposure
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -105,6 +106,7 @@ PATHS = CLIENTS.paths(
     describe=_describe_with_secret,
     write=write_client,
     list=list_clients,
+    read_exposure=Exposure.STATIC_SECRET,
     help="Create, read and delete clients.",
     list_help="List the names of clients.",
     title="OIDC client",

@@ -19,7 +19,7 @@ from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
 from strongroom_node.identity import offboarding
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, build_plain_response
@@ -170,6 +170,7 @@ PATHS = (
         read=issue_token,
         response_fields=responses.IDENTITY_TOKEN,
         side_effects=True,
+        read_exposure=Exposure.IDENTITY_TOKEN,
         help="Generate an identity token.",
         ui_shown_if=({"token.entity_id": True},),
     ),
@@ -181,6 +182,7 @@ PATHS = (
         },
         update=introspect,
         where=Where.ANY_NODE,
+        write_exposure=Exposure.NOTHING,
         help="Verify an identity token.",
     ),
     *CONFIG.paths(

@@ -28,7 +28,7 @@ from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, StringList, Text
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -233,6 +233,7 @@ def _build_paths() -> Iterator[Path]:
             f"{prefix}new-eab",
             fields=fields,
             update=accounts.create_eab,
+            write_exposure=Exposure.CREDENTIAL,
             help="Create an external account binding (EAB).",
             title="Create an external account binding",
             shown_once=True,

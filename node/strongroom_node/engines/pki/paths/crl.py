@@ -22,7 +22,7 @@ from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, Unavailable
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
-from strongroom_node.sdk.path import Handler, Path
+from strongroom_node.sdk.path import Exposure, Handler, Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response, Stream
@@ -337,8 +337,14 @@ def _build_paths() -> Iterable[Path]:
 
 
 PATHS = (
-    Path("crl/rotate", read=rotate, side_effects=True, help="Rebuild the CRLs."),
-    Path("crl/rotate-delta", read=rotate_delta, side_effects=True, help="Rebuild the delta CRLs."),
+    Path("crl/rotate", read=rotate, side_effects=True, read_exposure=Exposure.NOTHING, help="Rebuild the CRLs."),
+    Path(
+        "crl/rotate-delta",
+        read=rotate_delta,
+        side_effects=True,
+        read_exposure=Exposure.NOTHING,
+        help="Rebuild the delta CRLs.",
+    ),
     Path(
         "config/crl",
         fields=_CONFIG_FIELDS,

@@ -45,7 +45,7 @@ from strongroom_node.engines.pki.x509.template import (
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Text
-from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -206,6 +206,7 @@ PATHS = (
             fields=_INTERMEDIATE_FIELDS,
             update=sign_intermediate,
             response_fields=responses.SIGNED,
+            write_exposure=Exposure.CERTIFICATE,
             help="Sign the CSR of an intermediate.",
             form_sections=FORM_SECTIONS,
         )
@@ -218,6 +219,7 @@ PATHS = (
             update=sign_self_issued,
             sudo=True,
             response_fields=responses.SIGNED,
+            write_exposure=Exposure.CERTIFICATE,
             help="Cross-sign a self-issued root CA.",
         )
         for pattern in ("root/sign-self-issued", "issuer/{issuer_ref}/sign-self-issued")

@@ -45,7 +45,7 @@ from strongroom_node.engines.pki.x509.validity import RuleViolation, format_time
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.intents import Write
-from strongroom_node.sdk.path import Path, Where
+from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Secret
 
@@ -363,6 +363,7 @@ def _build_paths() -> Iterator[Path]:
             where=Where.ANY_NODE,
             predict_write=_stores_certificate_or_lease,
             response_fields=responses.ISSUED,
+            write_exposure=Exposure.CERTIFICATE,
             help="Generate a private key and issue a certificate.",
             title="Issue a certificate",
             shown_once=True,
@@ -375,6 +376,7 @@ def _build_paths() -> Iterator[Path]:
             where=Where.ANY_NODE,
             predict_write=_stores_certificate_or_lease,
             response_fields=responses.SIGNED,
+            write_exposure=Exposure.CERTIFICATE,
             help="Sign a CSR.",
             form_sections=FORM_SECTIONS,
         )
@@ -386,6 +388,7 @@ def _build_paths() -> Iterator[Path]:
                 where=Where.ANY_NODE,
                 predict_write=_stores_certificate_or_lease,
                 response_fields=responses.SIGNED,
+                write_exposure=Exposure.CERTIFICATE,
                 help="Sign a CSR verbatim.",
                 form_sections=FORM_SECTIONS,
             )

@@ -247,6 +247,7 @@ PATHS = (
         fields={"exported": Text("`internal`, `exported` to return the private key once, or `kms`."), **KEY_FIELDS},
         update=generate_key,
         response_fields=responses.NEW_KEY,
+        write_exposure=responses.classify_key_generation,
         help="Generate a key, or register an external key with `kms`.",
         title="Generate a key",
         shown_once=True,

@@ -77,7 +77,8 @@ export function showReport(entity, warnings = []) {
 	);
 }
 
-function Report({ secrets_to_rotate: secrets, surviving_credentials: credentials, limitations }) {
+function Report(report) {
+	const { secrets_to_rotate: secrets, surviving_credentials: credentials, limitations } = report;
 	const Rows = (title, rows, columns) =>
 		Section({ title }, rows.length ? Table({ label: title, rows, columns }) : Muted("None found"));
 	return [
@@ -91,6 +92,12 @@ function Report({ secrets_to_rotate: secrets, surviving_credentials: credentials
 			{ title: "Kind", cell: (row) => row.kind },
 			{ title: "Created", cell: (row) => Time(row.last_time) },
 		]),
+		report.requests_to_review?.length > 0 &&
+			Rows("Requests to review", report.requests_to_review, [
+				{ title: "Path", cell: (row) => row.path },
+				{ title: "Operation", cell: (row) => row.operation },
+				{ title: "Last request", cell: (row) => Time(row.last_time) },
+			]),
 		Section(
 			{ title: "What this report cannot see" },
 			h(
