@@ -17,6 +17,7 @@ from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.pytest_plugins import key_ownership, parts, request_observer, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
+from support.pytest_plugins.credential_checks import CredentialChecks
 from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
 from support.servers.databases.mariadb import MariaDB, running_mariadb
@@ -66,6 +67,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(teardown_timeout)
     config.pluginmanager.register(request_observer)
     config.pluginmanager.register(key_ownership)
+    config.pluginmanager.register(CredentialChecks())
     if config.option.quick:
         settings.load_profile("quick")
 
