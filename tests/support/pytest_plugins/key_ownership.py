@@ -46,7 +46,7 @@ OWNERS = (
         reason="only settings that no other route sets",
     ),
     Owner(r"sys/sync/config", ("sync/config",)),
-    Owner(r"sys/takeover/.+", ("core/takeover/",)),
+    Owner(r"sys/takeover/.+", ("core/takeover/state", "core/takeover/report/")),
     Owner(r"sys/usage/counters", shared=("counters/", "core/usage-began"), reason="reports only flush the counters"),
     Owner(
         r"sys/wrapping/share/withdraw",
@@ -56,8 +56,16 @@ OWNERS = (
     Owner(r"identity/scim/v2/\.search|sys/(activation-flags/.+|policies/test|storage/raft/snapshot-verify)"),
 )
 
-BOOKKEEPING = ("changed/", "events/", "lease/task/", "lease/when/", "namespaces/due/", "namespaces/ledger/")
-"""The prefixes of what any write may add: change markers, events, scheduled tasks and a namespace's usage."""
+BOOKKEEPING = (
+    "changed/",
+    "core/takeover/catch-up/",
+    "events/",
+    "lease/task/",
+    "lease/when/",
+    "namespaces/due/",
+    "namespaces/ledger/",
+)
+"""The prefixes of what any write may add: change markers, the hold's ledger, events, scheduled tasks and a namespace's usage."""
 
 WHOLE_STORE_ROUTES = re.compile(r"sys/(raw|namespaces/|replication/|storage/raft/snapshot|takeover/catch-up).*")
 """The routes that replace or delete records of every kind."""
