@@ -52,8 +52,11 @@ class Overlay:
         return self._sorted_keys[position] if position < len(self._sorted_keys) else None
 
 
-def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:
-    """Return a seek function over a store and its overlays. Earlier overlays take precedence."""
+def merge_seekers(base: Seek, *overlays: Overlay, prefix: bytes = b"") -> Seek:
+    """Return a seek function over a store and its overlays. Earlier overlays take precedence.
+
+    It ends after the keys under `prefix`. Otherwise each listing would step over all deleted keys that follow them.
+    """
 
     def seek(position: bytes) -> bytes | None:
         while True:
@@ -62,7 +65,9 @@ def merge_seekers(base: Seek, *overlays: Overlay) -> Seek:
                 key = overlay.seek(position)
                 if key is not None and (next_key is None or key < next_key):
                     next_key = key
-            if next_key is None or not _is_deleted(next_key, overlays):
+            if next_key is None or not next_key.startswith(prefix):
+                return None
+            if not _is_deleted(next_key, overlays):
                 return next_key
             position = next_key + b"\x00"
 

@@ -137,15 +137,18 @@ class Transaction:
 
     def list_page(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List names like `StorageView.list_page`, including unapplied writes."""
-        seek, (prefix, start) = self._create_seeker(), listing.encode_page_start(self._prefix, path, after)
-        overlays = (self._state.writes, self._barrier.in_flight)
-        if limit < 0 and not any(listing.walk(overlay.seek, prefix, limit=1) for overlay in overlays):
-            return listing.list_page(seek, prefix, start, scan=self._barrier.backend.scan_keys)  # reads keys in batches
-        return listing.list_page(seek, prefix, start, limit)
+        self._require_open()
+        prefix, start = listing.encode_page_start(self._prefix, path, after)
+        for overlay in (self._state.writes, self._barrier.in_flight):
+            if (key := overlay.seek(prefix)) is not None and key.startswith(prefix):
+                return listing.list_page(self._create_seeker(prefix), prefix, start, limit)
+        backend = self._barrier.backend
+        return listing.list_page(backend.create_seeker(), prefix, start, limit, backend.scan_keys)  # reads in batches
 
     def walk(self, path: str = "", after: str = "", limit: int = -1) -> list[str]:
         """List keys like `StorageView.walk`, including unapplied writes."""
-        return listing.walk(self._create_seeker(), *listing.encode_page_start(self._prefix, path, after), limit)
+        prefix, start = listing.encode_page_start(self._prefix, path, after)
+        return listing.walk(self._create_seeker(prefix), prefix, start, limit)
 
     def list_unapplied_keys(self, folder: str) -> list[str]:
         """Return the keys under a prefix that this transaction or one in flight has written or deleted."""
@@ -213,9 +216,11 @@ class Transaction:
         if key.startswith(_NAMESPACE_KEY_PREFIX):
             state.has_tenant_keys = True
 
-    def _create_seeker(self) -> Seek:
+    def _create_seeker(self, prefix: bytes) -> Seek:
         self._require_open()
-        return merge_seekers(self._barrier.backend.create_seeker(), self._state.writes, self._barrier.in_flight)
+        return merge_seekers(
+            self._barrier.backend.create_seeker(), self._state.writes, self._barrier.in_flight, prefix=prefix
+        )
 
     def _require_open(self) -> None:
         if not self._state.is_open:

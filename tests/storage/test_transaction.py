@@ -229,3 +229,12 @@ async def test_cancelled_commit_does_not_roll_back(vault: Any) -> None:
     vault.log.release()
     assert await tx.commit() > 0
     assert view.get("k") == b"v"
+
+
+def test_seek_does_not_step_over_the_deleted_keys_after_its_prefix() -> None:
+    overlay = Overlay()
+    for number in range(10):
+        overlay.set(b"b/%d" % number, None)
+    positions: list[bytes] = []
+    assert merge_seekers(positions.append, overlay, prefix=b"a/")(b"a/") is None
+    assert positions == [b"a/"]
