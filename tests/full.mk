@@ -183,8 +183,8 @@ full-initialize: $(READY) ## Start clusters from `initialize` stanzas, with kill
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/sim/test_self_init.py tests/faults/test_self_init.py tests/compat/test_self_init_peer.py
 
 .PHONY: full-tenant
-full-tenant: $(READY) ## Count the work and memory of requests in a tenant that has reached all limits on policies
-	@$(BIN)/pytest -m slow $(ARGS) tests/node/policy/test_full_tenant.py
+full-tenant: $(READY) ## Count the work and memory of requests without a token, and in a tenant at all limits on policies
+	@$(BIN)/pytest -m slow $(ARGS) tests/node/policy/test_full_tenant.py tests/node/test_anonymous_budget.py
 
 .PHONY: full-auto-join
 full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, with and without `initialize` (needs micromamba)

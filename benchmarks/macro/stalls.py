@@ -1,4 +1,4 @@
-"""Measure how long one request blocks the event loop when a node has many records of one kind, or a full tenant."""
+"""Measure how long one request blocks the event loop: with a large collection, in a full tenant, or without a token."""
 
 import argparse
 import asyncio
@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from support.costs.anonymous import TARGETS, run_public_node
+from support.costs.collection_limits import ROW_CROWDS
 from support.harness.faults.pauses import pauses
 from support.harness.node import running_node
-from support.samples.crowds import CROWDS, send
 from support.samples.full_tenant import FullTenant
 
 from benchmarks import results
@@ -18,23 +19,50 @@ from strongroom_node.http.response import encode_response
 from strongroom_node.policy.limits import TENANT_BYTES_MAX
 from strongroom_node.process.tuning import tune_interpreter
 
-STALL_MS_MAX = 20
+STALL_MS_MAX = 100
+"""From this duration, the node logs a stall."""
 TENANT = "tenant"
-TENANT_STALL_MS_MAX = 100
-"""The limit with all of a tenant's limits reached together. From this duration, the node logs a stall."""
+ANONYMOUS = "anonymous"
+REPORTED_REQUESTS = 3
+
+
+def select_longest(kind: str, stall_seconds: dict[str, float]) -> list[Figure]:
+    """Return the figures of the requests with the longest stalls."""
+    names = sorted(stall_seconds, key=stall_seconds.__getitem__, reverse=True)[:REPORTED_REQUESTS]
+    return [(f"{kind}: {name.lstrip('0123456789 ')}, ms", stall_seconds[name] * 1000, STALL_MS_MAX) for name in names]
 
 
 async def measure(kind: str, count: int, folder: Path) -> list[Figure]:
-    """Fill a node, enable auditing, and return the longest stall of each request."""
-    figures: list[Figure] = []
+    """Fill a namespace, enable auditing, and return the longest stalls of its administrator's requests."""
+    stall_seconds = {}
+    crowd = ROW_CROWDS[kind]
     async with running_node(folder=folder) as node:
-        requests = await CROWDS[kind].prepare(node, count)
+        requests = await crowd.prepare(node, min(count, crowd.count))
         await node.request("update", "sys/audit/file", type="file", options={"file_path": "discard"})
         tune_interpreter()
-        for request in requests:
+        for name, send in requests.items():
             with pauses() as stalls:
-                encode_response("id", await send(node, *request))
-            figures.append((f"{kind}: {request[0]} {request[1]}, ms", stalls.longest * 1000, STALL_MS_MAX))
+                if (response := await send()) is not None:
+                    encode_response("id", response)
+            stall_seconds[name] = stalls.longest
+    return select_longest(kind, stall_seconds)
+
+
+async def measure_anonymous() -> list[Figure]:
+    """Return the longest stalls of the targets that need no token."""
+    figures: list[Figure] = []
+    async with run_public_node() as stranger:
+        for kind, list_targets in TARGETS.items():
+            stall_seconds: dict[str, float] = {}
+            targets = await list_targets(stranger)
+            tune_interpreter()
+            for target in targets:
+                requests = list(target.iter_requests())
+                with pauses() as stalls:
+                    for request in requests:
+                        await stranger.send(request)
+                stall_seconds[str(target)] = stalls.longest
+            figures += select_longest(f"{ANONYMOUS} {kind}", stall_seconds)
     return figures
 
 
@@ -46,7 +74,7 @@ async def measure_tenant(folder: Path) -> list[Figure]:
         for request in requests:
             with pauses() as stalls:
                 encode_response("id", await tenant.send(*request))
-            figures.append((f"{TENANT}: {request[0]} {request[1]}, ms", stalls.longest * 1000, TENANT_STALL_MS_MAX))
+            figures.append((f"{TENANT}: {request[0]} {request[1]}, ms", stalls.longest * 1000, STALL_MS_MAX))
 
     async with running_node(folder=folder) as node:
         tenant = FullTenant(node)
@@ -59,7 +87,7 @@ async def measure_tenant(folder: Path) -> list[Figure]:
         async with tenant.subscribe() as write_secret:
             with pauses() as stalls:
                 await write_secret()
-        figures.append((f"{TENANT}: write with the most subscriptions, ms", stalls.longest * 1000, TENANT_STALL_MS_MAX))
+        figures.append((f"{TENANT}: write with the most subscriptions, ms", stalls.longest * 1000, STALL_MS_MAX))
     async with running_node() as node:
         tenant = FullTenant(node)
         await tenant.set_up()
@@ -70,19 +98,22 @@ async def measure_tenant(folder: Path) -> list[Figure]:
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks stalls", description=__doc__)
-    parser.add_argument("--records", type=int, default=10_000, help="the number of records of each kind")
-    kinds = [*CROWDS, TENANT]
+    parser.add_argument("--records", type=int, default=10_000, help="the most records of each kind")
+    kinds = [*ROW_CROWDS, TENANT, ANONYMOUS]
     parser.add_argument("--only", nargs="+", choices=kinds, default=kinds, help="the kinds of records")
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
     figures: list[Figure] = []
     for kind in options.only:
+        if kind == ANONYMOUS:
+            figures += asyncio.run(measure_anonymous())
+            continue
         with tempfile.TemporaryDirectory(prefix="strongroom-stalls-") as folder:
             path = Path(folder)
             figures += asyncio.run(measure_tenant(path) if kind == TENANT else measure(kind, options.records, path))
     method = (
-        f"The most CPU time of one event loop iteration during a request, with {options.records:,} records of a kind. "
+        f"The most CPU time of one event loop iteration in a request, with up to {options.records:,} records of a kind. "
         "Auditing and encoding the response are included. `tenant` has reached all limits on policies together."
     )
     return report_figures("stalls", "Event loop stalls", method, machine, figures, write=not options.no_write)

@@ -13,6 +13,7 @@ from strongroom_node.engines.kv.catalog import SECRET_KEY_PREFIXES, has_secret, 
 from strongroom_node.expiration.key_scan import BACKGROUND_DELAY_FACTOR, count_keys, iter_key_pages
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import OwnedLease
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.usage.census import INTERVAL_SECONDS, CensusGroup, CensusStore, classify_lease
 from strongroom_node.usage.counting import ProcessCounters, RequestCounter
 from strongroom_node.usage.last_reads import KVSecretRef, LastReads
@@ -89,7 +90,7 @@ class NamespaceUsage:
         counts = Counter(
             {CensusGroup("entities", ""): await count_keys(self._open_view("identity/"), "entity/id", delay_factor)}
         )
-        for mount in tuple(filter(is_kv_mount, self._mounts.all().values())):
+        async for mount in iter_time_sliced(tuple(filter(is_kv_mount, self._mounts.all().values()))):
             for prefix in SECRET_KEY_PREFIXES:
                 view = self._open_view(mount.storage_prefix)
                 counts[CensusGroup("secrets", mount.path)] += await count_keys(view, prefix, delay_factor)

@@ -58,11 +58,13 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
     if before is not None and keys.encode_name(before.name) != name_key:
         tx.delete(keys.ENTITY_NAME + keys.encode_name(before.name))
     tx.put(keys.ENTITY_NAME + name_key, keys.pack_pair(after.id, after.name))
-    for alias in () if before is None else before.aliases:
-        if alias not in after.aliases:
+    old_aliases = {} if before is None else {alias.id: alias for alias in before.aliases}
+    new_aliases = {alias.id: alias for alias in after.aliases}
+    for alias in old_aliases.values():
+        if new_aliases.get(alias.id) != alias:
             _delete_alias_indexes(tx, alias)
     for alias in after.aliases:
-        if before is None or alias not in before.aliases:
+        if old_aliases.get(alias.id) != alias:
             existing = alias_index.find_entry(tx, alias.mount_accessor, alias.name)
             if existing is not None and existing[0] != alias.id:
                 raise BadRequest(
@@ -111,23 +113,29 @@ def merge(
     If two entities have an alias on the same mount, the alias whose ID is in `kept_alias_ids` is retained. Raises
     BadRequest unless exactly one of the two is in `kept_alias_ids`.
     """
-    before = target
+    aliases = {alias.mount_accessor: alias for alias in target.aliases}
+    merged_ids = list(target.merged_ids)
+    policies = dict.fromkeys(target.policies)
     for source in sources:
-        aliases = _merge_aliases(target, source, kept_alias_ids, now)
+        _merge_aliases(aliases, target, source, kept_alias_ids, now)
         for group_id in groups.list_direct_groups(tx, source.id):
             groups.add_member(tx, group_id, target.id)
         delete(tx, source)
-        merged_ids = (*target.merged_ids, source.id, *source.merged_ids)
+        merged_ids += (source.id, *source.merged_ids)
         for source_id in (source.id, *source.merged_ids):
             tx.put(keys.ENTITY_MERGED + source_id, target.id.encode())
-        policies = (*target.policies, *(name for name in source.policies if name not in target.policies))
-        target = msgspec.structs.replace(target, aliases=aliases, merged_ids=merged_ids, policies=policies, updated=now)
-    put(tx, before, target)
-    return target
+        policies |= dict.fromkeys(source.policies)
+    merged = msgspec.structs.replace(
+        target, aliases=tuple(aliases.values()), merged_ids=tuple(merged_ids), policies=tuple(policies), updated=now
+    )
+    put(tx, target, merged)
+    return merged
 
 
-def _merge_aliases(target: Entity, source: Entity, kept_alias_ids: frozenset[str], now: int) -> tuple[Alias, ...]:
-    aliases = {alias.mount_accessor: alias for alias in target.aliases}
+def _merge_aliases(
+    aliases: dict[str, Alias], target: Entity, source: Entity, kept_alias_ids: frozenset[str], now: int
+) -> None:
+    """Add the source's aliases to the target's `aliases`, which are keyed by mount accessor."""
     for alias in source.aliases:
         conflicting_alias = aliases.get(alias.mount_accessor)
         if conflicting_alias is not None and (conflicting_alias.id in kept_alias_ids) == (alias.id in kept_alias_ids):
@@ -139,7 +147,6 @@ def _merge_aliases(target: Entity, source: Entity, kept_alias_ids: frozenset[str
             aliases[alias.mount_accessor] = msgspec.structs.replace(
                 alias, owner=target.id, updated=now, merged_from=(*alias.merged_from, source.id)
             )
-    return tuple(aliases.values())
 
 
 def _delete_alias_indexes(tx: Transaction, alias: Alias) -> None:

@@ -179,6 +179,15 @@ def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:
     return len(page) == limit
 
 
+def unlink_batch(tx: Transaction, group_id: str, limit: int) -> bool:
+    """Remove up to `limit` links of a group, its children before its parents. Return True if more may remain."""
+    links = [(group_id, child) for child in tx.list_page(f"{keys.GROUP_CHILD}{group_id}/", limit=limit)]
+    links += [(each, group_id) for each in tx.list_page(f"{keys.GROUP_PARENT}{group_id}/", limit=limit - len(links))]
+    for parent, child in links:
+        _unlink_child(tx, parent, child)
+    return len(links) == limit
+
+
 def remove_all_memberships(tx: Transaction, entity_id: str) -> None:
     """Remove all group memberships of an entity that is being deleted."""
     for group_id in list_direct_groups(tx, entity_id):
@@ -234,21 +243,48 @@ def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
     return len(tx.list_page(f"{keys.ENTITY_GROUP}{entity_id}/", limit=GROUPS_MAX)) == GROUPS_MAX
 
 
-def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str]) -> None:
-    """Replace a group's member groups with `child_ids`.
+def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str], limit: int | None = None) -> list[str]:
+    """Replace a group's member groups with `child_ids`, and return those that were removed or added.
 
-    Raises BadRequest if that would create a cycle or give a group too many ancestors.
+    At most `limit` of them change, removals first. Raises BadRequest for a cycle, or too many ancestors of a group.
     """
-    desired_ids, current_ids = set(child_ids), set(list_children(tx, group_id))
-    ancestor_ids = {group_id, *list_ancestors(tx, [group_id])}
-    for child in sorted(desired_ids - current_ids):
-        if child in ancestor_ids:
-            raise BadRequest(f'cyclic relationship detected for member group ID "{child}"')
-        if len(ancestor_ids.union(list_ancestors(tx, [child]))) > GROUPS_MAX:
+    desired_ids = set(child_ids)
+    current_ids = set(list_children(tx, group_id))
+    missing_ids = desired_ids - current_ids
+    ancestor_ids = {group_id, *list_ancestors(tx, [group_id])} if missing_ids else set()
+    if cyclic_ids := missing_ids & ancestor_ids:
+        raise BadRequest(f'cyclic relationship detected for member group ID "{min(cyclic_ids)}"')
+    changed_ids = [*sorted(current_ids - desired_ids), *sorted(missing_ids)][:limit]
+    other_ancestor_counts = _count_ancestors(tx, [each for each in changed_ids if each in missing_ids], ancestor_ids)
+    for child in changed_ids:
+        if child in current_ids:
+            _unlink_child(tx, group_id, child)
+        elif len(ancestor_ids) + other_ancestor_counts[child] > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would exceed the limit of {GROUPS_MAX} ancestor groups')
-        link_child(tx, group_id, child)
-    for child in sorted(current_ids - desired_ids):
-        _unlink_child(tx, group_id, child)
+        else:
+            link_child(tx, group_id, child)
+    return changed_ids
+
+
+def _count_ancestors(source: IndexReader, group_ids: list[str], excluded_ids: set[str]) -> dict[str, int]:
+    """Count each group's ancestors outside `excluded_ids`, which must include their own ancestors.
+
+    Each group is read once, because thousands of groups may share thousands of ancestors.
+    """
+    parents: dict[str, set[str]] = {}
+    lineages: dict[str, int] = {}  # a bit set of each group with its ancestors
+    pending = [(group_id, False) for group_id in group_ids]
+    while pending:
+        group_id, are_parents_done = pending.pop()
+        if are_parents_done:
+            for parent in parents[group_id]:
+                lineages[group_id] |= lineages[parent]
+        elif group_id not in lineages:
+            lineages[group_id] = 1 << len(lineages)
+            parents[group_id] = set(list_parents(source, group_id)) - excluded_ids
+            pending.append((group_id, True))
+            pending += [(parent, False) for parent in parents[group_id]]
+    return {group_id: lineages[group_id].bit_count() - 1 for group_id in group_ids}
 
 
 def compute_external_changes(

@@ -298,11 +298,7 @@ class IdentityStore:
 
     def count_entities(self) -> int:
         """Return the number of entities."""
-        total, after = 0, ""
-        while page := self.view.list_page(keys.ENTITY, after, 1000):
-            total += len(page)
-            after = page[-1]
-        return total
+        return self.view.count(keys.ENTITY)
 
     # --- reading -------------------------------------------------------------------------------------
 

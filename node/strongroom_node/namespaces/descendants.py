@@ -29,6 +29,7 @@ from strongroom_node.namespaces.store import (
 )
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.policy.store import PolicyStore
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, TooManyRequests
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
@@ -130,7 +131,7 @@ class Descendants:
         parent_id = self._namespace.id if parent is None else parent.id
         names = self._store.get_child_names_view(parent_id)
         while page := names.list_page(after=after, limit=PAGE_SIZE):
-            for name in page:
+            async for name in iter_time_sliced(page):  # the caller may open each child, which takes a millisecond
                 if (record := self._store.get_child(parent_id, name)) is not None:
                     yield record
             after = page[-1]

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -27,6 +27,7 @@ from strongroom_node.policy.password import (
     parse_password_policy,
 )
 from strongroom_node.policy.rules import DEFAULT_SETTINGS, Policy, PolicySettings
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, format_multierror
 from strongroom_storage.codec import pack, unpack
 from strongroom_storage.crypto.entropy import random_bytes
@@ -57,6 +58,9 @@ Older nodes ignore an expiry, reset the version, and cannot parse a filter.
 
 _CAS_CREATE_ONLY: Final = -1
 
+_EXPIRY_CHECKS_MAX: Final = 64
+"""Expiring policies that one write checks. The next write continues after them."""
+
 _EXPIRED_DELETIONS_MAX: Final = 16
 """A write of a policy that expires deletes this many expired ones, so that those do not accumulate."""
 
@@ -84,6 +88,7 @@ class PolicyStore:
         self._has_root = has_root
         self._now = now
         self._acl_policies = scope.view("sys/policy/acl/")
+        self._expiry_cursor = ""
         self._expiries = scope.view("sys/policy/ttl/")
         """The expiry of each policy that has one, so that a listing need not read the policies."""
         self._password_policies = scope.view("sys/policy/password/")
@@ -106,14 +111,14 @@ class PolicyStore:
                 self.put_in_transaction(tx, "default", DEFAULT_TEXT)
             await tx.commit()
 
-    def list_names(self) -> list[str]:
+    async def list_names(self) -> list[str]:
         """Return the sorted policy names followed by `root`, omitting internal and expired policies."""
-        names = sorted({*self._acl_policies.walk(), "default"} - INTERNAL_POLICIES - set(self._iter_expired_names()))
+        expired_names = {name async for name in iter_time_sliced(self._expiries.walk()) if self._has_expired(name)}
+        names = sorted({*self._acl_policies.walk(), "default"} - INTERNAL_POLICIES - expired_names)
         return [*names, ROOT_POLICY] if self._has_root else names
 
-    def _iter_expired_names(self) -> Iterator[str]:
-        now = self._now()
-        return (name for name in self._expiries.walk() if 0 < (self._expiries.get_cached(name, float) or 0) <= now)
+    def _has_expired(self, name: str) -> bool:
+        return 0 < (self._expiries.get_cached(name, float) or 0) <= self._now()
 
     def exists(self, name: str) -> bool:
         """Return whether a policy with this name exists."""
@@ -182,7 +187,9 @@ class PolicyStore:
 
     def _delete_expired(self, tx: Transaction) -> None:
         """Delete some expired policies, except `default`, which the built-in text would replace."""
-        for name in islice(self._iter_expired_names(), _EXPIRED_DELETIONS_MAX):
+        names = self._expiries.walk("", self._expiry_cursor, _EXPIRY_CHECKS_MAX)
+        self._expiry_cursor = names[-1] if len(names) == _EXPIRY_CHECKS_MAX else ""
+        for name in islice(filter(self._has_expired, names), _EXPIRED_DELETIONS_MAX):
             if name != "default" and self._read_in_transaction(tx, name) is None:  # a write may be in flight
                 self._delete_in_transaction(tx, name)
 

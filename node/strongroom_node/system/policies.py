@@ -30,19 +30,19 @@ _ENTROPY_SOURCE_NOTE = "passwords are always generated from the kernel's CSPRNG.
 
 async def list_policies(engine: "SystemEngine", _request: Request) -> Response | None:
     """List the ACL policies, with `root` last."""
-    return listing(engine.components.policies.list_names())
+    return listing(await engine.components.policies.list_names())
 
 
 async def list_policies_by_prefix(engine: "SystemEngine", request: Request) -> Response | None:
     """List the ACL policies below a prefix. Policy names may contain slashes."""
     prefix = request.get("name").strip("/") + "/"
-    names = engine.components.policies.list_names()
+    names = await engine.components.policies.list_names()
     return listing([name[len(prefix) :] for name in names if name.startswith(prefix)])
 
 
 async def list_policies_legacy(engine: "SystemEngine", _request: Request) -> Response:
     """List the ACL policies under both keys that legacy clients read."""
-    names = engine.components.policies.list_names()
+    names = await engine.components.policies.list_names()
     return build_top_level_response({"keys": names, "policies": names})
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from strongroom_node.core.mounts.router import Route, Router
-from strongroom_node.sdk.concurrency.pacing import Pacer
+from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.fields import PAGE_FIELDS, Map, Text
 from strongroom_node.sdk.mount import Mount
@@ -80,6 +80,7 @@ async def iter_auth_settings(
     for mount in sorted(engine.components.mounts.all().values(), key=lambda mount: mount.path):
         if not mount.is_auth or mount.tainted:
             continue
+        await pacer.add_work()
         try:
             route = engine.components.router.get_route(mount)
         except RequestError:  # the mount was disabled meanwhile, or its plugin is not installed
@@ -97,7 +98,8 @@ async def iter_auth_settings(
 
 async def _iter_settings(router: Router, after: SettingPosition | None) -> AsyncIterator[tuple[Route, Path, str]]:
     """Yield all settings in order, starting after the given position."""
-    for route in sorted(router.iter_routes(), key=lambda route: route.mount.path):
+    routes = [route async for route in iter_time_sliced(router.iter_routes())]
+    async for route in iter_time_sliced(sorted(routes, key=lambda route: route.mount.path)):
         for path_index, path in enumerate(route.table.paths):
             if not path.setting or route.mount.tainted:
                 continue

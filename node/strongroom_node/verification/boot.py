@@ -66,7 +66,7 @@ async def _boot(
 async def _boot_namespace(components: Components, verdict: Verdict, on_progress: Callable[[str, float], None]) -> None:
     subject = "a policy"
     try:
-        for name in components.policies.list_names():
+        for name in await components.policies.list_names():
             for policy in components.policies.load_policies((name,)):
                 policy.parse()
         for mount in [

@@ -41,12 +41,12 @@ async def test_policy_can_be_written_read_listed_and_deleted(policies):
     await policies.write("SpUpper", READ_A)
     assert policies.read("SPUPPER").text == READ_A
     assert policies.read("spupper").name == "spupper"
-    assert policies.list_names() == ["default", "spupper", "root"]
+    assert await policies.list_names() == ["default", "spupper", "root"]
     assert policies.exists("spupper")
     await policies.delete("SPupper")
     await policies.delete("spupper")
     assert policies.read("spupper") is None
-    assert policies.list_names() == ["default", "root"]
+    assert await policies.list_names() == ["default", "root"]
 
 
 @pytest.mark.parametrize(

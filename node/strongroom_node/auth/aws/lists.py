@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.aws.engine import AWSAuthEngine
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Text
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64, decode_base64url, encode_base64url
@@ -141,7 +142,8 @@ _decode = msgspec.msgpack.Decoder(AccessOrDenyListEntry).decode
 
 
 async def _list_entries(list_name: str, engine: AWSAuthEngine, _request: Request) -> Response | None:
-    return listing(sorted(decode_base64url(name).decode() for name in engine.view.list_page(f"{list_name}/")))
+    names = iter_time_sliced(engine.view.list_page(f"{list_name}/"))
+    return listing(sorted([decode_base64url(name).decode() async for name in names]))
 
 
 async def _read_entry(list_name: str, engine: AWSAuthEngine, request: Request) -> Response | None:

@@ -50,9 +50,9 @@ class CertEngine(WebEngine, CachingEngine):
         roles = {name: self.get_role(name) async for name in iter_time_sliced(ROLES.names(self.view), cost=5)}
         return {name: role for name, role in roles.items() if role is not None}
 
-    def load_crls(self) -> dict[str, StoredCRL]:
+    async def load_crls(self) -> dict[str, StoredCRL]:
         """Return all CRLs by name."""
-        return CRLS.all(self.view)
+        return await CRLS.load_all(self.view)
 
 
 def load_role(data: bytes) -> LoadedRole:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cryptography import x509
@@ -11,8 +12,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from strongroom_node.auth.cert import ocsp
 from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
-from strongroom_node.auth.cert.records import REVOCATION_MARKER_KEY, ROLES, StoredCRL
+from strongroom_node.auth.cert.records import CRLS, REVOCATION_MARKER_KEY, ROLES, StoredCRL
 from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
+from strongroom_node.sdk.concurrency._record_scan import RecordScan
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
@@ -108,7 +111,11 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
     requested_role = engine.get_role(name) if is_name(name) else None
     roles = await engine.load_roles() if not name else {name: requested_role} if requested_role is not None else {}
     now = engine.system.now()
-    for match in await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC)):
+    matches = await engine.system.run_blocking(match_roles, roles, chain, datetime.fromtimestamp(now, UTC))
+    revoked_chains: set[Chain] = set()  # many roles may share a CA
+    async for match in iter_time_sliced(matches):
+        if match.chain in revoked_chains:
+            continue
         role = match.loaded_role.role
         if role.ocsp_enabled and len(match.chain) > 1:
             query = ocsp.OCSPQuery(
@@ -118,9 +125,13 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
                 engine.web_client, role, query, engine.ocsp_cache, now, engine.get_config().ocsp_cache_size
             ):
                 continue
+        revoking_crls = RecordScan(engine.view, CRLS.prefix, CRLS.decode, select=partial(_is_revoked, match.chain))
+        await revoking_crls.load()
+        if revoking_crls.finish():
+            revoked_chains.add(match.chain)
+            continue
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
-        is_role_unchanged = current_role is not None and current_role.role == role
-        if is_role_unchanged and not _is_revoked(match.chain, engine.load_crls()):
+        if current_role is not None and current_role.role == role:
             return match
     raise BadRequest(_NO_MATCHING_ROLE_MESSAGE)
 
@@ -153,8 +164,8 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
     return sorted(matches, key=lambda match: len(match.chain))
 
 
-def _is_revoked(chain: Chain, crls: Mapping[str, StoredCRL]) -> bool:
-    return any(crl.is_revoked(certificate) for crl in crls.values() for certificate in chain)
+def _is_revoked(chain: Chain, crl: StoredCRL) -> bool:
+    return any(crl.is_revoked(certificate) for certificate in chain)
 
 
 def hash_public_key(leaf: x509.Certificate) -> str:

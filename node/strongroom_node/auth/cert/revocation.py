@@ -62,7 +62,7 @@ async def refresh_crls(engine: CertEngine) -> float:
     Return the time at which the next fetch is due.
     """
     now = engine.system.now()
-    for name, stored_crl in engine.load_crls().items():
+    for name, stored_crl in (await engine.load_crls()).items():
         if not stored_crl.url or now < engine.crl_refresh_times.get(name, 0.0):
             continue
         try:
@@ -78,7 +78,7 @@ async def refresh_crls(engine: CertEngine) -> float:
             await tx.commit()
         engine.crl_refresh_times[name] = min(max(fetched_crl.next_update, now), now + REFRESH_INTERVAL_SECONDS_MAX)
     return min(
-        (engine.crl_refresh_times.get(name, now) for name, crl in engine.load_crls().items() if crl.url),
+        (engine.crl_refresh_times.get(name, now) for name, crl in (await engine.load_crls()).items() if crl.url),
         default=math.inf,
     )
 

@@ -15,6 +15,7 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.engines.aws.engine import AWSSecretsEngine, translate_rejection
 from strongroom_node.sdk.cloud.aws.client import NO_SUCH_ENTITY, AWSErrorResponse
 from strongroom_node.sdk.cloud.aws.rotation import KEYS_MAX
+from strongroom_node.sdk.concurrency._record_scan import RecordScan
 from strongroom_node.sdk.errors import BadRequest, RequestError, SystemUnreachable, Unavailable
 from strongroom_node.sdk.fields import Duration, Int, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -90,13 +91,20 @@ async def _write_role(engine: AWSSecretsEngine, request: Request) -> Response | 
     name = STATIC_ROLES.key(request)
     role = build_role(STATIC_ROLES.get(engine.view, name), request)
     user_id = role.user_id
+    username = role.username
     if not role.access_key:
         engine.system.get_health_tracker().require_reachable()
         user_id = (await _call_iam(engine, "GetUser", role.username)).findtext(".//{*}UserId", "")
+    rivals = RecordScan(
+        engine.view, STATIC_ROLES.prefix, STATIC_ROLES.decode, select=lambda other: other.username == username
+    )
+    await rivals.load()
     with engine.view.transaction() as tx:
         before = STATIC_ROLES.get(tx, name)
         role = msgspec.structs.replace(build_role(before, request), user_id=user_id)
-        if any(other.username == role.username for key, other in STATIC_ROLES.all(tx).items() if key != name):
+        if role.username != username:
+            raise BadRequest("the static role was replaced concurrently; try again")
+        if rivals.finish(tx).keys() - {name}:
             raise BadRequest(f"user {role.username} is already managed by another static role")
         STATIC_ROLES.put(tx, name, before, role)
         due_at = (

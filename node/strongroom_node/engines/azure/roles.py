@@ -111,7 +111,7 @@ async def tear_down(engine: AzureSecretsEngine) -> None:
 async def _delete_applications(engine: AzureSecretsEngine) -> None:
     """Delete every recorded application. A role with `persist_app` creates a new one when it is next written."""
     failures = []
-    for name, application in APPLICATIONS.all(engine.view).items():
+    for name, application in (await APPLICATIONS.load_all(engine.view)).items():
         async with engine.get_role_lock(application.role or name):
             with engine.view.transaction() as tx:
                 role = ROLES.get(tx, application.role) if application.role else None

@@ -1,6 +1,7 @@
 """The `identity/entity` endpoints: create, read, update, delete and list entities."""
 
 from collections.abc import Callable
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
@@ -15,7 +16,7 @@ from strongroom_node.engines.identity.engine import (
     parse_record_changes,
     summarize_alias,
 )
-from strongroom_node.identity import entities, keys, scim
+from strongroom_node.identity import entities, groups, keys, scim
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -25,6 +26,9 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_storage.transaction import Transaction
+
+_MEMBERSHIP_BATCH_SIZE: Final = 500
+"""Number of memberships that one transaction removes when entities are deleted."""
 
 _DELETE_BATCH_SIZE: Final = 500
 """Number of entities that one transaction deletes."""
@@ -140,14 +144,34 @@ async def delete_batch(engine: IdentityEngine, request: Request) -> Response | N
 
 
 async def _delete_entities(engine: IdentityEngine, ids: list[str]) -> None:
-    with engine.store.view.transaction() as tx:
-        for entity_id in ids:
-            entity = entities.get(tx, entity_id)
-            if entity is not None:
+    has_more = True
+    while has_more:
+        with engine.store.view.transaction() as tx:
+            existing = [entity for entity_id in dict.fromkeys(ids) if (entity := entities.get(tx, entity_id))]
+            for entity in existing:
                 scim.check_entity_change(tx, entity, None)
-                entities.delete(tx, entity)
-        engine.store.mfa.delete_for_entities(tx, list(filter(keys.is_id, ids)))
-    await tx.commit()
+            has_more = _remove_excess_memberships(tx, existing)
+            if not has_more:
+                for entity in existing:
+                    entities.delete(tx, entity)
+                engine.store.mfa.delete_for_entities(tx, [entity.id for entity in existing])
+        await tx.commit()
+
+
+def _remove_excess_memberships(tx: Transaction, members: list[Entity]) -> bool:
+    """Remove one batch of memberships and return True, unless the entities have fewer than that.
+
+    An entity is disabled as it leaves its first group, or its tokens would outlive that group's `deny` rules.
+    """
+    memberships = ((entity, group_id) for entity in members for group_id in groups.list_direct_groups(tx, entity.id))
+    batch = list(islice(memberships, _MEMBERSHIP_BATCH_SIZE))
+    if len(batch) < _MEMBERSHIP_BATCH_SIZE:
+        return False
+    for entity in {entity.id: entity for entity, _ in batch if not entity.disabled}.values():
+        entities.put(tx, entity, msgspec.structs.replace(entity, disabled=True))
+    for entity, group_id in batch:
+        groups.remove_member(tx, group_id, entity.id)
+    return True
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:

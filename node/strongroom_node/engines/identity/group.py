@@ -32,7 +32,7 @@ _FindGroup = Callable[[Transaction], Group | None]
 MEMBERS_MAX: Final = 250_000
 """Maximum number of members in one request. It equals the listener's default limit on the strings in a JSON body."""
 
-_REMOVAL_BATCH_SIZE: Final = 5000
+_REMOVAL_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction removes when a group is deleted."""
 
 _MEMBERSHIP_BATCH_SIZE: Final = 1000
@@ -114,14 +114,14 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     changes, now = _parse_changes(request), engine.store.now()
     member_changes: list[groups.MemberChange] = []
     await _precheck_member_entities(engine, request, find)
+    await _precheck_member_groups(engine, request)
     with engine.store.view.transaction() as tx:
         before = find(tx)
         group_type = _resolve_group_type(request, before)
         base = before or groups.build_group(tx, now, changes.get("name", ""), group_type)
         after = msgspec.structs.replace(base, **changes, updated=now)
         groups.put(tx, before, after)
-        if group_type == "internal":
-            _set_member_groups(engine, tx, request, base.id)
+        has_more_groups = group_type == "internal" and _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
             member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if member_changes and group_type == "external":  # an empty list would remove the members added at login
@@ -132,10 +132,14 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
         )
         written_index = _require_group(tx, base.id).modify_index
     await tx.commit()
+    while has_more_groups:
+        with engine.store.view.transaction() as tx:
+            _require_unmodified(tx, base.id, written_index)
+            has_more_groups = _set_member_groups(engine, tx, request, base.id)
+        await tx.commit()
     for start in range(_MEMBERSHIP_BATCH_SIZE, len(member_changes), _MEMBERSHIP_BATCH_SIZE):
         with engine.store.view.transaction() as tx:
-            if _require_group(tx, base.id).modify_index != written_index:
-                raise BadRequest("the group was modified concurrently; read it and try again")
+            _require_unmodified(tx, base.id, written_index)
             groups.change_members(
                 tx, base.id, member_changes[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors
             )
@@ -159,13 +163,36 @@ async def _precheck_member_entities(engine: IdentityEngine, request: Request, fi
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
 
-def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request, group_id: str) -> None:
-    if request.has("member_group_ids"):
-        children = request.fields["member_group_ids"]
+async def _precheck_member_groups(engine: IdentityEngine, request: Request) -> None:
+    """Reject an unknown group before the first batch is stored, if the list needs several batches."""
+    children = request.get("member_group_ids", [])
+    if len(children) > _MEMBERSHIP_BATCH_SIZE:
+        async for child in iter_time_sliced(children):
+            _require_member_group(engine, engine.store.view, child)
+
+
+def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request, group_id: str) -> bool:
+    """Change one batch of member groups, and return whether more changes remain."""
+    if not request.has("member_group_ids"):
+        return False
+    children = dict.fromkeys(request.fields["member_group_ids"])
+    if len(children) <= _MEMBERSHIP_BATCH_SIZE:
         for child in children:
-            if not groups.get(tx, child) and not any(groups.get(view, child) for view in engine.store.ancestors):
-                raise BadRequest(f'invalid group ID "{child[:64]}"')
-        groups.set_children(tx, group_id, children)
+            _require_member_group(engine, tx, child)
+    change_count = len(children.keys() ^ groups.list_children(tx, group_id))
+    for child in children.keys() & groups.set_children(tx, group_id, children, _MEMBERSHIP_BATCH_SIZE):
+        _require_member_group(engine, tx, child)  # it may have been deleted since the first batch
+    return change_count > _MEMBERSHIP_BATCH_SIZE
+
+
+def _require_member_group(engine: IdentityEngine, source: groups.RecordReader, child: str) -> None:
+    if not groups.get(source, child) and not any(groups.get(view, child) for view in engine.store.ancestors):
+        raise BadRequest(f'invalid group ID "{child[:64]}"')
+
+
+def _require_unmodified(tx: Transaction, group_id: str, modify_index: int) -> None:
+    if _require_group(tx, group_id).modify_index != modify_index:
+        raise BadRequest("the group was modified concurrently; read it and try again")
 
 
 async def create_or_update_group(engine: IdentityEngine, request: Request) -> Response | None:
@@ -216,7 +243,10 @@ async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
         with engine.store.view.transaction() as tx:
             group = groups.get(tx, group_id)
             scim.check_group_change(tx, group, None)
-            has_more = group is not None and groups.remove_members_batch(tx, group_id, _REMOVAL_BATCH_SIZE)
+            has_more = group is not None and (
+                groups.remove_members_batch(tx, group_id, _REMOVAL_BATCH_SIZE)
+                or groups.unlink_batch(tx, group_id, _REMOVAL_BATCH_SIZE)
+            )
             if group is not None and not has_more:
                 groups.delete(tx, group)
         await tx.commit()

@@ -1,5 +1,7 @@
 """Merge entities that represent the same person or application."""
 
+from typing import Final
+
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity import entities, scim
 from strongroom_node.sdk.errors import BadRequest
@@ -7,6 +9,9 @@ from strongroom_node.sdk.fields import Bool, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+
+SOURCES_MAX: Final = 500
+"""Entities that one request merges, usually one or two. A merge is one transaction, and this many take 40 ms."""
 
 
 async def merge(engine: IdentityEngine, request: Request) -> Response | None:
@@ -46,7 +51,10 @@ PATHS = (
         "entity/merge",
         fields={
             "from_entity_ids": StringList(
-                "IDs of the entities to merge from.", values_from="/identity/entity/id", label="Entities to merge"
+                "IDs of the entities to merge from.",
+                values_from="/identity/entity/id",
+                label="Entities to merge",
+                max_items=SOURCES_MAX,
             ),
             "to_entity_id": Text(
                 "ID of the entity to merge into.", values_from="/identity/entity/id", label="Entity to keep"

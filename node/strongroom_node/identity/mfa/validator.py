@@ -1,7 +1,7 @@
 """Decide whether a login requires MFA, and validate the second factors of logins and other requests."""
 
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -93,12 +93,12 @@ class MFAValidator:
                 validated_method_ids.add(await self._satisfy_enforcement(enforcement, user, factors))
         return validated_method_ids
 
-    async def validate_all(self, names: Collection[str], user: LoginUser, factors: Factors) -> None:
+    async def validate_all(self, names: Iterable[str], user: LoginUser, factors: Factors) -> None:
         """Validate every method, given by name or ID. Raises PermissionDenied with the reason.
 
         No passcode is consumed and no push is sent unless the caller has sent credentials for all methods.
         """
-        methods = self._require_methods(names)
+        methods = self._require_methods(list(names))
         if missing := [method for method in methods.values() if _find_passcodes(method, factors) is None]:
             hints = map(_format_header_hint, missing)
             raise PermissionDenied(

@@ -67,7 +67,7 @@ async def _iter_clients(
     route = components.router.get_route(components.mounts.all()["sys/"])
     engine = cast("SystemEngine", route.engine)
     request = Request(Operation.READ, "")
-    async with aclosing(iter_holders(engine, request, components.policies.list_names())) as holders:
+    async with aclosing(iter_holders(engine, request, await components.policies.list_names())) as holders:
         async for holder in holders:
             if _can_log_in(components, holder) and not _lacks_approle_credentials(components, holder.path, is_known):
                 yield holder.path, TokenEntry(key="", policies=holder.policy_names)

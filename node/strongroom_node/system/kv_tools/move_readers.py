@@ -93,7 +93,7 @@ async def list_read_access_changes(
 async def _load_relevant_policies(engine: "SystemEngine", folders: tuple[str, str]) -> list[_PolicyAccessChange]:
     """Compile the policies that may grant something below one of the folders. This bypasses the ACL cache."""
     components, policy_changes = engine.components, []
-    for name in components.policies.list_names():
+    for name in await components.policies.list_names():
         await engine.scans.yield_to_others()
         policies = await parse_policies(engine, components.policies.load_policies((name,)))
         acl = await run_in_thread_if_large(engine, policies, compile_policies, policies, components.now())

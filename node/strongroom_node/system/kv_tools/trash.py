@@ -8,6 +8,7 @@ import structlog
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, normalize_mount_path
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.core.task_backup import delete_scheduled_task_backup, restore_scheduled_tasks
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, MountPath, Text
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
@@ -60,7 +61,7 @@ def _describe_entry(entry: TrashedMount) -> dict[str, Any]:
 
 async def list_trash(engine: "SystemEngine", _request: Request) -> Response:
     """List the mounts that can be restored, the most recently disabled first."""
-    mounts = [_describe_entry(entry) for entry in _list_restorable(engine)]
+    mounts = [_describe_entry(entry) async for entry in iter_time_sliced(_list_restorable(engine))]
     return Response(data={"mounts": mounts, "undo_window": int(engine.components.config.undo_window)})
 
 

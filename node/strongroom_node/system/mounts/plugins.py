@@ -18,6 +18,7 @@ from strongroom_node.core.mounts.external import (
 )
 from strongroom_node.core.mounts.plugins import PluginCatalog
 from strongroom_node.plugin_host.binary import PluginBinary
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest, RequestError, RootNamespaceOnly
 from strongroom_node.sdk.fields import Field, FieldInvalid, Ignored, StringList, Text, Unsupported
 from strongroom_node.sdk.internal._list_fields import SpaceSeparatedText
@@ -63,6 +64,7 @@ def _describe_in_process_plugin(plugins: PluginCatalog, kind: str, name: str) ->
 
 async def read_catalog(engine: "SystemEngine", _request: Request) -> Response:
     """Return the plugin catalog, by type and as a detailed list."""
+    await import_in_thread("strongroom_node.engines.database.plugins.registry")
     plugins = engine.components.plugins
     detailed: list[dict[str, Any]] = []
     for kind in KINDS:

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.components import Components
 from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Placeholder
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
@@ -35,6 +36,9 @@ _ERRORS = {
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Errors"}}},
     },
 }
+
+TENANT_DOCUMENT_BYTES_MAX: Final = 16 << 20
+"""The limit outside the root namespace. Each PKI mount, a record of 400 bytes, adds hundreds of kilobytes."""
 
 
 async def list_visible_mounts(components: Components, request: Request) -> tuple[str, ...]:
@@ -67,6 +71,8 @@ async def encode_document(
         mount = components.mounts.all().get(mount_path)
         if mount is None or (generic_mount_paths and get_mount_parameter(mount) in described_types):
             continue  # generic paths are the same for all mounts of a type
+        if builder.size_bytes > TENANT_DOCUMENT_BYTES_MAX and not components.namespace.is_root:
+            raise BadRequest("the namespace has too many mounts for one document; set generic_mount_paths or mount")
         described_types.add(get_mount_parameter(mount))
         if mount_path in plugin_documents:
             _add_plugin_document(builder, mount, plugin_documents[mount_path], generic=generic_mount_paths)
@@ -114,6 +120,13 @@ class _DocumentBuilder:
         self.paths: dict[str, msgspec.Raw] = {}
         self.body_schemas: dict[str, msgspec.Raw] = {}
         self._operation_ids: set[str] = set()
+        self.size_bytes = 0
+
+    def encode(self, item: Any) -> msgspec.Raw:
+        """Encode a path or a schema, and count its size."""
+        encoded = msgspec.json.encode(item)
+        self.size_bytes += len(encoded)
+        return msgspec.Raw(encoded)
 
     def reserve_operation_id(self, preferred_id: str, generated_id: str) -> str:
         """Reserve a unique operation ID. Of several mounts of one type, only the first gets Vault's ID."""
@@ -129,7 +142,7 @@ class _DocumentBuilder:
         schema: dict[str, Any] = {"type": "object", "properties": properties}
         if required:
             schema["required"] = list(required)
-        self.body_schemas[name] = msgspec.Raw(msgspec.json.encode(schema))
+        self.body_schemas[name] = self.encode(schema)
         return name
 
 
@@ -147,10 +160,10 @@ def _add_plugin_document(builder: _DocumentBuilder, mount: Mount, data: bytes, *
             generated_id = re.sub(r"[^0-9A-Za-z]+", "-", mount.path + preferred_id)
             operation["operationId"] = builder.reserve_operation_id(preferred_id, generated_id)
             operation["x-strongroom-id"] = generated_id
-        builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
+        builder.paths[url] = builder.encode(item)
     for name, schema in schemas.items():
         if name != "Errors":
-            builder.body_schemas.setdefault(name, msgspec.Raw(msgspec.json.encode(schema)))
+            builder.body_schemas.setdefault(name, builder.encode(schema))
 
 
 def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: bool) -> None:
@@ -183,7 +196,7 @@ def _add_path(builder: _DocumentBuilder, mount: Mount, path: Path, *, generic: b
             _add_list_parameter(item)
         else:
             item[verb] = _describe_operation(builder, mount, path, operation, verb)
-    builder.paths[url] = msgspec.Raw(msgspec.json.encode(item))
+    builder.paths[url] = builder.encode(item)
 
 
 def _add_list_parameter(item: dict[str, Any]) -> None:

@@ -2,11 +2,13 @@
 
 import asyncio
 import re
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
 from strongroom_node.core.components import Components
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.errors import FrameInvalid, StorageError, WriteFenced
@@ -26,7 +28,7 @@ async def load_documents(components: Components, mount_paths: tuple[str, ...]) -
     """
     pending_loads = {}
     failed_paths = []
-    for path in mount_paths:
+    async for path in iter_time_sliced(mount_paths):
         if (mount := components.mounts.get(path)) is None:
             continue
         try:
@@ -35,8 +37,10 @@ async def load_documents(components: Components, mount_paths: tuple[str, ...]) -
             failed_paths.append(path)
             continue
         if route.type.load_openapi is not None:
-            pending_loads[path] = asyncio.wait_for(route.type.load_openapi(route.engine), LOAD_TIMEOUT_SECONDS)
-    documents = await asyncio.gather(*pending_loads.values(), return_exceptions=True)
+            pending_loads[path] = partial(route.type.load_openapi, route.engine)
+    documents = await asyncio.gather(
+        *(asyncio.wait_for(load(), LOAD_TIMEOUT_SECONDS) for load in pending_loads.values()), return_exceptions=True
+    )
     for error in documents:
         if isinstance(error, StorageError) and not isinstance(error, WriteFenced | FrameInvalid):
             raise error

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.records import Group, decode_entity, decode_group
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.request import Request
 from strongroom_node.system.settings import iter_auth_settings
@@ -73,7 +74,7 @@ async def iter_holders(
     if not (policy_names := frozenset(granting_policies)):
         return
     async for mount, path, name, values in iter_auth_settings(engine, request, _ROLE_FIELDS):
-        names = _list_role_policies(values, granting_policies, with_globs=with_globs)
+        names = await _list_role_policies(values, granting_policies, with_globs=with_globs)
         if not policy_names.isdisjoint(names):
             is_group = path.startswith(_GROUP_MAPPINGS, len(mount.path))
             yield PolicyHolder("auth", path, names, None if is_group else (mount.path, name.lower()))
@@ -91,7 +92,7 @@ async def iter_holders(
             yield PolicyHolder("entity", f"identity/entity/name/{entity.name}", names, ("entity", entity.id), entity.id)
 
 
-def _list_role_policies(
+async def _list_role_policies(
     values: Mapping[str, Any], granting_policies: Collection[str], *, with_globs: bool
 ) -> tuple[str, ...]:
     """Return the policies of a role's tokens. For a token role, add those of `granting_policies` that it allows."""
@@ -104,7 +105,11 @@ def _list_role_policies(
         [*(values.get(field) or ()), *((with_globs and values.get(field + "_glob")) or ())]
         for field in ("allowed_policies", "disallowed_policies")
     )
-    names += [name for name in granting_policies if matches_any(name, allowed) and not matches_any(name, denied)]
+    names += [
+        name
+        async for name in iter_time_sliced(granting_policies if allowed else ())
+        if matches_any(name, allowed) and not matches_any(name, denied)
+    ]
     if "token_policies" in values and not values.get("token_no_default_policy"):
         names.append(DEFAULT_POLICY)
     return tuple(names)
@@ -117,5 +122,5 @@ def _list_group_policies(member_groups: Iterable[Group | None]) -> tuple[str, ..
 async def _iter_records(view: StorageView) -> AsyncGenerator[bytes, None]:
     """Yield the records of a view. Bypass the cache, so that the scan does not evict frequently used records."""
     async for ids in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
-        for record in filter(None, map(view.get, ids)):
+        async for record in iter_time_sliced(filter(None, map(view.get, ids))):  # a holder may have thousands of groups
             yield record

@@ -15,6 +15,7 @@ from strongroom_node.policy.explain import explain
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import Policy
 from strongroom_node.policy.template import IdentityContext
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Map, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Path, Where
@@ -59,7 +60,9 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
         usage.warnings.append("This path is not subject to ACL policies.")
     policies = await _load_matching_policies(engine, query)
     access_by_policy = {
-        name: access for name, policy in policies.items() if (access := _decide_access_now(engine, [policy], query))
+        name: access
+        async for name, policy in iter_time_sliced(policies.items())
+        if (access := await _decide_access_now(engine, [policy], query))
     }
     callers = await _load_callers(usage, query, request.get("since"))
     totals_by_usage_key = await _sum_requests_by_holder(usage, callers or {})
@@ -73,19 +76,23 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
             identity = engine.components.identity.get_template_context(holder.entity_id) if holder.entity_id else None
             usage_key = None if callers is None else holder.usage_key
             total = None if usage_key is None else totals_by_usage_key.get(usage_key, Total(0, 0, 0))
+            access = await _decide_access_now(engine, holder_policies, query, identity)
             holders.append(
                 {
                     "kind": holder.kind,
                     "path": holder.path,
                     "policies": sorted(policy.name for policy in holder_policies if policy.name in access_by_policy),
-                    "access": (_decide_access_now(engine, holder_policies, query, identity) or Access.OVERRIDDEN).value,
+                    "access": (access or Access.OVERRIDDEN).value,
                     **_describe_total(total),
                 }
             )
     top_callers = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
     return usage.build_response(
         path=query.path,
-        policies=[_describe_policy(engine, policies[name], access, query) for name, access in access_by_policy.items()],
+        policies=[
+            _describe_policy(engine, policies[name], access, query)
+            async for name, access in iter_time_sliced(access_by_policy.items())
+        ],
         holders=holders,
         callers=[{**usage.describe_caller(Caller(*owner)), **_describe_total(total)} for owner, total in top_callers],
         has_usage=callers is not None,
@@ -106,10 +113,12 @@ async def list_policy_holders(engine: "SystemEngine", request: Request) -> Respo
     return Response(data={"holders": holders, "totals": totals})
 
 
-def _decide_access_now(
+async def _decide_access_now(
     engine: "SystemEngine", policies: list[Policy], query: Query, identity: IdentityContext | None = None
 ) -> Access | None:
-    return decide_access(policies, query, identity, engine.components.now())
+    return await run_in_thread_if_large(
+        engine, policies, decide_access, policies, query, identity, engine.components.now()
+    )
 
 
 def _describe_total(total: Total | None) -> dict[str, Any]:
@@ -127,7 +136,7 @@ def _describe_policy(engine: "SystemEngine", policy: Policy, access: Access, que
 async def _load_matching_policies(engine: "SystemEngine", query: Query) -> dict[str, Policy]:
     """Return the policies that have a rule for the path, reduced to those rules. This bypasses the ACL cache."""
     policies = {}
-    for name in engine.components.policies.list_names():
+    for name in await engine.components.policies.list_names():
         await engine.scans.yield_to_others()
         stored = engine.components.policies.load_policies((name,))
         for policy in await parse_policies(engine, stored):

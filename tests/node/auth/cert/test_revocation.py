@@ -151,7 +151,7 @@ async def test_invalid_crl_is_rejected(cert, ca):
         with pytest.raises(BadRequest, match=message):
             await cert.request("update", "crls/one", fields)
     assert await cert.request("list", "crls")
-    assert not cert.engine.load_crls()
+    assert not await cert.engine.load_crls()
 
 
 async def test_crl_is_refetched_hourly_and_survives_invalid_responses(cert, ca, server):
@@ -240,7 +240,7 @@ async def test_crl_deleted_during_a_fetch_stays_deleted(cert, ca, server, monkey
     monkeypatch.setattr(revocation, "_fetch_crl", fetch_then_delete)
     await ENGINE.periodic(cert.engine)
     assert len(server.requests) == 2
-    assert not cert.engine.load_crls()
+    assert not await cert.engine.load_crls()
 
 
 async def test_chain_of_a_trusted_client_certificate_verifies_crls(cert, ca):

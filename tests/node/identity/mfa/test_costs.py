@@ -38,7 +38,9 @@ async def measure(count):
             "merge": node.request("update", "identity/entity/merge", to_entity_id=ids[0], from_entity_ids=ids[1:count]),
             "delete": node.request("update", "identity/entity/batch-delete", entity_ids=ids[count:]),
         }
-        return {name: sum(await count_calls(request)) for name, request in requests.items()}
+        return {
+            name: sum(await count_calls(request, is_background_counted=False)) for name, request in requests.items()
+        }
 
 
 async def test_three_times_the_records_take_less_than_four_times_the_work():

@@ -5,6 +5,7 @@ import gc
 import sys
 import time
 from contextlib import contextmanager
+from contextvars import ContextVar
 
 
 class Pauses:
@@ -39,12 +40,17 @@ async def count_most_calls(request):
     return max(await count_calls(request))
 
 
-async def count_calls(request):
-    """Await a request, and return the function calls of each event loop iteration."""
+async def count_calls(request, *, is_background_counted=True):
+    """Await a request, and return the function calls of each event loop iteration.
+
+    Background work is that of the tasks that the request has not started. Timers decide when it runs.
+    """
+    is_counted = ContextVar("is_counted", default=is_background_counted)
+    reset_token = is_counted.set(True)
     loop, calls = asyncio.get_running_loop(), [0]
 
     def count_call(_frame, event, _argument):
-        calls[-1] += event == "call"
+        calls[-1] += event == "call" and is_counted.get()
 
     def start_iteration():
         nonlocal handle
@@ -60,4 +66,5 @@ async def count_calls(request):
         sys.setprofile(None)
         gc.enable()
         handle.cancel()
+        is_counted.reset(reset_token)
     return calls

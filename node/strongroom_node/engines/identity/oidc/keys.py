@@ -9,11 +9,17 @@ from strongroom_node.engines.identity.oidc import keyring
 from strongroom_node.engines.identity.oidc.jws import ALGORITHMS
 from strongroom_node.engines.identity.oidc.keyring import DEFAULT_ALGORITHM, get_unix_time
 from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, WILDCARD, NamedKey, SigningKey
-from strongroom_node.engines.identity.oidc.store import DEFAULT, KEYS, RECORD_OPTIONS, check_and_index_key
+from strongroom_node.engines.identity.oidc.store import (
+    DEFAULT,
+    KEYS,
+    RECORD_OPTIONS,
+    ReferencedRecords,
+    cache_referrers,
+    check_and_index_key,
+)
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, StringList, Text
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
@@ -23,7 +29,7 @@ VERIFICATION_TTL_FACTOR_MAX: Final = 10
 """Maximum `verification_ttl` as a multiple of `rotation_period`. This bounds the number of published retired keys."""
 
 _DEFAULTS: Final = keyring.build_default_key(SigningKey(public={}), SigningKey(public={}), 0)
-_KEYS_WITH_DEFAULT: Final = Records(
+_KEYS_WITH_DEFAULT: Final = ReferencedRecords(
     KEYS.prefix, NamedKey, built_in={DEFAULT: _DEFAULTS}, on_change=check_and_index_key, **RECORD_OPTIONS
 )
 """The keys as the API presents them: the default key appears even before it is generated."""
@@ -55,6 +61,8 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
     await keyring.ensure_default_key(engine, name)
     before = KEYS.get(engine.store.oidc, name)
     settings_after_write = _resolve_settings(request, before)
+    if before is not None and settings_after_write["verification_ttl"] < before.verification_ttl:
+        await cache_referrers(engine.store.oidc)
     needs_key_pairs = before is None or before.algorithm != settings_after_write["algorithm"]
     new_key_pairs = (
         await keyring.generate_key_pairs(engine, settings_after_write["algorithm"], 2) if needs_key_pairs else []

@@ -137,8 +137,11 @@ async def read_jwks(engine: IdentityEngine, request: Request) -> Response | None
         client.key async for client in iter_time_sliced(clients.values()) if provider.allows_client(client.client_id)
     }
     now = keyring.get_unix_time(engine)
-    keys = (keyring.find_named_key(engine, name) for name in sorted(key_names))  # a key may have been deleted meanwhile
-    return build_plain_response({"keys": [jwk for key in keys if key is not None for jwk in key.iter_public_keys(now)]})
+    keys = (keyring.find_named_key(engine, name) async for name in iter_time_sliced(sorted(key_names)))
+    # A key may have been deleted meanwhile.
+    return build_plain_response(
+        {"keys": [jwk async for key in keys if key is not None for jwk in key.iter_public_keys(now)]}
+    )
 
 
 _NAME: Final = Text("Name of the provider.")

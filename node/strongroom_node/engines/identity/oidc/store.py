@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from strongroom_node.engines.identity.oidc.records import (
     WILDCARD,
@@ -16,7 +16,12 @@ from strongroom_node.engines.identity.oidc.records import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Records
+from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
+
+T = TypeVar("T")
 
 DEFAULT: Final = "default"
 """Name of the built-in key, which is generated on first use, and of the built-in provider that allows all clients."""
@@ -124,14 +129,30 @@ def _check_provider(tx: Transaction, name: str, _before: OIDCProvider | None, af
             raise BadRequest(f'scope "{scope_name[:100]}" does not exist')
 
 
+async def cache_referrers(view: StorageView) -> None:
+    """Decrypt the roles, clients and providers in time slices, which is most of the cost of a reference check."""
+    await ROLES.load_all(view)
+    await CLIENTS.load_all(view)
+    await PROVIDERS.load_all(view)
+
+
+class ReferencedRecords(Records[T]):
+    """Records whose deletion searches all referrers in its transaction."""
+
+    async def delete(self, engine: Any, request: Request) -> Response | None:
+        """Delete the record that a request names, unless it is in use."""
+        await cache_referrers(engine.store.oidc)
+        return await super().delete(engine, request)
+
+
 RECORD_OPTIONS: Final[dict[str, Any]] = {"key": str, "view": attrgetter("store.oidc")}
 """Shared `Records` options: any name is valid, and records are in the identity store rather than in the mount."""
 
 CONFIG: Final = Records("config", Config, built_in={"": Config()}, **RECORD_OPTIONS)
-KEYS: Final = Records("key/", NamedKey, on_change=check_and_index_key, **RECORD_OPTIONS)
+KEYS: Final = ReferencedRecords("key/", NamedKey, on_change=check_and_index_key, **RECORD_OPTIONS)
 ROLES: Final = Records("role/", Role, on_change=_check_role, **RECORD_OPTIONS)
-SCOPES: Final = Records("scope/", Scope, on_change=_reject_deleting_used_scope, **RECORD_OPTIONS)
-ASSIGNMENTS: Final = Records(
+SCOPES: Final = ReferencedRecords("scope/", Scope, on_change=_reject_deleting_used_scope, **RECORD_OPTIONS)
+ASSIGNMENTS: Final = ReferencedRecords(
     "assignment/",
     Assignment,
     built_in={ALLOW_ALL: Assignment(entity_ids=(WILDCARD,), group_ids=(WILDCARD,))},

@@ -17,6 +17,7 @@ from strongroom_node.engines.identity.oidc.keyring import get_unix_time
 from strongroom_node.engines.identity.oidc.records import DAY_SECONDS, Config, Role
 from strongroom_node.engines.identity.oidc.store import CONFIG, KEYS, ROLES
 from strongroom_node.identity import offboarding
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text
 from strongroom_node.sdk.path import Exposure, Path, Where
@@ -99,14 +100,14 @@ async def issue_token(engine: IdentityEngine, request: Request) -> Response | No
 async def introspect(engine: IdentityEngine, request: Request) -> Response | None:
     """Report whether a token is active, after checking its signature, expiry, issuer, audience and entity."""
     try:
-        _validate_token(engine, str(request.get("token", "")), str(request.get("client_id", "")))
+        await _validate_token(engine, str(request.get("token", "")), str(request.get("client_id", "")))
     except TokenInvalid as error:
         return build_plain_response({"active": False, "error": str(error)})
     return build_plain_response({"active": True})
 
 
-def _validate_token(engine: IdentityEngine, token: str, client_id: str) -> None:
-    claims, now = _verify_signature(engine, token), get_unix_time(engine)
+async def _validate_token(engine: IdentityEngine, token: str, client_id: str) -> None:
+    claims, now = await _verify_signature(engine, token), get_unix_time(engine)
     if claims.get("iss") != _resolve_issuer(engine):
         raise TokenInvalid("invalid issuer claim (iss)")
     if not isinstance(expires_at := claims.get("exp"), int) or expires_at <= now:
@@ -121,23 +122,24 @@ def _validate_token(engine: IdentityEngine, token: str, client_id: str) -> None:
         raise TokenInvalid("entity was offboarded after the token was issued")
 
 
-def _verify_signature(engine: IdentityEngine, token: str) -> dict[str, Any]:
+async def _verify_signature(engine: IdentityEngine, token: str) -> dict[str, Any]:
     """Return a token's claims. Raise TokenInvalid unless one of the published keys signed it."""
     if len(token) > 2 * TOKEN_BYTES_MAX:
         raise TokenInvalid("the token is too long")
     key_id = read_key_id(token)
-    public_key = next((jwk for jwk in _list_public_keys(engine) if jwk["kid"] == key_id), None)
+    public_key = next((jwk for jwk in await _list_public_keys(engine) if jwk["kid"] == key_id), None)
     if public_key is None:
         raise TokenInvalid("unable to validate the token signature: its key is unknown or has expired")
     return verify(public_key, token)
 
 
-def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
+async def _list_public_keys(engine: IdentityEngine) -> list[dict[str, str]]:
     now = get_unix_time(engine)
     return [
         jwk
-        for name in KEYS.names(engine.store.oidc)
-        for jwk in keyring.require_named_key(engine, name).iter_public_keys(now)
+        async for name in iter_time_sliced(KEYS.names(engine.store.oidc))
+        if (key := keyring.find_named_key(engine, name)) is not None  # it may have been deleted meanwhile
+        for jwk in key.iter_public_keys(now)
     ]
 
 
@@ -160,7 +162,7 @@ async def read_discovery_document(engine: IdentityEngine, _request: Request) -> 
 
 async def read_jwks(engine: IdentityEngine, _request: Request) -> Response | None:
     """Return the public keys as a JWK set (RFC 7517, section 5)."""
-    return build_plain_response({"keys": _list_public_keys(engine)})
+    return build_plain_response({"keys": await _list_public_keys(engine)})
 
 
 PATHS = (

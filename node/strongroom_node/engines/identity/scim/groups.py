@@ -81,7 +81,7 @@ async def reject_name_used_by_policy(engine: IdentityEngine, name: str) -> None:
 
     By taking the name, the client would choose who approves a control group, or for whom a templated rule applies.
     """
-    async for policy_name in iter_time_sliced(engine.policies.list_names()):
+    async for policy_name in iter_time_sliced(await engine.policies.list_names()):
         stored = engine.policies.read(policy_name)
         if stored is None or not _GROUP_NAME_MARKER.search(stored.text):
             continue

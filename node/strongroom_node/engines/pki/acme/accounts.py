@@ -27,6 +27,7 @@ from strongroom_node.engines.pki.acme.service import (
 )
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.x509.validity import format_timestamp
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, listing
@@ -213,7 +214,7 @@ async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
     eab_ids = EXTERNAL_ACCOUNT_BINDINGS.names(engine.view, *request.page)
     bindings = {
         eab_id: binding
-        for eab_id in eab_ids
+        async for eab_id in iter_time_sliced(eab_ids)
         if (binding := EXTERNAL_ACCOUNT_BINDINGS.get(engine.view, eab_id)) is not None
     }
     return listing(
@@ -224,6 +225,6 @@ async def list_eabs(engine: PKIEngine, request: Request) -> Response | None:
                 "acme_directory": f"{binding.directory}/directory",
                 "created_on": format_timestamp(binding.created),
             }
-            for eab_id, binding in bindings.items()
+            async for eab_id, binding in iter_time_sliced(bindings.items())
         },
     )

@@ -35,6 +35,7 @@ from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.der import DERInvalid
 from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key, parse_serial
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
@@ -102,7 +103,7 @@ async def _revoke_or_defer(engine: PKIEngine, certificate: ParsedCertificate, is
 async def complete_deferred_revocations(engine: PKIEngine) -> list[str]:
     """Complete the deferred revocations of certificates whose issuer has been imported again. Return warnings."""
     warnings: list[str] = []
-    for serial in engine.view.list_page(DEFERRED_REVOCATION_PREFIX):
+    async for serial in iter_time_sliced(engine.view.list_page(DEFERRED_REVOCATION_PREFIX)):
         try:
             if stored := find_stored_certificate(engine, int(serial, 16)):
                 await revoke_certificate(engine, *stored)
