@@ -18,7 +18,8 @@ _PRIVATE_KEY: Final = re.compile(
     (-----BEGIN\ [A-Z ]{{0,20}}PRIVATE\ KEY(?:\ BLOCK)?-----
      (?:\s++[\w-]{{1,20}}:\ .{{0,100}}+){{0,4}}{_LINE_BREAK})  # with headers, such as DEK-Info
     (?:{_LINE_BREAK}[A-Za-z0-9+/=]{{32,}}+)+  # lines that are too long to be keywords
-    (?:{_LINE_BREAK}[A-Za-z0-9+/=]++(?={_LINE_BREAK}(?:-----END|=)))?
+    (?:{_LINE_BREAK}(?![A-Za-z]{{1,16}}+[^A-Za-z0-9+/=])  # a short last line, unless it may be a keyword
+     [A-Za-z0-9+/=]++(?={_LINE_BREAK}(?:-----END|=)))?
     """,
     re.VERBOSE,
 )

@@ -131,6 +131,8 @@ def test_only_the_private_key_in_a_bundle_is_redacted(key_format, newline):
         "PAYLOAD # https://user:password@host",
         "# -----BEGIN PRIVATE KEY-----\nPAYLOAD\n# -----END PRIVATE KEY-----",
         "-----BEGIN PRIVATE KEY-----\nPAYLOAD\n-----END PRIVATE KEY-----",
+        f"-----BEGIN PRIVATE KEY-----{'A' * 64}\nPAYLOAD\n-----END PRIVATE KEY-----",  # two comments in SQL
+        f"# -----BEGIN PRIVATE KEY----- {'A' * 64}\nPAYLOAD = []",
         "a://b:,c://PAYLOAD,@",
     ],
 )
