@@ -7,7 +7,7 @@ Source: https://learn.microsoft.com/entra/identity-platform/id-token-claims-refe
 
 import ssl
 from typing import Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -16,6 +16,7 @@ from strongroom_node.auth.jwt.record import Role
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.provider import request_json
 from strongroom_node.sdk.web import WebRequestFailed
+from strongroom_node.sdk.web._segments import quote_segment
 
 GRAPH_URLS: Final = {
     "graph.microsoft.com": "https://graph.microsoft.com",
@@ -88,7 +89,7 @@ def _build_user_url(claims: Claims, *, is_caller_supplied: bool) -> str:
     object_id = claims.get("oid")
     if not isinstance(object_id, str) or not object_id:
         raise WebRequestFailed('the token has no "oid" claim to identify the user in Microsoft Graph')
-    return f"{graph_url}/v1.0/users/{quote(object_id, safe='')}/getMemberObjects"
+    return f"{graph_url}/v1.0/users/{quote_segment(object_id)}/getMemberObjects"
 
 
 def _read_overage_url(claims: Claims, groups_claim: str) -> str:

@@ -9,7 +9,7 @@ import os
 from collections import deque
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeVar
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 import msgspec
 
@@ -24,6 +24,7 @@ from strongroom_node.sdk.jwt.provider_cache import ProviderCache
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sdk.web import WebRequestFailed
+from strongroom_node.sdk.web._segments import quote_segment
 
 DIRECTORY_URL: Final = "https://admin.googleapis.com/admin/directory/v1"
 _SCOPES: Final = tuple(f"https://www.googleapis.com/auth/admin.directory.{kind}.readonly" for kind in ("group", "user"))
@@ -131,7 +132,7 @@ class GoogleDirectory:
             async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
                 if settings.fetch_user_info and settings.user_custom_schemas:
                     query = {"projection": "custom", "customFieldMask": settings.user_custom_schemas}
-                    profile = await self._get(f"users/{quote(user, safe='')}", _User, fields="customSchemas", **query)
+                    profile = await self._get(f"users/{quote_segment(user)}", _User, fields="customSchemas", **query)
                     claims = {**claims, **profile.custom_schemas}
                 if settings.fetch_groups and role.groups_claim:
                     claims = with_claim(claims, role.groups_claim, await self._list_groups(user))

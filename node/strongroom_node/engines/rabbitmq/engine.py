@@ -4,7 +4,6 @@ Source: https://www.rabbitmq.com/docs/management#http-api
 """
 
 from typing import Any, Final
-from urllib.parse import quote
 
 import msgspec
 
@@ -14,6 +13,7 @@ from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.records import ROLES_MAX, Records
+from strongroom_node.sdk.web._segments import quote_segment
 from strongroom_node.sdk.web._status import require_available
 
 REASON_CHARACTERS_MAX: Final = 256
@@ -95,8 +95,11 @@ class RabbitMQEngine(Engine):
 async def send_request(
     client: web.WebClient, connection: ConnectionConfig, method: str, *path: str, body: Any = None
 ) -> web.WebResponse:
-    """Send one API request and return the response. Raises SystemUnreachable, or SystemRejected for wrong settings."""
-    url = "/".join((connection.connection_uri.rstrip("/"), "api", *(quote(part, safe="") for part in path)))
+    """Send one API request. Raises BadRequest for an invalid name, SystemUnreachable, or SystemRejected."""
+    try:
+        url = "/".join((connection.connection_uri.rstrip("/"), "api", *map(quote_segment, path)))
+    except web.WebRequestFailed as error:
+        raise BadRequest(f"invalid user or virtual host: {error}") from None
     basic_credentials = encode_base64(f"{connection.username}:{connection.password}".encode())
     headers = {"Authorization": f"Basic {basic_credentials}", "Content-Type": "application/json"}
     try:

@@ -84,3 +84,10 @@ async def test_a_failed_lookup_fails_the_login(log_in, monkeypatch, settings, me
     monkeypatch.setattr(google, "GROUP_REQUESTS_MAX", 3)
     with pytest.raises(BadRequest, match=message):
         await log_in(fetch_groups=True, **settings)
+
+
+async def test_user_that_is_a_dot_segment_reaches_no_other_route(log_in, provider, directory):
+    provider.user = {"sub": "..", "email": ".."}
+    with pytest.raises(BadRequest, match="cannot be a name"):
+        await log_in(fetch_user_info=True, user_custom_schemas="Job")
+    assert not directory.requests

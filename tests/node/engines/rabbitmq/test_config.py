@@ -49,3 +49,11 @@ async def test_invalid_role_is_rejected(node):
     ):
         with pytest.raises(BadRequest, match=reason):
             raise await node.expect_error("update", "rabbitmq/roles/app", **fields)
+
+
+@pytest.mark.parametrize("vhost", [".", ".."])
+async def test_virtual_host_that_is_a_dot_segment_reaches_no_other_route(node, rabbitmq, vhost):
+    await node.request("update", "rabbitmq/config/connection", **rabbitmq.connection)
+    await node.request("update", "rabbitmq/roles/dots", vhosts=f'{{"{vhost}": {{"read": ".*"}}}}')
+    with pytest.raises(BadRequest, match="cannot be a name"):
+        await node.request("read", "rabbitmq/creds/dots")

@@ -17,6 +17,7 @@ from strongroom_node.identity.mfa.services.service import (
     get_nested,
     require_success,
 )
+from strongroom_node.sdk.web._segments import quote_segment
 from strongroom_node.sdk.web.response import WebDisconnected
 
 _POLL_INTERVAL_SECONDS: Final = 1.0
@@ -33,7 +34,7 @@ async def validate_factor(environment: ServiceEnvironment, settings: OktaSetting
     factor_path = f"users/{user_id}/factors/{factor_id}"
     response = await _call_api(environment, settings, "POST", f"{factor_path}/verify")
     # Use only the last segment of the poll URL, so that the response cannot direct our API token elsewhere.
-    transaction = quote(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2], safe="")
+    transaction = quote_segment(str(get_nested(response, "_links", "poll", "href") or "").rpartition("/")[2])
     deadline = environment.now() + PUSH_APPROVAL_TIMEOUT_SECONDS
     while (
         (result := get_nested(response, "factorResult")) == "WAITING" and transaction and environment.now() < deadline
@@ -48,7 +49,7 @@ async def _fetch_user_id(environment: ServiceEnvironment, settings: OktaSettings
     if settings.primary_email:
         user = await _find_user_by_email(environment, settings, username)
     else:
-        user = await _call_api(environment, settings, "GET", f"users/{quote(username, safe='')}")
+        user = await _call_api(environment, settings, "GET", f"users/{quote_segment(username)}")
     user_id = _quote_id(user)
     if not user_id:
         raise FactorRejected("user not found in Okta")
@@ -89,4 +90,4 @@ def _is_push(factor: Any) -> bool:
 
 def _quote_id(item: Any) -> str:
     """Return the ID of an Okta object, percent-encoded for use in a URL path."""
-    return quote(str(get_nested(item, "id") or ""), safe="")
+    return quote_segment(str(get_nested(item, "id") or ""))

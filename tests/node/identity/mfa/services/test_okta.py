@@ -73,3 +73,10 @@ async def test_call_is_retried_once_after_a_lost_connection(environment, caller,
     okta.disconnects = 2
     with pytest.raises(WebRequestFailed):
         await validate_factor(environment(okta), SETTINGS, caller("ann@x.example"))
+
+
+@pytest.mark.parametrize("username", [".", ".."])
+async def test_username_that_is_a_dot_segment_reaches_no_other_route(environment, caller, okta, username):
+    with pytest.raises(WebRequestFailed, match="cannot be a name"):
+        await validate_factor(environment(okta), SETTINGS, caller(username))
+    assert okta.requests == []
