@@ -18,6 +18,7 @@ from strongroom_node.policy.rules import ParameterValues, PathRule
 from strongroom_node.policy.template import GroupContext, IdentityContext, render_template
 
 _ID_VALUE: Final = re.compile(r"\{\{\s*identity\.(entity|(entity\.aliases|groups\.\w+)\.[^.}]+)\.id\s*\}\}")
+_ID_FROM_METADATA: Final = re.compile(r"/id/\{\{[^{}]*?metadata\.")
 _ALIAS_NAME_VALUE: Final = re.compile(r"\{\{\s*identity\.entity\.aliases\.([^.}]+)\.name\s*\}\}")
 
 
@@ -76,6 +77,9 @@ def iter_lost_references(namespace: HandbackNamespace, rules: Sequence[PathRule]
     renamed_accessors = namespace.renamed_alias_accessors
     if by_alias := [path for path in paths if renamed_accessors.intersection(_ALIAS_NAME_VALUE.findall(path))]:
         yield "aliases", f"aliases are renamed, so move the folders that these rules covered: {', '.join(by_alias)}"
+    if by_metadata := [path for path in paths if _reads_changed_id_from_metadata(namespace, path)]:
+        remedy = "add it to the IDs in the metadata that these rules read"
+        yield "metadata", f"IDs get the suffix of their namespace, so {remedy}: {', '.join(by_metadata)}"
     if not namespace.has_new_ids:
         return
     if by_id := [path for path in paths if _ID_VALUE.search(path) and not _is_identity_route(path)]:
@@ -85,6 +89,16 @@ def iter_lost_references(namespace: HandbackNamespace, rules: Sequence[PathRule]
         problem = "OpenBao can select the group neither by its ID nor by its name"
         effect = "a grant is skipped, and a deny rule gets the current value for all callers"
         yield "groups", f"{problem}, so {effect}: {', '.join(by_group)}"
+
+
+def _reads_changed_id_from_metadata(own: HandbackNamespace, pattern: str) -> bool:
+    """Return whether a pattern addresses an identity record by an ID in metadata, which gets no suffix."""
+    if not _ID_FROM_METADATA.search(pattern) or pattern.endswith("}}*"):
+        return False
+    return any(
+        other.has_new_ids and intersect(f"{other.path}identity/*", own.path + pattern) is not None
+        for other in _list_reached_namespaces(own, pattern)
+    )
 
 
 def _is_identity_route(pattern: str) -> bool:

@@ -106,3 +106,19 @@ async def test_denials_follow_conflicting_names_and_renamed_aliases_need_consent
 
     assert read_rules(returned, "names").keys() == {"identity/+/name/kim", *new_paths}
     assert [path for path in returned.omitted if path.endswith("/aliases")] == ["sys/policies/acl/home/aliases"]
+
+
+async def test_template_that_reads_an_id_from_metadata_needs_consent(node, tmp_path):
+    await create(node, "sys/namespaces/team")
+    await create(node, "team/identity/group")
+    barred = "identity/group/id/{{identity.entity.metadata.barred}}"
+    await write_policy(node, "team/", "own", barred)
+    await write_policy(node, "team/", "any", "identity/+/id/{{identity.entity.aliases.a.custom_metadata.owner}}")
+    await write_policy(node, "", "parent", f"team/{barred}")
+    await write_policy(node, "", "unchanged", barred)
+    await write_policy(node, "team/", "unchanged", f"{barred}*", f"kv/{barred}")
+
+    returned = await hand_back_node(node, tmp_path, "openbao")
+
+    consents = {path.partition("/acl/")[2] for path in returned.omitted}
+    assert consents == {"own/metadata", "any/metadata", "parent/metadata"}
