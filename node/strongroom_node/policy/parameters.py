@@ -25,9 +25,10 @@ from strongroom_node.sdk.internal._field_aliases import find_inherited_patterns
 Fields = Mapping[str, Field]
 
 COMPARISONS_MAX: Final = 1_000_000
-"""A request is denied if checking its parameters needs more comparisons than this. This many take up to 30 ms.
+"""A request is denied if checking its parameters needs more comparisons than this.
 
 A policy can list thousands of patterns and a request 10,000 items, and the check cannot yield to the event loop.
+The most expensive values at this limit take about 60 ms of CPU time, and about 100 ms on an overloaded host.
 """
 
 _COMPARISONS_PER_PARAMETER: Final = 500

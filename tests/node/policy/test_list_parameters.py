@@ -148,7 +148,7 @@ LISTS = {
         engines/ssh:allowed_extensions engines/pki:alt_names engines/pki:uri_sans engines/pki:policy_identifiers
         engines/rabbitmq:tags engines/ldap:url auth/ldap:url auth/ldap:rotation_url auth/github:value
         engines/identity:attributes engines/identity:excludedAttributes auth/approle:token_policies""",
-    " \t\n\u2003": "engines/identity:scope system:command",
+    " \t\n\u2003": "engines/identity:scope system:command auth/jwt:oidc_scopes",
     ";": """engines/database:creation_statements engines/database:revocation_statements
         engines/database:root_rotation_statements engines/database:rotation_statements""",
 }
@@ -184,6 +184,8 @@ SQL = "engines/database:creation_statements"
         (SQL, "SELECT *", "SELECT a, ';'; SELECT 2;", ["SELECT 1", "SELECT 1; DROP x"]),
         (SQL, "SELECT *", "SELECT 1 -- it's one", "SELECT 1 -- '\n; DROP x -- '"),
         (SQL, "SELECT *", r"SELECT '\''", r"SELECT '\''; DROP x; SELECT '\''"),
+        (SQL, "SELECT *", "SELECT [']", "SELECT [']; DROP x; SELECT [']"),
+        ("auth/jwt:oidc_scopes", "read*", ["read:a read:b", "read:c"], ["read:a admin"]),
         (SQL, "* TO app;", "GRANT a TO app; GRANT b TO app;", "DROP x; GRANT b TO app;"),
         (SQL, '["+get", "~app*', '["+get", "~app1"]', '["+get", "~app1", "+@all"]'),
     ],
@@ -232,8 +234,12 @@ def test_value_without_another_item_is_allowed_despite_its_commas(declarations, 
 
 @pytest.mark.parametrize(
     ("key", "value"),
-    [("engines/identity:scope", "a " * 30_000), (SQL, base64.b64encode(b"a;" * 30_000).decode())],
-    ids=["spaces", "encoded semicolons"],
+    [
+        ("engines/identity:scope", "a " * 30_000),
+        (SQL, base64.b64encode(b"a;" * 30_000).decode()),
+        ("engines/consul:service_identities", "a" * 250 + ":" + "b," * 1000),
+    ],
+    ids=["spaces", "encoded semicolons", "repeated name"],
 )
 def test_items_count_towards_the_comparison_limit_with_any_separator(declarations, key, value):
     assert find_violation({"f": value}, {}, {"f": ["b"]}, (), {"f": declarations[key][0]}) == ("comparison_limit", "f")

@@ -15,6 +15,7 @@ from strongroom_node.auth.jwt.record import (
 from strongroom_node.auth.jwt.state import STATE_TTL_SECONDS
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, Map, Name, SignedDuration, StringList, Text
+from strongroom_node.sdk.internal._list_fields import ScopeList
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -54,7 +55,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "oidc_disable_confirmation": Bool(
         "Skip the confirmation page of the direct callback mode. A write that omits this field resets it to false."
     ),
-    "oidc_scopes": StringList("Scopes to request in addition to openid."),
+    "oidc_scopes": ScopeList("Scopes to request in addition to openid."),
     "poll_interval": Int(
         "Polling interval of direct and device logins, in seconds; 0 for the provider's interval, or 5."
     ),

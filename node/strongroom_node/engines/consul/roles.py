@@ -41,6 +41,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 _NAME_CHARACTERS_MAX: Final = 256
 """Consul's limit for the name of a service identity. It bounds the text that is repeated for each datacenter."""
+_NAME_CHARACTERS_PER_SPLIT: Final = 10
+"""Searching this many characters for a policy's glob takes as long as matching one more item."""
 
 
 class _IdentityList(StringList):
@@ -60,6 +62,11 @@ class _IdentityList(StringList):
             prefix = name[:_NAME_CHARACTERS_MAX] + colon
             items += [prefix + each.strip() for each in datacenters.split(",")] if "," in datacenters else [identity]
         return items
+
+    def estimate_splits(self, text: str) -> int:
+        """Count a datacenter several times if the name is long, because each item repeats the name."""
+        name = text[:_NAME_CHARACTERS_MAX].partition(":")[0]
+        return text.count(",") * (1 + len(name) // _NAME_CHARACTERS_PER_SPLIT)
 
 
 def build_token_permissions(role: Role) -> dict[str, Any]:

@@ -190,8 +190,8 @@ def _split_in_any_dialect(sql: str) -> list[str]:
 
 
 _TEXT: Final = Text()
-_DIALECT_SYNTAX: Final = re.compile(r"[\\$`#]|--|/\*")
+_DIALECT_SYNTAX: Final = re.compile(r"[\\$`#\[]|--|/\*")
 """Matches the escapes, quotes and comments after which databases disagree on what is quoted."""
 _PORTABLE_STATEMENT: Final = re.compile(r"""(?:[^;'"]++|'[^']*+'|"[^"]*+"|['"])+""")
-_SPLITS_PER_DECODING: Final = 5
+_SPLITS_PER_DECODING: Final = 8
 """Decoding a string takes as long as checking this many items."""

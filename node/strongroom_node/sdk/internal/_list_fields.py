@@ -6,7 +6,7 @@ A handler receives the string, and policies check each item. As plain `Text`, `d
 import re
 from typing import Any, Final
 
-from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.fields import Field, StringList, Text
 
 _COMMA_AFTER_OBJECT: Final = re.compile(r"\}\s*+,")
 
@@ -45,8 +45,27 @@ class JSONObjectsText(Text):
         return split_json_objects(self.coerce(value))
 
 
-TEXT_LIST_TYPES: Final = (CommaSeparatedText, SpaceSeparatedText, JSONObjectsText)
-"""To clients, these are plain text."""
+class ScopeList(StringList):
+    """A list of OAuth scopes. They are sent joined by spaces, so an item with a space holds several scopes."""
+
+    __slots__ = ()
+
+    def split_items(self, value: Any) -> list[str]:
+        """Return the words of all items."""
+        return " ".join(self.coerce(value)).split()
+
+    def estimate_splits(self, text: str) -> int:
+        """Count the words too."""
+        return text.count(",") + len(text.split())
+
+
+PUBLIC_TYPES: Final[dict[type[Field], type[Field]]] = {
+    CommaSeparatedText: Text,
+    SpaceSeparatedText: Text,
+    JSONObjectsText: Text,
+    ScopeList: StringList,
+}
+"""The types that clients see."""
 
 
 def split_json_objects(text: str) -> list[str]:
