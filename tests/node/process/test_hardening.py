@@ -2,8 +2,10 @@ import mmap
 import resource
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+from support.servers.server import running_production
 
 from strongroom_node.process import hardening
 from strongroom_storage import process_memory
@@ -16,6 +18,12 @@ def run_in_child(code):
     imports = "from strongroom_node.process import hardening\nfrom strongroom_storage import process_memory"
     command = [sys.executable, "-c", f"{imports}\n{code}"]
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
+
+
+def test_server_disables_core_dumps_before_it_is_unsealed(tmp_path):
+    with running_production(tmp_path) as server:
+        limits = Path(f"/proc/{server.process.pid}/limits").read_text()
+    assert "Max core file size 0 0 " in " ".join(limits.split())
 
 
 def test_core_dumps_are_disabled():

@@ -370,3 +370,12 @@ def test_sign_verbatim_allows_backdating_only_if_the_role_in_the_path_allows_it(
     role = Role(allow_backdating=allow_backdating, not_before_bound=bound)
     request = Request(Operation.UPDATE, "pki/sign-verbatim/r")
     assert issue.build_verbatim_role(request, role).allow_backdating is expected
+
+
+@pytest.mark.parametrize("kind", ["root", "intermediate", "keys"])
+async def test_body_cannot_export_a_key_that_the_path_keeps_internal(kind):
+    fields = {"common_name": "CA", "key_type": "ec", "exported": "exported"}
+    async with running_node() as node:
+        await node.request("update", "sys/mounts/pki", type="pki")
+        assert "private_key" not in (await node.request("update", f"pki/{kind}/generate/internal", **fields)).data
+        assert "private_key" in (await node.request("update", f"pki/{kind}/generate/exported", **fields)).data

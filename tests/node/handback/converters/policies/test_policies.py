@@ -88,6 +88,16 @@ async def test_rules_that_vault_cannot_enforce_grant_nothing(node, tmp_path):
     assert "cannot enforce an expiry" in returned.changed["sys/policies/acl/expiring"]
 
 
+@pytest.mark.parametrize("target", ["vault", "openbao"])
+async def test_rule_that_needs_approval_or_mfa_becomes_a_denial(node, tmp_path, target):
+    factor = 'factor "f" { identity { group_names = ["g"] approvals = 1 } }'
+    conditions = {"approval": f"control_group {{ {factor} }}", "mfa": 'mfa_methods = ["m"]'}
+    texts = {name: f'path "kv/*" {{ capabilities = ["read"] {each} }}' for name, each in conditions.items()}
+    _, rules = await convert(node, tmp_path, target, other='path "kv/db" { capabilities = ["read"] }', **texts)
+    for name in conditions:
+        assert rules[name]["kv/*"] == rules[name]["kv/db"] == capability.DENY
+
+
 async def test_policy_with_an_unknown_setting_denies_everything(node, tmp_path):
     with node.core.components.barrier.view("sys/policy/acl/").transaction() as tx:
         tx.put("newer", pack({"name": "newer", "text": 'path "a" { capabilities = ["read"] }', "future": 1}))
