@@ -54,13 +54,13 @@ _NODE_READ = Case("kv-read", tls=True, audit=True)
 _NODE_WRITE = Case("kv-write", tls=True, audit=True)
 
 ROWS = (
-    Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.5),
+    Row("read-100", "Read, 100 per second", replace(_READ, rate=100), 1.3),
     Row("write-20", "Write, 20 per second", replace(_WRITE, rate=20)),
     Row("connect", "Read on a new TLS connection, P-256", replace(_CONNECT, curve="prime256v1"), 1.0),
     Row("connect-p384", "Read on a new TLS connection, P-384", replace(_CONNECT, curve="secp384r1"), 1.0),
-    Row("read", "Read, saturated", _READ, 4.5),
-    Row("write", "Write, saturated", _WRITE, 7.0),
-    Row("encrypt", "Encrypt, saturated", _ENCRYPT, 3.8),
+    Row("read", "Read, saturated", _READ, 3.5),
+    Row("write", "Write, saturated", _WRITE, 5.5),
+    Row("encrypt", "Encrypt, saturated", _ENCRYPT, 2.8),
     Row("node-read-100", "Read, 100 per second", replace(_NODE_READ, rate=100), compares_workers=True),
     Row("node-write-20", "Write, 20 per second", replace(_NODE_WRITE, rate=20), compares_workers=True),
     Row("node-read", "Read, saturated", _NODE_READ, compares_workers=True),

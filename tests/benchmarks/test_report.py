@@ -76,7 +76,7 @@ def test_results_show_the_earlier_commit_beside_the_current_one():
 
 def test_cost_benchmark_lists_its_missed_targets():
     assert cost.list_missed_targets(build_cost(login_us=500)["rows"]) == [
-        "write: CPU 5.0x, wanted 7.0x",
+        "write: CPU 5.0x, wanted 5.5x",
         "node-read: with workers, the core process spends 60% as much, wanted 50%",
         "kubernetes: CPU 1.0x, wanted 1.8x",
     ]
