@@ -51,6 +51,7 @@ async def role(node, moto, monkeypatch):
     assert not left
 
 
+@pytest.mark.smoke
 async def test_iam_user_is_created_with_its_lease_and_deleted_on_revocation(node, aws, moto):
     response = await node.request("read", "aws/creds/s3")
     assert aws.actions == CREATE_ACTIONS
