@@ -16,8 +16,8 @@ IN_USE = {
 UNUSED = (
     *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.verification.checks"),
     *(f"strongroom_node.sdk.{name}" for name in ("aws", "cloud", "kubernetes", "ldap")),
-    *("aiohttp", "azure", "boto3", "botocore", "google", "ldap3", "pkcs11", "psycopg", "pymysql", "redis", "requests"),
-    *("pymongo", "rich", "yaml"),
+    *("azure", "boto3", "botocore", "google", "ldap3", "pkcs11", "psycopg", "pymysql", "redis", "requests"),
+    *("pymongo", "rich", "wsproto", "yaml"),
 )
 
 
