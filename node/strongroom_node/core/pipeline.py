@@ -7,7 +7,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.conditions import ConditionChecker
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
 from strongroom_node.core.logins import LoginProcessor
-from strongroom_node.core.mounts.held_requests import HeldRequests
+from strongroom_node.core.mounts.held_requests import HeldRequests, consume_token_use
 from strongroom_node.core.mounts.response_headers import filter_response_headers
 from strongroom_node.core.mounts.router import Route, trim_trailing_slash
 from strongroom_node.core.mounts.table import build_no_route_error
@@ -184,7 +184,7 @@ class Pipeline:
         needs_policy = request.declaration is None or request.declaration.needs_policy
         if request.auth is not None and needs_policy:
             tokens = self._components.acl_resolver.get_token_store(request.auth)
-            request.auth = await self._held_requests.consume_token_use(tokens, request.auth)
+            request.auth = await consume_token_use(self._components.takeover_hold, tokens, request.auth)
 
     def _resolve_create_or_update(self, request: Request, route: Route | None) -> None:
         """Turn an update of a missing resource into a create, because policies may allow only one of the two."""

@@ -42,16 +42,6 @@ class HeldRequests:
             return handler
         return partial(self._run_and_record_write, handler, route, declaration)
 
-    async def consume_token_use(self, tokens: TokenStore, entry: TokenEntry) -> TokenEntry:
-        """Consume one use of a token, and record that as a write if a catch-up would restore the use."""
-        ledger = self._hold.catch_up
-        if not (entry.is_carried and ledger.is_possible()):
-            return await tokens.consume_use(entry)
-        ledger.require_not_running()
-        entry = await tokens.consume_use(entry)
-        await ledger.record_write(f"{tokens.namespace.path}auth/token/")
-        return entry
-
     def _is_exempt(self, request: Request, route: Route, declaration: Path) -> bool:
         """Return whether a request changes only what a catch-up preserves, or only a credential issued on hold."""
         if OnSecondary.LOCAL in declaration.on_secondary or request.path.startswith("sys/takeover/"):
@@ -82,6 +72,17 @@ class HeldRequests:
             area = declaration.pattern.partition("/")[0] + "/" if route.mount.path == "sys/" else ""
             await self._hold.catch_up.record_write(request.resolved_namespace.path + route.mount.path + area)
         return response
+
+
+async def consume_token_use(hold: TakeoverHold, tokens: TokenStore, entry: TokenEntry) -> TokenEntry:
+    """Consume one use of a token, and record that as a write if a catch-up would restore the use."""
+    ledger = hold.catch_up
+    if not (entry.is_carried and ledger.is_possible()):
+        return await tokens.consume_use(entry)
+    ledger.require_not_running()
+    entry = await tokens.consume_use(entry)
+    await ledger.record_write(f"{tokens.namespace.path}auth/token/")
+    return entry
 
 
 def _is_login_step(route: Route, declaration: Path) -> bool:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.core.ceremonies.bodies import RekeyBody, parse_body
+from strongroom_node.core.mounts.held_requests import consume_token_use
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, PolicyDenied
 from strongroom_node.sdk.fields import Bool, Field, Int, StringList, Text
 from strongroom_node.sdk.names._equivalents import declare_alias
@@ -81,7 +82,8 @@ async def authorize_ceremony_request(engine: "SystemEngine", request: Request, f
         return is_authorized
     request.is_allowed = is_authorized
     if request.auth is not None and request.auth.num_uses:  # unauthenticated paths do not decrement num_uses
-        request.auth = await resolver.get_token_store(request.auth).consume_use(request.auth)
+        tokens = resolver.get_token_store(request.auth)
+        request.auth = await consume_token_use(engine.components.takeover_hold, tokens, request.auth)
     if is_authorized:
         return True
     if request.auth is not None:

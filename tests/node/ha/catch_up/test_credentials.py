@@ -151,3 +151,10 @@ async def test_batch_tokens_issued_on_hold_end_except_the_callers(node, source):
     node.time += 61
     with pytest.raises(InvalidToken):
         await look_up(node, operator)
+
+
+async def test_token_use_in_a_ceremony_is_restored_only_with_consent(node, source):
+    node.core.seal_manager.access.configure(())
+    with pytest.raises(PermissionDenied):
+        await node.request("read", "sys/generate-root/attempt", token=source.limited_token)
+    assert not (await node.catch_up(source.save_snapshot()))["applied"]
