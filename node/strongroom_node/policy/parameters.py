@@ -83,7 +83,7 @@ def find_violation(
         for name, value in data.items() if values_by_name else ():
             patterns = () if is_denial and "*" in denied else values_by_name.get(name.lower())
             if patterns is None:
-                patterns = find_inherited_patterns(name, value, fields, values_by_name, is_denial=is_denial)
+                patterns = find_inherited_patterns(name, data, fields, values_by_name, is_denial=is_denial)
             if patterns:
                 field = fields.get(name) or _IMPLIED_FIELDS.get(name.lower())
                 comparisons += _count_comparisons(value, field or _LIST, patterns, COMPARISONS_MAX - comparisons)

@@ -7,6 +7,7 @@ import re
 from typing import Any, Final
 
 from strongroom_node.sdk.fields import Field, StringList, Text
+from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
 
 _COMMA_AFTER_OBJECT: Final = re.compile(r"\}\s*+,")
 
@@ -63,6 +64,7 @@ PUBLIC_TYPES: Final[dict[type[Field], type[Field]]] = {
     CommaSeparatedText: Text,
     SpaceSeparatedText: Text,
     JSONObjectsText: Text,
+    ConditionalAlias: Text,
     ScopeList: StringList,
 }
 """The types that clients see."""

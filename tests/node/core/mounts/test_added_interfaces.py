@@ -166,3 +166,20 @@ def test_alias_inherits_only_from_the_fields_of_its_path_and_a_full_denial_wins(
     denied = {"a": ("other",), "b": ()}
     assert find_violation({"alias": "v"}, {}, denied, (), {**alias, "a": Text(), "b": Text()})
     assert not find_violation({"alias": "v"}, {}, denied, (), {**alias, "a": Text()})
+
+
+async def test_constraint_on_not_before_duration_rejects_only_roles_that_enable_backdating(node):
+    await node.request("update", "sys/mounts/pki", type="pki")
+    role = (await node.request("update", "pki/roles/r", allow_any_name=True)).data
+    constraint = 'allowed_parameters = { "not_before_duration" = ["30s"], "*" = [] }'
+    token = await create_token(node, "", allow("pki/*", "update", "patch", extra=constraint))
+    permit = {"not_before_bound": "permit"}
+    for operation in ("update", "patch"):
+        for data in (
+            role,
+            *({"not_before_bound": bound} for bound in ("forbid", "duration")),
+            *({**permit, "allow_backdating": value} for value in ("false", "", 0)),
+        ):
+            assert (await node.request(operation, "pki/roles/r", token, data)).data["allow_backdating"] is False
+        for data in (permit, *({**permit, "allow_backdating": value} for value in (True, "true", None, "?"))):
+            assert isinstance(await node.expect_error(operation, "pki/roles/r", token, data), PolicyDenied), data

@@ -1,5 +1,6 @@
 """Roles, which define the certificates that may be issued."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -22,6 +23,7 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
+from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
@@ -67,6 +69,11 @@ def _apply_request(before: Role | None, request: Request) -> Role:
     if request.has("not_before_bound") and not request.has("allow_backdating"):
         changes["allow_backdating"] = request.fields["not_before_bound"] == "permit"
     return validate_role(apply_request_fields(role, request, **changes))
+
+
+def _may_imply_backdating(data: Mapping[str, Any]) -> bool:
+    """Return whether a request's `not_before_bound` could enable `allow_backdating`, as `_apply_request` lets it."""
+    return data["not_before_bound"] not in ("duration", "forbid") and data.get("allow_backdating") is None
 
 
 def _add_role_warnings(engine: PKIEngine, role: Role, response: Response) -> None:
@@ -191,11 +198,12 @@ _FIELDS: Final[dict[str, Field]] = {
     "max_ttl": Duration("Maximum TTL of certificates.", common=True),
     "not_before_duration": Duration("How far certificates are backdated, to allow for clock skew.", default=30),
     "not_before": Text("Fixed start of the validity period for all certificates.", alias_of=("not_before_duration",)),
-    "not_before_bound": Text(
+    "not_before_bound": ConditionalAlias(
         "Limit on a request's `not_before`: permit, duration or forbid.",
         default="permit",
         ignores_null=True,
         alias_of=("not_before_duration",),
+        applies=_may_imply_backdating,
     ),
     "allow_backdating": Bool(
         "Whether a request's `not_before` may be more than `not_before_duration` in the past. "
