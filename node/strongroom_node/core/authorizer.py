@@ -23,6 +23,7 @@ from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import (
     Query,
     add_equivalent_conditions,
+    check_equivalents,
     decide,
     find_blocking_equivalent,
     find_permission,
@@ -32,7 +33,7 @@ from strongroom_node.policy.query import (
 from strongroom_node.policy.rules import ListFilter
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.policy.visibility import SecretFilter
-from strongroom_node.sdk.concurrency.pacing import Pacer
+from strongroom_node.sdk.concurrency.pacing import Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import PermissionDenied, PolicyDenied
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.request import Operation, Request
@@ -118,7 +119,10 @@ class Authorizer:
         query = replace(self.route(operation, request.path, request.data).query, equivalents=tuple(routed))
         await _compile_rules(self._resolver, self._acl, query)
         if needs_grants:
-            is_blocked = find_blocking_equivalent(self._acl, query, operation) is not None
+            is_blocked = False
+            # Each check may compare a group's members with a constraint, up to the comparison limit of one request.
+            async for _, is_blocking in iter_time_sliced(check_equivalents(self._acl, query, operation)):
+                is_blocked |= is_blocking
         else:
             is_blocked = is_denied(self._acl, query)
         decision = add_equivalent_conditions(self._acl, query, Decision(allowed=True))

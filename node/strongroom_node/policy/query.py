@@ -1,6 +1,6 @@
 """A routed request, and an ACL's decision on it, with `sudo`, canonical names and equivalent requests. No I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from typing import Any, Final, TypeVar
@@ -40,6 +40,8 @@ class Query:
     """The ordinary requests with the same effect, each with one operation."""
     has_unknown_parameters: bool = False
     """Whether any constraint on parameters or wrapping rejects the request, because it cannot be checked."""
+    overrides_broader_deny: bool = False
+    """Whether an equivalent's `deny` is ignored if it also covers `path`, where a more specific rule overrides it."""
 
     def canonicalize(self, pattern: str) -> str:
         """Return the form of a path or pattern that the ACL compares."""
@@ -91,13 +93,27 @@ def is_denied(acl: ACL, query: Query) -> bool:
     permission = find_permission(acl, query)
     if permission is not None and permission.bits & capability.DENY:
         return True
-    return any(is_denied(acl, equivalent) for equivalent in query.equivalents)
+    return any(_is_inherited_deny(acl, query, find_permission(acl, each)) for each in query.equivalents)
+
+
+def _is_inherited_deny(acl: ACL, query: Query, permission: Permission | None) -> bool:
+    """Return whether the deciding rule of an equivalent is a `deny` that applies to the query too."""
+    if permission is None or not permission.bits & capability.DENY:
+        return False
+    return not query.overrides_broader_deny or not any(
+        matches_pattern(permission.pattern, query.operations[0], path) for path in acl.list_rule_paths(query.path)
+    )
 
 
 def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Query | None:
-    """Return an equivalent request that keeps the rule of the query's own path from granting it.
+    """Return an equivalent request that keeps the rule of the query's own path from granting it."""
+    return next((each for each, is_blocking in check_equivalents(acl, query, operation) if is_blocking), None)
 
-    A `deny` always does. A wildcard that also covers an equivalent's path may have been written without knowledge of
+
+def check_equivalents(acl: ACL, query: Query, operation: Operation) -> Iterator[tuple[Query, bool]]:
+    """Yield each equivalent request, and whether it keeps the rule of the query's own path from granting the query.
+
+    A `deny` does. A wildcard that also covers an equivalent's path may have been written without knowledge of
     the route, so every equivalent that this wildcard does not decide needs a grant. Examples are a read-only
     `ssh/config/*` beside `ssh/*`, and another key than that of `transit/+/mine`. So does one that has other parameters
     than the query, or that alone needs `sudo`. A rule that covers no equivalent was written for the route itself, and
@@ -105,7 +121,7 @@ def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Qu
     """
     own = find_permission(acl, replace(query, operations=(operation,))) if query.equivalents else None
     if own is None:
-        return None
+        return
     needs_grants = any(
         matches_pattern(own.pattern, equivalent.operations[0], path)
         for equivalent in query.equivalents
@@ -113,16 +129,15 @@ def find_blocking_equivalent(acl: ACL, query: Query, operation: Operation) -> Qu
     )
     for equivalent in query.equivalents:
         permission = find_permission(acl, equivalent)
-        if permission is not None and permission.bits & capability.DENY:
-            return equivalent
+        is_blocking = _is_inherited_deny(acl, query, permission)
         # The pattern alone does not identify a rule, because a guest has rules in several namespaces.
         is_own_rule = permission is not None and (permission.pattern, permission.bits) == (own.pattern, own.bits)
         is_own_rule &= query.needs_sudo >= equivalent.needs_sudo and query.parameters == equivalent.parameters
         if needs_grants and not (is_own_rule and (operation in LISTS or equivalent.operations[0] not in LISTS)):
             decision = decide(acl, equivalent, equivalent.operations[0])
-            if decision.list_filters or not (is_own_rule or decision.is_granted):  # the route would bypass a filter
-                return equivalent
-    return None
+            is_blocking |= not (is_own_rule or decision.is_granted)
+            is_blocking |= bool(decision.list_filters)  # the route would bypass them
+        yield equivalent, is_blocking
 
 
 def add_equivalent_conditions(acl: ACL, query: Query, decision: Decision) -> Decision:

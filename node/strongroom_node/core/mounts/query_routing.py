@@ -8,6 +8,7 @@ from strongroom_node.core.mounts.router import Route, Router, trim_trailing_slas
 from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.fields import FieldInvalid
+from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import NamespaceFrom
@@ -79,6 +80,7 @@ def apply_declaration(
         route.find_canonicalizer(declaration),
         tuple(_route_equivalents(route, declaration, captures, query)) if has_equivalents else (),
         query.has_unknown_parameters,
+        isinstance(declaration.reaches, tuple) and Reach.OVERRIDES_BROADER_DENY in declaration.reaches,
     )
 
 

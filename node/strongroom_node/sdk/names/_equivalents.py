@@ -15,6 +15,10 @@ class Reach(Enum):
     """The handler finds the objects at run time, and passes each one's ordinary requests to the authorizer.
 
     It may also stand beside a route's fixed equivalents."""
+    OVERRIDES_BROADER_DENY = "exception"
+    """Beside equivalents: a rule that grants the route is an exception to a `deny` that covers the route and them.
+
+    This is only for a route whose handler admits no caller that an administrator has not appointed."""
 
 
 class Equivalent(NamedTuple):

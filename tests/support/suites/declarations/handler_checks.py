@@ -115,7 +115,7 @@ async def prepare_scim(site):
         ]
         client_needs += [base, f"{base}/id/*", f"{base}/name/new"]
     client = "identity/scim/client/okta"
-    principal = {"access_grant_principal": provider.principal}
+    principal = {"access_grant_principal": (await site.write("identity/entity", name="successor")).data["id"]}
     return [
         *cases,
         Case(f"update {client}", principal, (*client_needs, "identity/entity-alias/id/*"), ("sys/offboard/*",)),

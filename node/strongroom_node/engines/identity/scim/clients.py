@@ -52,8 +52,9 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
     view = engine.store.view
     if not view.is_format_readable(_SCIM_FORMAT):
         raise BadRequest(view.explain_format_wait("SCIM", _SCIM_FORMAT))
-    stored = scim.get_client(view, request.fields["client_name"])
-    if stored is not None and request.has("access_grant_principal"):
+    with view.transaction() as tx:  # sees the writes in flight, or this request could undo one without a check
+        stored = scim.get_client(tx, request.fields["client_name"])
+    if stored is not None and request.get("access_grant_principal", stored.principal) != stored.principal:
         await access.authorize_new_principal(engine, request, stored)
     with view.transaction() as tx:
         before = scim.get_client(tx, request.fields["client_name"])

@@ -1,5 +1,6 @@
 """SCIM bypasses no restriction on entities, aliases, groups or offboarding."""
 
+import asyncio
 from contextlib import nullcontext
 
 import pytest
@@ -9,6 +10,8 @@ from support.samples.rules import CONTROL_GROUP, allow, deny
 
 from strongroom_node.core.authorizer import Authorizer
 from strongroom_node.engines.identity.scim import access
+from strongroom_node.policy import query
+from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.sdk.errors import PolicyDenied
 
 CLIENT = "identity/scim/client/okta"
@@ -99,9 +102,28 @@ async def test_restricted_principal_cannot_add_a_member(node, okta):
     assert await okta.list_members(group_id) == set()
 
 
-async def test_provider_deactivates_a_user_despite_a_deny_on_sys(node, okta):
-    await node.policy("scim", POLICY + deny("sys/*"))
-    assert (await okta.replace(f"Users/{await okta.create_user('ann')}", active=False)).json["active"] is False
+@pytest.mark.parametrize("pattern", ["sys/*", "identity/*", "*"])
+async def test_provider_works_despite_a_broad_deny_but_not_one_on_its_objects(node, okta, pattern):
+    await node.policy("scim", POLICY + deny(pattern))
+    user_id = await okta.create_user("ann")
+    group_id = await okta.create_group("admins", user_id)
+    assert await okta.find("Users", 'userName eq "ann"') == [user_id]
+    assert (await okta.replace(f"Users/{user_id}", active=False)).json["active"] is False
+    for restricted in ("identity/group*", "identity/group/name/admins"):
+        await node.policy("scim", POLICY + deny(pattern) + deny(restricted))
+        assert (await okta.add_members(group_id, user_id)).status == 403
+    assert (await okta.send("DELETE", f"Users/{user_id}")).status == 204
+
+
+async def test_broad_deny_blocks_a_new_principal(node, okta, intruder):
+    token = await create_token(node, "", allow("identity/scim/*", "update") + deny("identity/*"))
+    with pytest.raises(PolicyDenied):
+        await node.request("update", CLIENT, token, access_grant_principal=intruder)
+
+
+async def test_restriction_on_managed_objects_does_not_block_rewriting_the_same_principal(node, okta, intruder):
+    token = await create_token(node, "", TEAM + deny("sys/*") + deny("identity/group/name/ann-admins"))
+    assert await node.request("update", CLIENT, token, access_grant_principal=okta.principal) is None
 
 
 async def test_deny_on_a_name_does_not_reveal_the_id_of_an_unmanaged_entity(node, okta):
@@ -117,3 +139,22 @@ async def test_one_user_is_checked_for_all_if_no_rule_tells_them_apart(node, okt
     monkeypatch.setattr(Authorizer, "require_equivalents", lambda *arguments: calls.append(1) or require(*arguments))
     await node.request("delete", CLIENT, await create_token(node, "", TEAM), {"unlink-resources": True})
     assert len(calls) == 1
+
+
+async def test_other_requests_run_between_the_comparisons_of_a_groups_members(node, okta, monkeypatch):
+    user_id = await okta.create_user("ann")
+    group_id = await okta.create_group("admins")
+    await node.policy("scim", TEAM)
+    events = []
+    decide = query.decide
+
+    def record_decision(acl, equivalent, operation):
+        if "member_entity_ids" in equivalent.parameters:
+            events.append("decision")
+            asyncio.get_running_loop().call_soon(events.append, "other")
+        return decide(acl, equivalent, operation)
+
+    monkeypatch.setattr(query, "decide", record_decision)
+    monkeypatch.setattr(pacing, "SLICE_SECONDS", 0)
+    assert (await okta.add_members(group_id, user_id)).status == 204
+    assert events == ["decision", "other"] * 3
