@@ -14,6 +14,7 @@ from support.samples.crowds import CROWDS
 
 from strongroom_node.engines.identity import entity, group
 from strongroom_node.expiration import key_scan
+from strongroom_node.policy import acl_cache
 from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.system import policy_parsing, scans
 from strongroom_node.system.openapi import document
@@ -58,7 +59,8 @@ async def test_work_between_event_loop_yields_does_not_grow_with_the_number_of_r
     monkeypatch.setattr(pacing, "SLICE_SECONDS", float("inf"))  # only the count ends a slice
     monkeypatch.setattr(scans, "SLICE_SECONDS", 0)
     monkeypatch.setattr(query, "SLICE_SECONDS", 0)
-    monkeypatch.setattr(policy_parsing, "INLINE_CHARACTERS_MAX", 1000)
+    for module in (acl_cache, policy_parsing):  # a small inline compilation would hide the rest of a request
+        monkeypatch.setattr(module, "INLINE_CHARACTERS_MAX", 1000)
     for module, name in BATCH_SIZES:
         monkeypatch.setattr(module, name, 20)
     crowd = ROW_CROWDS[kind]

@@ -6,6 +6,13 @@ import sys
 import time
 from contextlib import contextmanager
 from contextvars import ContextVar
+from pathlib import Path
+
+SUPPORT = str(Path(__file__).parents[2])
+"""The test helpers, which inspect every response, do not count."""
+
+IDLE_CALLS_MAX = 3
+"""An iteration in which a request only waits has fewer calls, unless background work is counted."""
 
 
 class Pauses:
@@ -49,11 +56,13 @@ async def count_calls(request, *, is_background_counted=True):
     reset_token = is_counted.set(True)
     loop, calls = asyncio.get_running_loop(), [0]
 
-    def count_call(_frame, event, _argument):
-        calls[-1] += event == "call" and is_counted.get()
+    def count_call(frame, event, _argument):
+        calls[-1] += event == "call" and is_counted.get() and not frame.f_code.co_filename.startswith(SUPPORT)
 
     def start_iteration():
         nonlocal handle
+        if calls[-2:] == calls[-4:-2] and calls[-1] < IDLE_CALLS_MAX:
+            time.sleep(0.001)  # the request waits, and a spinning loop would starve the thread that it waits for
         calls.append(0)
         handle = loop.call_soon(start_iteration)
 
