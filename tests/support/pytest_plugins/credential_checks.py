@@ -33,6 +33,8 @@ PUBLIC_ID_PREFIXES = (
     *("database:user/", "oidc/client-id/"),
     # ACME requests are signed with the account's key, and a nonce is stored once it is spent.
     "pki:acme/",
+    # A serial number is public, like its certificate. The inventory returns one as its cursor.
+    *("pki:cert/", "pki:end/", "pki:name/"),
 )
 """Where keys may contain generated IDs, because knowing one grants nothing. `TYPE:` stands for a mount's prefix."""
 
