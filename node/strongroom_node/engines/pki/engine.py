@@ -171,11 +171,14 @@ class PKIEngine(CachingEngine):
         """Cached OCSP responses by request, each with the inputs that it was built from."""
         self.empty_delta_crls: dict[str, tuple[CRLManifest, DeltaCRL]] = {}
         """For each CA without a stored delta CRL: its complete CRL, and the empty delta CRL signed for it."""
+        self.encoded_crls: dict[tuple[str, str], tuple[CRLManifest | None, bytes]] = {}
+        """The complete CRLs that were served since the last sweep, by CA and content type."""
         self.file_versions: dict[str, Any] = {}
         """For If-Modified-Since: the version of each CA certificate or CRL by path, and when this node first saw it."""
 
     def sweep_caches(self) -> None:
-        """Evict the OCSP responses, which refer to their issuers and so would retain the key of a deleted one."""
+        """Evict the encoded CRLs, and the OCSP responses, which would retain the key of a deleted issuer."""
+        self.encoded_crls.clear()
         self.ocsp_cache.clear()
 
     def now(self) -> int:

@@ -155,9 +155,17 @@ def _serve_complete_crl(engine: PKIEngine, request: Request, content_type: str) 
     ca_id = _resolve_ca_id(engine, request)
     manifest = load_crl_manifest(engine, ca_id) if ca_id else None
     version = ca_id, 0 if manifest is None else manifest.number
-    return build_conditional_response(
-        engine, request, version, lambda: _build_raw_response(_load_complete_crl(engine, request), content_type)
-    )
+
+    def build_response() -> EncodedResponse:
+        cached = engine.encoded_crls.get((ca_id, content_type))
+        if cached is not None and cached[0] == manifest:  # requests need no token, so all of them share one copy
+            return EncodedResponse(200, cached[1], content_type)
+        response = _build_raw_response(_load_complete_crl(engine, request), content_type)
+        if response.body:
+            engine.encoded_crls[ca_id, content_type] = manifest, response.body
+        return response
+
+    return build_conditional_response(engine, request, version, build_response)
 
 
 async def _serve_delta(engine: PKIEngine, request: Request, content_type: str) -> Response:
