@@ -76,6 +76,18 @@ async def test_invalid_frame_closes_only_its_connection(node, data, code):
         assert await other.receive_path() == "secret/data/app"
 
 
+async def test_endless_fragments_are_read_at_a_limited_rate(node, monkeypatch):
+    monkeypatch.setattr(websocket, "_INPUT_INTERVAL_SECONDS", 3600)
+    client = await node.edge.connect()
+    await client.get(PATH, *HANDSHAKE)
+    connection = await node.edge.connection()
+    fragments = b"\x01\x80" + MASK + (b"\x00\x80" + MASK) * 10_000
+    connection.data_received(fragments)
+    await node.put("app")
+    assert await client.reader.read(1)
+    assert len(fragments) - len(connection.buffer) == 1024
+
+
 async def test_stalled_client_is_closed_with_4408_and_does_not_delay_other_subscribers(node, monkeypatch):
     monkeypatch.setattr(websocket, "WRITE_TIMEOUT_SECONDS", 0.05)
     written = []

@@ -28,6 +28,9 @@ CLOSE_CODE_TOO_SLOW: Final = 4408
 _INPUT_BYTES_MAX: Final = 1024
 """The size of a client's message, and of its input in one loop iteration. A control frame has at most 131 bytes."""
 
+_INPUT_INTERVAL_SECONDS: Final = 0.01
+"""Limits a client's input to 100 KiB a second. aiohttp does not report a message's fragments, which may be endless."""
+
 _CLOSE_REASON_BYTES_MAX: Final = 123  # RFC 6455, section 5.5
 
 # Its only message quotes `Sec-WebSocket-Protocol`, in which browser applications commonly pass a token.
@@ -65,7 +68,7 @@ async def _pass_input(protocol: APIProtocol) -> None:
     connection = protocol.connection
     while await connection.wait_for_input():
         protocol.data_received(connection.take_input(_INPUT_BYTES_MAX))
-        await asyncio.sleep(0)
+        await asyncio.sleep(_INPUT_INTERVAL_SECONDS if connection.buffer else 0)
     connection.discard_parser()  # ends aiohttp's wait for a frame
 
 
