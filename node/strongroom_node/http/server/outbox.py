@@ -7,8 +7,8 @@ these context switches cost more than most responses do.
 import asyncio
 from typing import Final, Protocol
 
-BULK_BYTES_PER_ITERATION: Final = 1 << 20
-"""Bytes of long responses after which their writers yield to the loop. Encrypting and sending them takes about 2 ms."""
+SLICES_PER_ITERATION: Final = 32
+"""Slices that all long responses together may write in one loop iteration: 1 MiB, or a few milliseconds with TLS."""
 
 
 class Flushable(Protocol):
@@ -27,17 +27,8 @@ class Outbox:
         self._pending: list[Flushable] = []
         self._sends_immediately = False
         self._sent_at = 0.0
-        self._bulk_bytes = 0
-
-    def admit_bulk_bytes(self, size: int) -> bool:
-        """Count bytes of a long response, and return whether more may follow in this loop iteration."""
-        if size and not self._bulk_bytes:
-            self._loop.call_soon(self._reset_bulk_bytes)
-        self._bulk_bytes += size
-        return self._bulk_bytes < BULK_BYTES_PER_ITERATION
-
-    def _reset_bulk_bytes(self) -> None:
-        self._bulk_bytes = 0
+        self.slice_permits = asyncio.Semaphore(SLICES_PER_ITERATION)
+        """A writer acquires one for each slice, and releases it in the next loop iteration."""
 
     def add(self, connection: Flushable) -> None:
         """Call `connection.flush` now or in the next loop iteration."""

@@ -68,6 +68,19 @@ class Output(asyncio.Transport):
         self._writable.set()
         self._budget.release(self)
 
+    async def acquire_slice(self, body: bytes) -> None:
+        """Wait until a slice of `body` may be written. Meanwhile, `body` counts as unsent."""
+        loop = asyncio.get_running_loop()
+        permits = self._outbox.slice_permits
+        if permits.locked():
+            self._budget.charge(self, 0, body, loop.time())
+        try:
+            await permits.acquire()
+        finally:
+            if not self.is_paused:
+                self._budget.release(self)
+        loop.call_soon(permits.release)
+
     async def drain(self, body: bytes = b"") -> None:
         """Wait until the client accepts more of `body`. Raises ConnectionResetError."""
         if self.is_paused and not self.is_closing():

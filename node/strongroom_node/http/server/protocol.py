@@ -74,9 +74,14 @@ class APIProtocol(web.RequestHandler):
         self,
         request: web.BaseRequest,  # noqa: ARG002 -- aiohttp's signature
         status: int = 500,  # noqa: ARG002
-        exc: BaseException | None = None,  # noqa: ARG002
+        exc: BaseException | None = None,
         message: str | None = None,  # noqa: ARG002
     ) -> web.StreamResponse:
         """Reject a malformed request. aiohttp's own response and log line quote it, and could reveal a token."""
+        if exc is not None:
+            exc.__traceback__ = None  # a reference cycle, which would retain the request's head
+        if self.connection.is_closing:  # the handler has already rejected a malformed chunk
+            self.force_close()
+            return web.StreamResponse()  # not sent
         self.connection.claim_request()
         return build_rejection(self.connection, self._error or HTTPLayerError(400, MALFORMED))

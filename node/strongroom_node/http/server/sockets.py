@@ -19,6 +19,14 @@ _DEFAULT_SOCKET_MODE: Final = 0o600
 _EPHEMERAL_PORT_ATTEMPTS: Final = 8
 """Number of attempts to bind port 0. The ephemeral port chosen for one address may be in use on the next address."""
 
+KERNEL_UNSENT_BYTES_MAX: Final = 128 << 10
+"""Unsent bytes that the kernel accepts for a connection. Bytes in flight do not count, so a long link stays full.
+
+The default is the whole send buffer, up to 4 MiB. That counts toward a container's memory, but not in `UnsentBudget`.
+"""
+
+_TCP_NOTSENT_LOWAT: Final = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # conda's Python for Linux lacks the name
+
 
 def bind_tcp(host: str, port: int) -> list[socket.socket]:
     """Bind a non-blocking, listening TCP socket to each address of the host, all on the same port.
@@ -54,6 +62,8 @@ def _bind_addresses(addresses: Iterable[tuple[int, tuple[Any, ...]]], port: int)
                     raise last_error from None
                 continue
             cleanup.callback(server_socket.close)
+            with contextlib.suppress(OSError):  # some sandboxes lack the option; accepted sockets inherit it
+                server_socket.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, KERNEL_UNSENT_BYTES_MAX)
             server_sockets.append(_set_nonblocking(server_socket))
             port = server_socket.getsockname()[1]
         if last_error is not None and not server_sockets:

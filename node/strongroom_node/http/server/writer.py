@@ -54,6 +54,8 @@ class APIResponse(web.StreamResponse):
         )
         try:
             await self._write(request, response, keeps_alive=keeps_alive)
+            if connection.buffer:  # from Python 3.12 on, aiohttp would handle a whole pipeline without yielding
+                await asyncio.sleep(0)
         except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 -- the HTTP edge
             log_unsent_error(error)
             if not connection.is_closing:  # a WebSocket's close frame may still be in transit
@@ -106,14 +108,13 @@ async def _write_long_body(
     chunk: bytes | None = first_chunk
     while chunk is not None:
         for start in range(0, len(chunk) or 1, SLICE_BYTES):  # an empty first chunk still sends the headers
+            await connection.output.acquire_slice(chunk)
             data = chunk[start : start + SLICE_BYTES]
             rate.record_bytes(len(data))
             connection.last_active_at = now()
             connection.deadline = rate.deadline(connection.last_active_at)
             await writer.write(data)
             await connection.output.drain(chunk)
-            if not context.outbox.admit_bulk_bytes(len(data)):
-                await asyncio.sleep(0)
         rate.pause(now())
         connection.deadline = now() + CHUNK_TIMEOUT_SECONDS
         chunk = None if chunks is None else await anext(chunks, None)

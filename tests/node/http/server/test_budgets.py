@@ -1,5 +1,6 @@
 """The memory that responses may retain while their clients do not read."""
 
+import asyncio
 import socket
 import ssl
 
@@ -8,7 +9,7 @@ import trustme
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import budgets, outbox
-from strongroom_node.http.server.output import SLICE_BYTES
+from strongroom_node.http.server.output import SLICE_BYTES, Output
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.response import EncodedResponse, Response
 
@@ -44,7 +45,6 @@ async def stall(node, path):
     client = await node.connect(**node.options)
     await node.until(lambda: set(node.listener.connections) - others)
     (connection,) = set(node.listener.connections) - others
-    connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 17)
     client.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
     client.writer.transport.pause_reading()
     client.send(message("GET", path))
@@ -93,14 +93,34 @@ async def test_stalled_client_has_a_short_deadline_only_while_much_is_unsent(siz
         assert (stalled.is_reset, reading.is_reset) == (is_reset, False)
 
 
-async def test_long_response_yields_to_the_event_loop(monkeypatch):
-    monkeypatch.setattr(outbox, "BULK_BYTES_PER_ITERATION", 2 * SLICE_BYTES)
+async def request_together(node, path, count):
+    """Send `count` requests that arrive in one loop iteration, and return their connections."""
+    for _ in range(count):
+        await node.connect()
+    await node.until(lambda: len(node.listener.connections) == count)
+    for connection in node.listener.connections:
+        connection.data_received(message("GET", path))
+    return list(node.listener.connections)
+
+
+@pytest.mark.parametrize("count", [1, 6])
+async def test_long_responses_share_the_slices_of_a_loop_iteration(monkeypatch, count):
+    written = []
+    monkeypatch.setattr(outbox, "SLICES_PER_ITERATION", 2)
+    monkeypatch.setattr(Output, "write", lambda _, data: written.append(data))
     async with edge(FakeCore(respond)) as node:
-        client = await node.connect()
-        connection = await node.connection()
-        written = []
-        monkeypatch.setattr(type(connection.output), "write", lambda _, data: written.append(data))
-        client.send(message("GET", "/v1/shared"))
-        await node.until(lambda: written)
-        assert len(written) == 2
-        await node.until(lambda: len(written) == BODY_BYTES // SLICE_BYTES)
+        connections = await request_together(node, "/v1/shared", count)
+        while any(connection.is_busy for connection in connections):
+            previous_count = len(written)
+            await asyncio.sleep(0)
+            assert len(written) - previous_count <= 2
+        assert len(written) == count * BODY_BYTES // SLICE_BYTES
+        assert node.listener.context.unsent.used_bytes == 0
+
+
+async def test_responses_that_wait_for_a_slice_count_as_unsent(monkeypatch):
+    monkeypatch.setattr(outbox, "SLICES_PER_ITERATION", 1)
+    async with edge(FakeCore(respond)) as node:
+        await request_together(node, "/v1/own", 4)
+        await node.until(lambda: len(node.core.requests) == 4)
+        assert node.listener.context.unsent.used_bytes == 4 * BODY_BYTES

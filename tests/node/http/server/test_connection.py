@@ -1,8 +1,10 @@
 """HTTP messages on real connections: ordering, limits, timeouts and disconnects."""
 
 import asyncio
+import gc
 import socket
 import struct
+import weakref
 
 import pytest
 from support.harness.edge import FakeCore, edge, message
@@ -331,7 +333,27 @@ async def test_connection_yields_to_the_event_loop_during_a_flood_of_pipelined_r
         connection = await node.connection()
         flood = message("GET", "/v1/sys/health") * 1000
         connection.data_received(flood)
+        await node.until(lambda: len(connection.buffer) < len(flood) * 99 // 100)
         assert len(connection.buffer) > len(flood) * 9 // 10
+
+
+@pytest.mark.parametrize(
+    "data",
+    [message("GET", "/", "A : b"), message("TRACE", "/"), message("GET", "/" * 90_000), _CHUNKED + b"z\r\n"],
+    ids=["header", "method", "size", "chunk"],
+)
+async def test_rejected_request_is_freed_without_the_garbage_collector(data):
+    async with edge() as node:
+        client = await node.connect()
+        connection = weakref.ref(await node.connection())
+        gc.disable()
+        try:
+            assert (await client.request(data)).status // 100 == 4
+            assert await client.is_closed()
+            client.writer.close()
+            await node.until(lambda: connection() is None)
+        finally:
+            gc.enable()
 
 
 async def test_parsing_a_body_of_many_tiny_chunks_yields_to_the_event_loop():
