@@ -10,7 +10,7 @@ from support.servers.server import running_production
 from strongroom_node.process import hardening
 from strongroom_storage import process_memory
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.real_exec]
 
 
 def run_in_child(code):
