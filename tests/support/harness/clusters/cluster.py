@@ -243,13 +243,13 @@ class Cluster:
     def resume(self, node: Node) -> None:
         os.kill(node.pid, signal.SIGCONT)
 
-    def close(self) -> None:
+    def close(self, *, is_graceful: bool = True) -> None:
         """Stop all nodes, whatever their state."""
         running = [node.process for node in self if node.is_running and node.process is not None]
         for process in running:
             with suppress(ProcessLookupError):
                 os.kill(process.pid, signal.SIGCONT)
-                process.terminate()
+                process.send_signal(signal.SIGTERM if is_graceful else signal.SIGKILL)
         for process in running:
             if not exits_within(process, 15):
                 process.kill()
@@ -385,10 +385,14 @@ def running_cluster(
     autopilot: str = "200ms",
     environment: Mapping[str, str] | None = None,
 ) -> Iterator[Cluster]:
-    """Run a cluster of voters until the block exits."""
+    """Run a cluster of voters until the block exits.
+
+    Several nodes are then killed: in a graceful shutdown, the last one waits two seconds for a quorum to store its
+    usage counters. `make coverage` accepts that delay, because a killed process writes no coverage data.
+    """
     cluster = Cluster(folder, count, seal, extra, plan, binary, autopilot, environment)
     try:
         cluster.bootstrap()
         yield cluster
     finally:
-        cluster.close()
+        cluster.close(is_graceful=count == 1 or "COVERAGE_PROCESS_CONFIG" in os.environ)
