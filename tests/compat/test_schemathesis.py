@@ -2,7 +2,7 @@
 
 `make integration` runs a short, fixed form. `make fuzz` runs for `STRONGROOM_FUZZ_SECONDS` with random inputs, and
 prints the seed of a failure. `STRONGROOM_FUZZ_SEED` replays a seed; CI sets one, so that an older bug cannot fail an
-unrelated change.
+unrelated change. Only `make fuzz` limits the response time, because it also searches for costly inputs.
 """
 
 import os
@@ -19,6 +19,7 @@ from support.servers.server import Server, clean_environment, running_dev
 FUZZ_SECONDS = int(os.environ.get("STRONGROOM_FUZZ_SECONDS") or 120)
 FUZZ_SEED = os.environ.get("STRONGROOM_FUZZ_SEED")
 ANSWER_SECONDS_MAX = 10
+HANG_TIMEOUT_SECONDS = 120  # allows for generating an RSA key on a busy machine
 HOOKS = Path(__file__).parents[1] / "support" / "suites" / "schemathesis_hooks.py"
 
 # These would abort the run: they seal, revoke the token in use, throttle all clients, or let the caller choose the
@@ -113,8 +114,6 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
             f"--url={server.address}/v1",
             f"--header=X-Vault-Token: {server.token}",
             "--checks=not_an_internal_error",
-            f"--max-response-time={ANSWER_SECONDS_MAX}",
-            f"--request-timeout={ANSWER_SECONDS_MAX + 5}",
             "--suppress-health-check=all",
             "--warnings=off",
             "--no-color",
@@ -145,6 +144,7 @@ def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_p
         "--max-examples=4",
         "--generation-deterministic",
         "--no-shrink",
+        f"--request-timeout={HANG_TIMEOUT_SECONDS}",
         seconds_max=600,  # typically one minute; ten allow for a busy machine
     )
 
@@ -158,6 +158,8 @@ def test_random_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Pa
         "--phases=examples,coverage,fuzzing",
         "--generation-database=none",
         f"--max-time={FUZZ_SECONDS}",
+        f"--max-response-time={ANSWER_SECONDS_MAX}",
+        f"--request-timeout={ANSWER_SECONDS_MAX + 5}",
         "--continue-on-failure",
         *([f"--seed={FUZZ_SEED}"] if FUZZ_SEED else []),
         seconds_max=FUZZ_SECONDS + 90,
