@@ -112,6 +112,19 @@ async def test_an_empty_password_never_logs_in(ldap, denies):
         await ldap.login("ann", "")
 
 
+async def test_login_to_an_unconfigured_mount_reports_that_the_default_url_is_unreachable(monkeypatch):
+    """OpenBao responds alike. A conformance scenario would depend on what listens on the host's port 389."""
+
+    async def refuse_connection(*_arguments, **_options):
+        raise ConnectionRefusedError
+
+    async with running_node() as node:
+        await node.request("update", "sys/auth/ldap", type="ldap")
+        monkeypatch.setattr(Connection, "open", refuse_connection)
+        with pytest.raises(BadRequest, match=r'error connecting to host "ldap://127\.0\.0\.1"'):
+            await node.request("update", "auth/ldap/login/ann", password="ann-pw")
+
+
 async def test_login_works_without_a_bind_account(ldap):
     for fields in ({"discoverdn": True}, {"discoverdn": False}, {"username_as_alias": True}):
         await ldap.configure(binddn="", bindpass="", **fields)
