@@ -1,5 +1,7 @@
 """The protobuf wire format, without a schema."""
 
+from functools import cache
+from types import ModuleType
 from typing import Final
 
 WireValue = int | bytes
@@ -32,9 +34,16 @@ def read_varint(data: bytes, offset: int) -> tuple[int, int]:
 
 def decode_message(data: bytes) -> dict[int, list[WireValue]]:
     """Return the values of each field number, in their order. Raises ProtobufInvalid."""
+    codec = _load_codec()
+    try:
+        fields: dict[int, list[WireValue]] = codec.decode_fields(data)
+    except codec.ERRORS:
+        raise ProtobufInvalid from None
+    return fields
+
+
+@cache  # an import statement in each call would take a fifth of the time of decoding
+def _load_codec() -> ModuleType:
     from strongroom_node.sdk.parsing import _protobuf_codec  # noqa: PLC0415  -- loads protobuf
 
-    try:
-        return _protobuf_codec.decode_fields(data)
-    except _protobuf_codec.ERRORS:
-        raise ProtobufInvalid from None
+    return _protobuf_codec
