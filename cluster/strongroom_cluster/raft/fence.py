@@ -56,7 +56,8 @@ class GenerationFence:
 
         A new node may have the ID and address of a lost one. The other lost nodes would then send it their log.
         """
-        self._reported_generation = members.generation
+        # Members of older versions could not lift the fence if this node restarted while it catches up.
+        self._reported_generation = members.generation if members.format >= FIRST_FENCING_FORMAT else 0
         self._format = members.format
         self._is_listed = True
         self._publish(self.status.logged_generation, is_recovering=self.status.is_recovering)
@@ -86,8 +87,7 @@ class GenerationFence:
     def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
         """Return why a connection must be closed, or "". `status` is None if the peer's version reports none."""
         own_status = self.status
-        has_later_recovery = status is not None and status.logged_generation > own_status.logged_generation
-        if own_status.is_recovering and peer not in self._members and not has_later_recovery:
+        if own_status.is_recovering and peer not in self._members and not self._has_logged_recovery(status):
             return PEER_NOT_LISTED
         if status is None:
             if self.is_left_out:
@@ -97,6 +97,13 @@ class GenerationFence:
         if not _accepts(status, own_status, is_dialer=not is_dialed):
             return NODE_OUTDATED
         return "" if _accepts(own_status, status, is_dialer=is_dialed) else PEER_OUTDATED
+
+    def _has_logged_recovery(self, status: GenerationStatus | None) -> bool:
+        """Return whether a peer has this node's recovery or a later one. It may have joined since, and be leader."""
+        if status is None:
+            return False
+        generation = status.logged_generation
+        return generation == self._members.generation or generation > self.status.logged_generation
 
     def _publish(self, logged_generation: int, *, is_recovering: bool) -> None:
         committed_generation = max(self._applied_generation, self._reported_generation)

@@ -39,8 +39,9 @@ def build_fence(status, members_format=6):
     """Return the fence of n0, whose only peer is n1."""
     fence = PausedCluster(1).leader.configuration.fence
     fence.expect_cluster(Members())
+    generation = 1001 if status.is_recovering else status.logged_generation
     fence.update(
-        Members({"n0": "h:0", "n1": "h:1"}, format=members_format),
+        Members({"n0": "h:0", "n1": "h:1"}, {}, generation, members_format),
         logged_generation=status.logged_generation,
         applied_generation=status.logged_generation,
         is_recovering=status.is_recovering,
@@ -79,6 +80,28 @@ def test_connection_is_rejected_only_across_a_recovery(own_status, peer, peer_st
     assert build_fence(own_status).find_rejection_reason(peer, peer_status, is_dialed=is_dialed) == reason
 
 
+@pytest.mark.parametrize(
+    ("generation", "peer_status", "reason"),
+    [
+        pytest.param(1000, RECOVERED, "", id="new member"),
+        pytest.param(1000, OLD, PEER_NOT_LISTED, id="lost node"),
+        pytest.param(2000, RECOVERED, PEER_NOT_LISTED, id="node lost before a second recovery"),
+    ],
+)
+def test_survivor_that_missed_the_commit_of_its_recovery_accepts_only_new_members(generation, peer_status, reason):
+    fence = build_fence(RECOVERING)
+    members = Members({"n0": "h:0", "n1": "h:1"}, {}, generation)
+    fence.update(members, logged_generation=1000, applied_generation=0, is_recovering=True)
+    assert fence.find_rejection_reason("n7", peer_status, is_dialed=False) == reason
+
+
+@pytest.mark.parametrize(("members_format", "is_fenced"), [(5, False), (6, True)])
+def test_joining_node_is_fenced_only_if_all_members_report_generations(members_format, is_fenced):
+    fence = build_fence(OLD, members_format)
+    fence.expect_cluster(Members({"n1": "h:1"}, {"n0": "h:0"}, 1000, members_format))
+    assert fence.is_fenced is is_fenced
+
+
 def test_recovered_cluster_accepts_older_versions_during_an_upgrade():
     assert not build_fence(RECOVERED, members_format=5).find_rejection_reason("n1", NO_STATUS, is_dialed=False)
 
@@ -112,10 +135,15 @@ def test_fenced_leader_steps_down_and_neither_reads_nor_campaigns(voters):
     assert (leader.raft.is_leader, leader.raft.term) == (False, paused.term)
 
 
+@pytest.mark.parametrize("has_peers_file", [False, True])
 @pytest.mark.parametrize(("offset", "has_diverged"), [(-1, True), (0, True), (1, False)])
-def test_listed_node_stops_only_if_it_applied_entries_that_the_recovery_lost(offset, has_diverged):
+def test_listed_node_stops_only_if_it_applied_entries_that_the_recovery_lost(offset, has_diverged, has_peers_file):
     paused = PausedCluster(3)
     node = paused.followers[0]
+    node.journal.evict_before(paused.index)
+    if has_peers_file:
+        node.configuration.quorum_recovery = QuorumRecovery(Members(node.configuration.members.voters, {}, 1000), 0)
+        node.configuration.force_adopt_latest()
     term = paused.term + RECOVERY_TERM_STEP
     node.on_peer_generation(paused.leader.name, RECOVERED, is_dialed=False)
     node.receive(paused.leader.name, wire.AppendEntries(term, 0, paused.index + offset, term, (), 1))

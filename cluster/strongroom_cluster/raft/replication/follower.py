@@ -58,7 +58,7 @@ class FollowerReplication:
         if not self.accept_leader(peer, message.term, message.round):
             return
         context, raft = self._context, self._raft
-        if self._configuration.fence.is_fenced:
+        if self._configuration.fence.is_fenced or self._configuration.quorum_recovery is not None:
             self._require_common_history(message)
         # A restore entry is accepted only once this node has received (staged) the state that the entry installs.
         message = self._restore_coordinator.truncate_at_unstaged_restore(peer, message)
