@@ -155,7 +155,7 @@ class FullTenant:
 
         async def receive_event(stream):
             async for frames in stream:
-                if b"kv/data/event" in frames:
+                if any(b"kv/data/event" in frame.payload for frame in frames):
                     return
 
         async def write_secret():
