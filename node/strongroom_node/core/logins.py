@@ -17,7 +17,7 @@ from strongroom_node.identity.mfa.services.service import ServiceEnvironment
 from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, matches_login
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.diagnosis._notes import note_failure
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
@@ -26,6 +26,9 @@ from strongroom_node.sdk.response import Auth, Response
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import responses
 from strongroom_node.tokens.login import LoginContext, draft_login_token
+
+_ENFORCEMENT_SCANS_MAX: Final = 5
+"""A scan is repeated only if the entity's groups change during its few milliseconds."""
 
 MFA_REQUIRED: Final = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending "
@@ -176,15 +179,28 @@ class LoginProcessor:
         return entity_id
 
     async def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
-        identity = self._components.identity
-        if not identity.mfa.has_enforcements():
+        """Return the enforcements that match a login, by their targets and the entity's groups at the same moment.
+
+        With earlier groups, an entity that moves from one enforced group to another could match neither enforcement.
+        """
+        mfa = self._components.identity.mfa
+        if not mfa.has_enforcements():
             return []
-        identity_ids: frozenset[str] = frozenset()
-        entity = identity.resolve(entity_id)
-        if (context := entity.context) is not None:
-            identity_ids = frozenset([context.id, *entity.merged_ids, *[group.id for group in context.groups]])
-        scan = await identity.mfa.scan_enforcements(select=partial(matches_login, mount, identity_ids))
-        return list(scan.finish().values())
+        for _ in range(_ENFORCEMENT_SCANS_MAX):
+            identity_ids = self._list_identity_ids(entity_id)
+            scan = await mfa.scan_enforcements(select=partial(matches_login, mount, identity_ids))
+            if identity_ids == self._list_identity_ids(entity_id):
+                return list(scan.finish().values())
+        raise Unavailable("the entity's groups kept changing during the login; try again")
+
+    def _list_identity_ids(self, entity_id: str) -> frozenset[str]:
+        """Return the IDs by which an enforcement can target an entity. Raise PermissionDenied unless it is active."""
+        if not entity_id:
+            return frozenset()
+        entity = self._components.identity.resolve(entity_id)
+        if not entity.is_active or entity.context is None:
+            raise PermissionDenied
+        return frozenset([entity.context.id, *entity.merged_ids, *[group.id for group in entity.context.groups]])
 
     def _require_identity(self, entity_id: str) -> IdentityContext:
         context = self._components.identity.get_template_context(entity_id)
