@@ -78,9 +78,13 @@ def put(tx: Transaction, before: Entity | None, after: Entity) -> None:
 
 def delete(tx: Transaction, entity: Entity) -> None:
     """Delete an entity with its aliases and group memberships. The entity's tokens become unusable."""
+    groups.remove_all_memberships(tx, entity.id)
+    _delete_record(tx, entity)
+
+
+def _delete_record(tx: Transaction, entity: Entity) -> None:
     for alias in entity.aliases:
         _delete_alias_indexes(tx, alias)
-    groups.remove_all_memberships(tx, entity.id)
     for merged_id in entity.merged_ids:
         tx.delete(keys.ENTITY_MERGED + merged_id)
     tx.delete(keys.ENTITY_NAME + keys.encode_name(entity.name))
@@ -118,9 +122,8 @@ def merge(
     policies = dict.fromkeys(target.policies)
     for source in sources:
         _merge_aliases(aliases, target, source, kept_alias_ids, now)
-        for group_id in groups.list_direct_groups(tx, source.id):
-            groups.add_member(tx, group_id, target.id)
-        delete(tx, source)
+        groups.move_memberships(tx, source.id, target.id)
+        _delete_record(tx, source)
         merged_ids += (source.id, *source.merged_ids)
         for source_id in (source.id, *source.merged_ids):
             tx.put(keys.ENTITY_MERGED + source_id, target.id.encode())

@@ -65,9 +65,7 @@ def build_group(tx: Transaction, now: int, name: str, group_type: str) -> Group:
 def put(tx: Transaction, before: Group | None, after: Group) -> None:
     """Write a group and update its indexes. Raise BadRequest if another group has its name or alias."""
     name_key = keys.encode_name(after.name)
-    name_entry = tx.get(keys.GROUP_NAME + name_key)
-    if name_entry is not None and keys.unpack_pair(name_entry)[0] != after.id:
-        raise BadRequest("group name is already in use")
+    require_unique_name(tx, after)
     if before is not None and keys.encode_name(before.name) != name_key:
         tx.delete(keys.GROUP_NAME + keys.encode_name(before.name))
     tx.put(keys.GROUP_NAME + name_key, keys.pack_pair(after.id, after.name))
@@ -82,14 +80,21 @@ def put(tx: Transaction, before: Group | None, after: Group) -> None:
     tx.put(keys.GROUP + after.id, encode(msgspec.structs.replace(after, modify_index=after.modify_index + 1)))
 
 
+def require_unique_name(tx: Transaction, group: Group) -> None:
+    """Raise BadRequest if another group has this group's name."""
+    name_entry = tx.get(keys.GROUP_NAME + keys.encode_name(group.name))
+    if name_entry is not None and keys.unpack_pair(name_entry)[0] != group.id:
+        raise BadRequest("group name is already in use")
+
+
 def delete(tx: Transaction, group: Group) -> None:
     """Delete a group. Its member entities and groups are not deleted."""
     for entity_id in list_members(tx, group.id):
         remove_member(tx, group.id, entity_id)
     for child in list_children(tx, group.id):
-        _unlink_child(tx, group.id, child)
+        unlink_child(tx, group.id, child)
     for parent in list_parents(tx, group.id):
-        _unlink_child(tx, parent, group.id)
+        unlink_child(tx, parent, group.id)
     if group.alias is not None:
         _delete_alias_indexes(tx, group.alias)
     tx.delete(keys.GROUP_NAME + keys.encode_name(group.name))
@@ -163,6 +168,23 @@ def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
 
 
+def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
+    """Replace one entity with another in all its groups. This takes half the writes of adding and removing."""
+    group_ids = list_direct_groups(tx, source_id)
+    for group_id in group_ids:
+        member_key = f"{keys.GROUP_MEMBER}{group_id}/{target_id}"
+        if tx.get(member_key) is None:
+            tx.put(member_key, keys.PRESENT)
+            tx.put(f"{keys.ENTITY_GROUP}{target_id}/{group_id}", keys.PRESENT)
+        else:
+            _adjust_member_count(tx, group_id, -1)
+        tx.delete(f"{keys.GROUP_MEMBER}{group_id}/{source_id}")
+        tx.delete(f"{keys.ENTITY_GROUP}{source_id}/{group_id}")
+    if group_ids:
+        tx.put(keys.ENTITY_MEMBERSHIP_MARKER + target_id, keys.PRESENT)
+    tx.delete(keys.ENTITY_MEMBERSHIP_MARKER + source_id)
+
+
 def _adjust_member_count(tx: Transaction, group_id: str, difference: int) -> None:
     """Update a group's stored member count. Call this before writing the membership itself."""
     size = tx.get(keys.GROUP_SIZE + group_id)
@@ -184,7 +206,7 @@ def unlink_batch(tx: Transaction, group_id: str, limit: int) -> bool:
     links = [(group_id, child) for child in tx.list_page(f"{keys.GROUP_CHILD}{group_id}/", limit=limit)]
     links += [(each, group_id) for each in tx.list_page(f"{keys.GROUP_PARENT}{group_id}/", limit=limit - len(links))]
     for parent, child in links:
-        _unlink_child(tx, parent, child)
+        unlink_child(tx, parent, child)
     return len(links) == limit
 
 
@@ -258,7 +280,7 @@ def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str], limit
     other_ancestor_counts = _count_ancestors(tx, [each for each in changed_ids if each in missing_ids], ancestor_ids)
     for child in changed_ids:
         if child in current_ids:
-            _unlink_child(tx, group_id, child)
+            unlink_child(tx, group_id, child)
         elif len(ancestor_ids) + other_ancestor_counts[child] > GROUPS_MAX:
             raise BadRequest(f'group "{child}" would exceed the limit of {GROUPS_MAX} ancestor groups')
         else:
@@ -328,7 +350,8 @@ def link_child(tx: Transaction, parent: str, child: str) -> None:
     tx.put(f"{keys.GROUP_PARENT}{child}/{parent}", keys.PRESENT)
 
 
-def _unlink_child(tx: Transaction, parent: str, child: str) -> None:
+def unlink_child(tx: Transaction, parent: str, child: str) -> None:
+    """Remove a member group from its parent."""
     tx.delete(f"{keys.GROUP_CHILD}{parent}/{child}")
     tx.delete(f"{keys.GROUP_PARENT}{child}/{parent}")
 

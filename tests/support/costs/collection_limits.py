@@ -10,7 +10,7 @@ from support.samples.crowds import CROWDS
 from strongroom_node.auth.aws.documents import CERTIFICATES_MAX
 from strongroom_node.core.shares import OPEN_SHARES_MAX
 from strongroom_node.engines.database.records import CONNECTIONS_MAX
-from strongroom_node.engines.identity.merge import SOURCES_MAX
+from strongroom_node.engines.identity.merge import SOURCES_MAX, TENANT_RECORDS_MAX
 from strongroom_node.engines.ssh.issuer_store import ISSUERS_MAX
 from strongroom_node.identity.groups import GROUPS_MAX
 from strongroom_node.identity.mfa.store import METHODS_MAX
@@ -45,6 +45,12 @@ ROWS = (
         "identity/groups:ENTITY_GROUP identity/groups:GROUP_PARENT engines/identity/group:GROUP_PARENT",
     ),
     Row("Entities in one merge", SOURCES_MAX, "merged-entities", ""),
+    Row(
+        "Entities plus their memberships in one merge, outside the root namespace",
+        TENANT_RECORDS_MAX,
+        "merged-memberships",
+        "",
+    ),
     Row(
         "Roles of an engine with an external system",
         ROLES_MAX,

@@ -13,7 +13,7 @@ from support.costs.tenant import Administrator
 from strongroom_node.auth.aws.lists import ACCESS_LIST
 from strongroom_node.auth.cert.records import StoredCRL
 from strongroom_node.core.mounts.trash import TrashedMount
-from strongroom_node.engines.identity.merge import SOURCES_MAX
+from strongroom_node.engines.identity.merge import SOURCES_MAX, TENANT_RECORDS_MAX
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.mfa.store import METHODS_MAX
 from strongroom_node.quotas.bucket import RateLimit
@@ -177,6 +177,12 @@ async def fill_merge(node, count):
             "update", f"identity/entity/id/{entity_id}", policies=[f"{entity_id[:8]}{n}" for n in range(10 * count)]
         )
     return [("update", "identity/entity/merge", {"to_entity_id": target, "from_entity_ids": sources})]
+
+
+async def fill_merged_memberships(node, count):
+    target, source = await create_ids(node, "identity/entity", 2)
+    await create_ids(node, "identity/group", count, {"member_entity_ids": [source]})
+    return [("update", "identity/entity/merge", {"to_entity_id": target, "from_entity_ids": [source]})]
 
 
 async def fill_memberships(node, count):
@@ -366,6 +372,7 @@ CROWDS = {
     ),
     "entity-batches": Crowd(fill_entity_batches),
     "merged-entities": Crowd(fill_merge, count=SOURCES_MAX, unpaced=("entity/merge",)),
+    "merged-memberships": Crowd(fill_merged_memberships, count=TENANT_RECORDS_MAX - 1, unpaced=("entity/merge",)),
     "memberships": Crowd(
         fill_memberships, count=groups.GROUPS_MAX - 1, unpaced=("read identity/entity/name", "sys/who", "lookup-self")
     ),

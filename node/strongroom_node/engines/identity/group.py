@@ -1,6 +1,7 @@
 """Paths of groups."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 import msgspec
@@ -115,6 +116,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     member_changes: list[groups.MemberChange] = []
     await _precheck_member_entities(engine, request, find)
     await _precheck_member_groups(engine, request)
+    await _remove_excess_members(engine, request, find)
     with engine.store.view.transaction() as tx:
         before = find(tx)
         group_type = _resolve_group_type(request, before)
@@ -147,13 +149,53 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
 
 
-async def _precheck_member_entities(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
-    """Reject an unknown new member before the first batch is stored, if the member list needs several batches.
+async def _remove_excess_members(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
+    """Remove departing members before the group's record changes, until one batch of each kind remains.
+
+    Otherwise they would have the new policies, name and metadata in between, and keep them after an interruption.
+    """
+    with engine.store.view.transaction() as tx:
+        group = find(tx)
+        if group is None or _resolve_group_type(request, group) != "internal":
+            return
+        after = msgspec.structs.replace(group, **parse_record_changes(request))
+        if after == group:
+            return
+        entity_ids = _list_excess(request, "member_entity_ids", list_current=partial(groups.list_members, tx, group.id))
+        child_ids = _list_excess(request, "member_group_ids", list_current=partial(groups.list_children, tx, group.id))
+        if not entity_ids and not child_ids:
+            return
+        groups.require_unique_name(tx, after)
+        groups.set_children(tx, group.id, request.get("member_group_ids", []), limit=0)  # only rejects a cycle
+    await _precheck_member_entities(engine, request, find, is_batched=True)
+    await _precheck_member_groups(engine, request, is_batched=True)
+    for remove, member_ids in ((groups.remove_member, entity_ids), (groups.unlink_child, child_ids)):
+        for start in range(0, len(member_ids), _MEMBERSHIP_BATCH_SIZE):
+            with engine.store.view.transaction() as tx:
+                _require_unmodified(tx, group.id, group.modify_index)
+                scim.check_group_change(tx, group, after, changes_members=True)
+                for member_id in member_ids[start : start + _MEMBERSHIP_BATCH_SIZE]:
+                    remove(tx, group.id, member_id)
+            await tx.commit()
+
+
+def _list_excess(request: Request, field: str, *, list_current: Callable[[], list[str]]) -> list[str]:
+    """Return the members that a field of the request removes, except for the first batch."""
+    if not request.has(field):
+        return []
+    desired_ids = set(request.fields[field])
+    return [member_id for member_id in list_current() if member_id not in desired_ids][_MEMBERSHIP_BATCH_SIZE:]
+
+
+async def _precheck_member_entities(
+    engine: IdentityEngine, request: Request, find: _FindGroup, *, is_batched: bool = False
+) -> None:
+    """Reject an unknown new member before the first batch is stored, if the change needs several batches.
 
     Each batch checks its own members again.
     """
     member_ids, store = request.get("member_entity_ids", []), engine.store
-    if len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
+    if not is_batched and len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
         return
     with store.view.transaction() as tx:
         group = find(tx)
@@ -163,10 +205,10 @@ async def _precheck_member_entities(engine: IdentityEngine, request: Request, fi
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
 
-async def _precheck_member_groups(engine: IdentityEngine, request: Request) -> None:
-    """Reject an unknown group before the first batch is stored, if the list needs several batches."""
+async def _precheck_member_groups(engine: IdentityEngine, request: Request, *, is_batched: bool = False) -> None:
+    """Reject an unknown group before the first batch is stored, if the change needs several batches."""
     children = request.get("member_group_ids", [])
-    if len(children) > _MEMBERSHIP_BATCH_SIZE:
+    if is_batched or len(children) > _MEMBERSHIP_BATCH_SIZE:
         async for child in iter_time_sliced(children):
             _require_member_group(engine, engine.store.view, child)
 

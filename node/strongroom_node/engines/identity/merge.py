@@ -3,15 +3,22 @@
 from typing import Final
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.identity import entities, scim
+from strongroom_node.identity import entities, groups, scim
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_storage.transaction import Transaction
 
 SOURCES_MAX: Final = 500
 """Entities that one request merges, usually one or two. A merge is one transaction, and this many take 40 ms."""
+
+TENANT_RECORDS_MAX: Final = 1000
+"""Entities plus memberships that one merge moves outside the root namespace, which takes up to 80 ms.
+
+Batches would not do: in between, the target would have one group's grants without another group's `deny` rules.
+"""
 
 
 async def merge(engine: IdentityEngine, request: Request) -> Response | None:
@@ -38,12 +45,25 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
                 raise BadRequest("an entity to merge from is disabled: enable or delete it first")
             sources.append(source)
         merged_ids = [source.id for source in sources]
+        if engine.store.ancestors:
+            _enforce_tenant_limit(tx, merged_ids)
         engine.store.mfa.merge_entities(tx, target_id, merged_ids, keep_target_secrets=request.get("force", False))
         for entity in (target, *sources):
             scim.check_entity_change(tx, entity, None)
         entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
     await tx.commit()
     return None
+
+
+def _enforce_tenant_limit(tx: Transaction, source_ids: list[str]) -> None:
+    record_count = len(source_ids)
+    for source_id in source_ids:
+        record_count += len(groups.list_direct_groups(tx, source_id))
+        if record_count > TENANT_RECORDS_MAX:
+            raise BadRequest(
+                f"a merge in a namespace moves at most {TENANT_RECORDS_MAX} entities and group memberships together: "
+                "merge fewer entities, merge into the one with the most groups, or move memberships first"
+            )
 
 
 PATHS = (

@@ -1,11 +1,16 @@
 """Changes of many memberships take several transactions, and never grant access in between."""
 
 import pytest
+from support.costs.tenant import Administrator
 from support.harness.node import running_node
-from support.samples.crowds import create_ids
+from support.samples.crowds import create_ids, fill_scim_users
 
-from strongroom_node.engines.identity import entity, group
+from strongroom_node.engines.identity import entity, group, merge
+from strongroom_node.engines.identity.scim import groups as scim_groups
+from strongroom_node.engines.identity.scim.clients import release_resources
 from strongroom_node.identity import groups
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.transaction import Transaction
 
 
 @pytest.fixture
@@ -15,6 +20,20 @@ async def node(monkeypatch):
     monkeypatch.setattr(group, "_REMOVAL_BATCH_SIZE", 2)
     async with running_node() as node:
         yield node
+
+
+def observe_commits(monkeypatch, observe):
+    """Return a list of what `observe` returns after each commit, which is the state that a failover would leave."""
+    states = []
+    commit = Transaction.commit
+
+    async def commit_and_observe(tx):
+        result = await commit(tx)
+        states.append(observe())
+        return result
+
+    monkeypatch.setattr(Transaction, "commit", commit_and_observe)
+    return states
 
 
 async def test_entity_whose_deletion_is_interrupted_is_disabled_and_can_be_deleted_again(node):
@@ -47,3 +66,72 @@ async def test_ancestor_that_is_reached_on_several_paths_counts_once_toward_the_
     monkeypatch.setattr(groups, "GROUPS_MAX", 4)
     await node.request("update", "identity/group", member_group_ids=children)
     assert "limit of 4" in str(await node.expect_error("update", "identity/group", member_group_ids=children))
+
+
+@pytest.mark.parametrize("field", ["member_entity_ids", "member_group_ids"])
+async def test_departing_members_never_get_the_new_policies_nor_joining_ones_the_old(node, monkeypatch, field):
+    identity = node.core.components.identity
+    ids = entity_ids = await create_ids(node, "identity/entity", 10)
+    if field == "member_group_ids":
+        ids = [(await create_ids(node, "identity/group", 1, {"member_entity_ids": [each]}))[0] for each in entity_ids]
+    await node.request("update", "identity/group/name/g", policies=["old"], **{field: ids[:5]})
+    states = observe_commits(monkeypatch, lambda: [identity.get_policies(each) for each in entity_ids])
+    await node.request("update", "identity/group/name/g", policies=["new"], **{field: ids[5:]})
+    assert [state for state in states if ("new",) in state[:5] or ("old",) in state[5:]] == []
+    assert states[-1] == [()] * 5 + [("new",)] * 5
+
+
+async def test_invalid_update_of_a_large_group_removes_no_member(node):
+    ids = sorted(await create_ids(node, "identity/entity", 5))
+    [group_id] = await create_ids(node, "identity/group", 1, {"member_entity_ids": ids})
+    await node.request("update", "identity/group/name/taken")
+    for fields in (
+        {"name": "taken"},
+        {"type": "external"},
+        {"member_entity_ids": ["unknown"]},
+        {"member_group_ids": ["unknown"]},
+        {"member_group_ids": [group_id]},
+    ):
+        body = {"policies": ["new"], "member_entity_ids": [], **fields}
+        await node.expect_error("update", f"identity/group/id/{group_id}", **body)
+        assert groups.list_members(node.core.components.identity.view, group_id) == ids, fields
+
+
+@pytest.mark.parametrize("is_root_namespace", [True, False])
+async def test_merge_moves_memberships_and_limits_them_only_for_a_tenant(node, monkeypatch, is_root_namespace):
+    admin = await Administrator(node).set_up(is_root_namespace=is_root_namespace)
+    identity = admin.components.identity
+    target, source = await create_ids(admin, "identity/entity", 2)
+    group_ids = await create_ids(admin, "identity/group", 1, {"member_entity_ids": [source], "policies": ["moved"]})
+    group_ids += await create_ids(admin, "identity/group", 1, {"member_entity_ids": [source, target]})
+    monkeypatch.setattr(merge, "TENANT_RECORDS_MAX", 2)
+    if not is_root_namespace:
+        with pytest.raises(BadRequest, match="at most 2 entities and group memberships"):
+            await admin.request("update", "identity/entity/merge", to_entity_id=target, from_entity_ids=[source])
+        monkeypatch.setattr(merge, "TENANT_RECORDS_MAX", 3)
+    assert identity.get_policies(target) == ()
+    await admin.request("update", "identity/entity/merge", to_entity_id=target, from_entity_ids=[source])
+    assert identity.get_policies(target) == ("moved",)
+    assert groups.list_direct_groups(identity.view, source) == []
+    for group_id in group_ids:
+        assert groups.list_members(identity.view, group_id) == [target]
+        assert groups.count_members(identity.view, group_id) == 1
+
+
+@pytest.mark.parametrize(
+    ("path", "body"), [("v2/Users/{}", {}), ("client/model", {"delete-linked-resources": True})], ids=["user", "client"]
+)
+async def test_scim_deactivates_a_user_and_then_removes_its_memberships_in_batches(node, monkeypatch, path, body):
+    monkeypatch.setattr(scim_groups, "MEMBERSHIP_BATCH_SIZE", 2)
+    admin = await Administrator(node).set_up()
+    identity = admin.components.identity
+    await fill_scim_users(admin, 1)
+    user_id = identity.get_entity_by_name("u0").id
+    document = {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:Group"], "members": [{"value": user_id}]}
+    for name in "abcd":
+        await admin.send("update", "identity/scim/v2/Groups", {**document, "displayName": name})
+    states = observe_commits(monkeypatch, lambda: (len(identity.list_groups(user_id)), identity.is_active(user_id)))
+    await admin.send("delete", "identity/scim/" + path.format(user_id), body)
+    await release_resources(admin.components.router.find("identity/").engine, "model")
+    assert set(states) - {(4, True)} == {(2, False), (0, False)}
+    assert identity.get_generation(user_id) == 1

@@ -141,9 +141,12 @@ def _release_batch(engine: IdentityEngine, tx: Transaction, client: SCIMClient) 
     """Release some resources, or delete the client and return True if it has none left."""
     user_ids = _list_batch(tx, client, "user")
     group_ids = [] if user_ids else _list_batch(tx, client, "group")
+    remaining_removals = groups.MEMBERSHIP_BATCH_SIZE
     for user_id in user_ids:
         if client.deletion == "delete":
-            users.delete_user(engine, tx, client, user_id)
+            remaining_removals -= users.delete_user(engine, tx, client, user_id, remaining_removals)
+            if not remaining_removals:
+                return False
         scim.delete_resource(tx, client, "user", user_id)
         scim.clear_deactivation(tx, user_id)
     for group_id in group_ids:

@@ -69,6 +69,8 @@ def delete_group_batch(tx: Transaction, client: SCIMClient, group_id: str) -> bo
     """Remove some members of a group that the client manages, or delete it and return True if few are left."""
     if groups.remove_members_batch(tx, group_id, MEMBERSHIP_BATCH_SIZE):
         return False
+    if groups.unlink_batch(tx, group_id, MEMBERSHIP_BATCH_SIZE):
+        return False
     group = groups.get(tx, group_id)
     if group is not None:
         groups.delete(tx, group)

@@ -218,8 +218,10 @@ async def delete_resource(kind: Kind, engine: IdentityEngine, request: Request) 
             client = require_client(tx, request)
             _require_state(tx, client, kind, resource_id)
             if kind == "user":
-                users.delete_user(engine, tx, client, resource_id)
-            is_deleted = kind == "user" or groups.delete_group_batch(tx, client, resource_id)
+                limit = groups.MEMBERSHIP_BATCH_SIZE
+                is_deleted = users.delete_user(engine, tx, client, resource_id, limit) < limit
+            else:
+                is_deleted = groups.delete_group_batch(tx, client, resource_id)
         await tx.commit()
     if kind == "user":
         await _await_offboarding(engine, resource_id)

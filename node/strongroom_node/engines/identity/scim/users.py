@@ -87,15 +87,22 @@ def _deactivate(engine: IdentityEngine, tx: Transaction, client: SCIMClient, ent
         scim.record_deactivation(tx, client, entity.id)
 
 
-def delete_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_id: str) -> None:
+def delete_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_id: str, limit: int) -> int:
     """Offboard a user that the client manages, and remove it from the client's resources and groups.
 
     The entity remains, disabled and with its aliases. Without them, the next login would create an enabled entity.
+
+    Returns the number of removed memberships. If that is `limit`, the user is only deactivated and needs another call.
     """
     entity = entities.get(tx, user_id)
     if entity is not None:
         _deactivate(engine, tx, client, entity)
+    removed_count = 0
     for group_id in groups.list_direct_groups(tx, user_id):
         if scim.get_resource(tx, client, "group", group_id) is not None:
             groups.remove_member(tx, group_id, user_id)
+            removed_count += 1
+            if removed_count == limit:
+                return removed_count
     scim.delete_resource(tx, client, "user", user_id)
+    return removed_count
