@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400
 
 
 async def test_subscribers_resume_after_a_failover_at_500_writes_per_second(tmp_path):
-    with running_cluster(tmp_path, extra="workers = 1") as cluster:
+    with running_cluster(tmp_path, environment={"VAULT_WORKERS": "1"}) as cluster:
         achieved_rate = await check_events(cluster, rate=550, writes=5000)
     if achieved_rate < 500:  # depends on the machine, so it is not a failure
         pytest.skip(f"no event was lost, but this machine reached only {achieved_rate:.0f} writes per second")

@@ -10,7 +10,7 @@ from support.suites.namespace_suite import check_namespaces
 
 @pytest.mark.integration
 def test_namespaces_work_on_every_node_and_survive_a_leader_failure(tmp_path: Path) -> None:
-    with running_cluster(tmp_path, extra="workers = 1") as cluster:
+    with running_cluster(tmp_path, environment={"VAULT_WORKERS": "1"}) as cluster:
         first, second = cluster.standbys()
         in_a = {"X-Vault-Namespace": "a"}
         cluster.root(first, "PUT", "sys/namespaces/a", {})
