@@ -43,6 +43,14 @@ class RequestWrites(msgspec.Struct):
 
     It is set together with `request_id`.
     """
+    origin: object = None
+    """The request, while it is being handled. Work that inherits this tracker and outlives it is background work."""
+    has_external_call: bool = False
+    """Whether the request may have called an external system, even only to read. A queue then never rejects it."""
+    admitted_by: str = ""
+    """The name of the last queue that has served the request."""
+    is_abandoned: bool = False
+    """Whether a queue has seen the client disconnect."""
 
     @property
     def has_no_effect(self) -> bool:
@@ -102,6 +110,13 @@ async def wait_for_seen_writes() -> None:
     request_writes = CURRENT_WRITES.get()
     if request_writes is not None:
         await request_writes.wait_for_seen_writes()
+
+
+def record_external_call() -> None:
+    """Mark the current request as one that may have called an external system."""
+    request_writes = CURRENT_WRITES.get()
+    if request_writes is not None:
+        request_writes.has_external_call = True
 
 
 def record_side_effect() -> None:

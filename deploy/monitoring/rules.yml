@@ -35,6 +35,11 @@ groups:
         expr: increase(vault_runtime_loop_stall_sum[10m]) / 1000 > 3
         labels: {severity: warning}
         annotations: {summary: "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes", runbook: runbooks/StrongroomStalls.md}
+      - alert: StrongroomOverloaded
+        expr: sum without (reason) (rate(vault_overload_rejected[2m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the {{ $labels.queue }} queue of {{ $labels.instance }} rejects {{ $value | humanize }} requests a second", runbook: runbooks/StrongroomOverloaded.md}
       - alert: StrongroomDiskFull
         expr: vault_raft_disk_full == 1
         labels: {severity: critical}

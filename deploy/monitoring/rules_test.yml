@@ -69,6 +69,16 @@ tests:
             exp_annotations: {summary: "the event loop of one:8200 was blocked for 5 s within ten minutes", runbook: runbooks/StrongroomStalls.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_overload_rejected{job="strongroom", instance="one:8200", queue="login", reason="timeout"}', values: '0+120x30'}
+      - {series: 'vault_overload_rejected{job="strongroom", instance="two:8200", queue="login", reason="full"}', values: '0x18 500x10'}
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: StrongroomOverloaded
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", queue: login, severity: warning}
+            exp_annotations: {summary: "the login queue of one:8200 rejects 2 requests a second", runbook: runbooks/StrongroomOverloaded.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_raft_disk_full{job="strongroom", instance="one:8200"}', values: '0 0 1x30'}
     alert_rule_test:
       - eval_time: 5m

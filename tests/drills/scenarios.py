@@ -16,6 +16,7 @@ from drills import (
     stalls,
     upgrades,
 )
+from drills.overload.pools import overload_pools
 from drills.stage import Plan
 
 DRILLS = {
@@ -42,6 +43,7 @@ DRILLS = {
     "partition": Plan(partitions.partition, 5, 1, partitions.prepare),
     "clock-jump": Plan(clocks.clock_jump, 3, 1, clocks.prepare),
     "crowd": Plan(clients.crowd, 10, 2),
+    "overload-pools": Plan(overload_pools, 2, 0),
     "compare-and-set": Plan(clients.compare_and_set, 10, 2),
     "cut-off": Plan(partitions.cut_off, 5, 1),
     "switchover": Plan(sites.switchover, 5, 2),

@@ -18,6 +18,7 @@ HEADER_PAIRS_MAX: Final = 32
 TEXT_BYTES_MAX: Final = 1024
 LENGTH_BYTES: Final = 4
 VERSION: Final = 1
+ABANDON_FORMAT: Final = 6  # the first format that has AbandonFrame
 
 
 class ForwardFrameInvalid(ClusterError):
@@ -79,13 +80,28 @@ class ShutdownFrame(formats.WireMessage, frozen=True, tag=6):
     last_accepted: Number = msgspec.field(name="last_taken")
 
 
+class AbandonFrame(formats.WireMessage, frozen=True, tag=7):
+    """A notice that the request's client has disconnected. The sender still waits for the response."""
+
+    request_number: Number
+
+
 class WelcomeFrame(formats.WireMessage, frozen=True, tag=0):
     """The receiver's first frame. The sender waits for it, so that a rejected connection loses no request."""
 
     version: Number
 
 
-Frame = WelcomeFrame | RequestFrame | ResponseFrame | RejectFrame | OutcomeUnknownFrame | CancelFrame | ShutdownFrame
+Frame = (
+    WelcomeFrame
+    | RequestFrame
+    | ResponseFrame
+    | RejectFrame
+    | OutcomeUnknownFrame
+    | CancelFrame
+    | AbandonFrame
+    | ShutdownFrame
+)
 
 _FRAMES_WITH_PAYLOAD: Final = (RequestFrame, ResponseFrame)
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Frame))

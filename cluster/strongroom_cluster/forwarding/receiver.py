@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import structlog
 
+from strongroom_cluster.abandonment import abandon_task
 from strongroom_cluster.forwarding.frames import (
     VERSION,
+    AbandonFrame,
     CancelFrame,
     ForwardFrameInvalid,
     Frame,
@@ -185,7 +187,7 @@ class _ReceiverLink(ForwardLink):
         self.set_reading_paused(False)
 
     def on_frame(self, frame: Frame) -> None:
-        """Start or cancel a request."""
+        """Start, cancel or abandon a request."""
         match frame:
             case RequestFrame():
                 self._start_request(frame)
@@ -193,6 +195,9 @@ class _ReceiverLink(ForwardLink):
                 task = self._running.get(number)
                 if task is not None:
                     task.cancel()
+            case AbandonFrame(number):
+                if (task := self._running.get(number)) is not None:
+                    asyncio.get_running_loop().call_soon(abandon_task, task)  # the task may not have started yet
             case _:
                 raise ForwardFrameInvalid("received a response frame on a connection for requests")
 

@@ -6,10 +6,14 @@ import ssl
 from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from strongroom_cluster.abandonment import ABANDON_CALLBACKS
 from strongroom_cluster.forwarding.frames import (
+    ABANDON_FORMAT,
     VERSION,
+    AbandonFrame,
     CancelFrame,
     ForwardFrameInvalid,
     Frame,
@@ -268,14 +272,21 @@ class _SenderLink(ForwardLink):
         self._in_flight[number] = response_future
         timer = loop.call_later(timeout_seconds, _time_out_response, response_future)  # cheaper than `asyncio.timeout`
         self.send(data)
+        task = asyncio.current_task(loop)
+        ABANDON_CALLBACKS[task] = partial(self._report_disconnect, number)
         try:
             return await response_future
         finally:
+            ABANDON_CALLBACKS.pop(task, None)
             timer.cancel()
             if self._in_flight.pop(number, None) is not None and self.is_open:
                 self.send_frame(CancelFrame(number))
             if self._is_retired and not self._in_flight:
                 self.flush_and_close()
+
+    def _report_disconnect(self, number: int) -> None:
+        if self.peer_format >= ABANDON_FORMAT:
+            self.send_frame(AbandonFrame(number))
 
     # Called by the connection
 

@@ -77,6 +77,7 @@ class RequestDispatcher:
         The request may see writes that are not committed yet. Its response or error is delayed until they are.
         """
         writes = RequestWrites(self._log.store_generation)
+        writes.origin = request
         reset_token = CURRENT_WRITES.set(writes)
         try:
             response = await self._run(request)
@@ -85,6 +86,7 @@ class RequestDispatcher:
             raise
         finally:
             CURRENT_WRITES.reset(reset_token)
+            writes.origin = None
             request.has_effect = request.has_effect or not writes.has_no_effect
         if writes.last_seen_write is not None:
             await writes.wait_for_seen_writes()

@@ -3,6 +3,7 @@
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
+from functools import partial
 from typing import Any, Final
 
 from strongroom_node.audit.broker import AuditBroker
@@ -63,12 +64,13 @@ class NodeServices:
         self.monotonic = monotonic
         self.takeover_hold = TakeoverHold(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
-        self.engine_pool = ThreadPool("engine", ENGINE_THREADS)
-        self.long_work_pool = ThreadPool("long", ENGINE_THREADS)
-        self.login_pool = ThreadPool(
+        create_pool = partial(ThreadPool, record_rejection=metrics.record_overload_rejection, monotonic=monotonic)
+        self.engine_pool = create_pool("engine", ENGINE_THREADS)
+        self.long_work_pool = create_pool("long", ENGINE_THREADS)
+        self.login_pool = create_pool(
             "login", LOGIN_THREADS, lambda: metrics.handled_request_count, reserves_threads=False
         )
-        self.policy_pool = ThreadPool("policy", POLICY_THREADS)
+        self.policy_pool = create_pool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()
         self.plugin_host = PluginHost(
             config.plugin_settings,

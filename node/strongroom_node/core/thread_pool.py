@@ -4,20 +4,26 @@ import asyncio
 import os
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, TypeVar
 
+from strongroom_cluster.abandonment import ABANDON_CALLBACKS
+from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
+from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
 from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.request import Request
 
 T = TypeVar("T")
 
 QUEUED_MAX: Final = 256
-"""Maximum pending calls: about 13 s of password hashing on one CPU. Clients time out not much later."""
+"""Maximum waiting requests: about 13 s of password hashing on one CPU. Clients time out not much later."""
 
 TENANT_QUEUED_MAX: Final = QUEUED_MAX // 2
 ALL_TENANTS_QUEUED_MAX: Final = QUEUED_MAX * 3 // 4
@@ -39,131 +45,213 @@ Even at a lower priority, pool threads on every CPU would delay the event loop b
 """
 
 _SAMPLE_INTERVAL_SECONDS: Final = 0.25
+_EXPIRY_INTERVAL_SECONDS: Final = 0.1
+_OVERLOAD_MESSAGE: Final = "too many password checks and key generations are queued; try again later"
+_DISCONNECT_MESSAGE: Final = "the client disconnected"
 
-NICENESS: Final = 10
-"""The nice value of pool threads, so that a waking pool thread does not preempt the event loop's thread."""
+NICENESS: Final = 2
+"""The nice value of pool threads, which favors the event loop.
+
+It also applies against other programs. At 2, a thread has 64 % of the normal weight, so work on a busy host takes at
+most 1.6 times as long.
+"""
 
 
-class _Job(NamedTuple):
+@dataclass(slots=True, eq=False, repr=False)
+class _Job:
     future: Future[Any]
     work: Callable[[], Any]
     tenant: str
+    writes: RequestWrites | None  # None for background work
+    ticket: "Ticket[_Job] | None" = None  # None if the job did not have to wait
+
+    @property
+    def is_droppable(self) -> bool:
+        """Return whether the job belongs to a request in flight that has had no effect."""
+        writes = self.writes
+        if writes is None or writes.origin is None:
+            return False
+        return writes.has_no_effect and not writes.has_external_call
 
 
 class ThreadPool:
-    """A thread pool with a bounded queue, which no tenant can fill.
+    """A thread pool whose queue is fair between tenants, mounts, client addresses and callers.
 
     A tenant is a top-level namespace with its descendants. One tenant may use half of the threads, and one thread is
     reserved for the root namespace. With `reserves_threads=False`, which suits short work, a tenant may use every
     thread.
 
     `count_handled_requests` returns the number of requests that the node has handled so far. While the request rate
-    is high, one thread stays idle, so that the event loop has a CPU.
+    is high, one thread stays idle, so that the event loop has a CPU. `record_rejection` receives the pool's name and
+    the reason.
     """
 
     def __init__(
-        self, name: str, threads: int, count_handled_requests: Callable[[], int] = int, *, reserves_threads: bool = True
+        self,
+        name: str,
+        threads: int,
+        count_handled_requests: Callable[[], int] = int,
+        *,
+        reserves_threads: bool = True,
+        record_rejection: Callable[[str, str], None] = lambda _pool, _reason: None,
+        monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         """Create the pool. Threads start on demand."""
-        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
-        self._threads = self._free_threads = threads
-        self._slot_condition = threading.Condition()
+        self._name = name
+        self._executor = ThreadPoolExecutor(threads, thread_name_prefix=name, initializer=_lower_priority)
+        self._threads = threads
         self._count_requests = count_handled_requests
-        self._last_sample = time.monotonic(), count_handled_requests()
-        self._threads_kept_idle = 0
+        self._record_rejection = record_rejection
+        self._monotonic = monotonic
         self._threads_per_tenant_max = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads_max = max(1, threads - 1) if reserves_threads else threads
-        self._pending_by_tenant: Counter[str] = Counter()  # calls that are queued or running
-        self._jobs: dict[asyncio.Task[Any] | None, Future[Any]] = {}  # keyed by the awaiting task
-        self._tenant_lock = threading.Lock()  # guards the next two attributes, which pool threads also change
-        self._deferred_jobs: dict[str, deque[_Job]] = {}  # the tenants' jobs that the executor has not received yet
-        self._submitted_by_tenant: Counter[str] = Counter()
+        self._pending_jobs: set[_Job] = set()
+        self._expiry_timer: asyncio.TimerHandle | None = None
+        # The lock guards the attributes below. A thread starts the next job itself, as the event loop may be busy.
+        self._lock = threading.RLock()
+        self._queue: FairQueue[_Job] = FairQueue()
+        self._running_by_tenant: Counter[str] = Counter()
+        self._last_sample = monotonic(), count_handled_requests()
+        self._threads_kept_idle = 0
 
     @property
     def pending_count(self) -> int:
         """Return the number of calls that are queued or running."""
-        return self._pending_by_tenant.total()
+        return len(self._pending_jobs)
 
-    async def run(self, work: Callable[..., T], *args: Any, tenant: str = "") -> T:
-        """Run blocking work in a thread. Raises Unavailable if the queue is full, or after `drop_queued_work`."""
-        self._require_queue_space(tenant)
+    async def run(self, work: Callable[..., T], *args: Any, tenant: str = "", mount: str = "") -> T:
+        """Run blocking work in a thread. Raises Overloaded, but only in a request that has had no effect."""
         task = asyncio.current_task()
-        job: Future[T] = Future()
-        if tenant:
-            with self._tenant_lock:
-                waiting_jobs = [
-                    deferred_job
-                    for deferred_job in self._deferred_jobs.get(tenant, ())
-                    if not deferred_job.future.cancelled()
-                ]
-                self._deferred_jobs[tenant] = deque([*waiting_jobs, _Job(job, partial(work, *args), tenant)])
-                self._submit_deferred_jobs()
-        else:
-            job = self._pool.submit(self._run_in_slot, work, *args)
-        self._jobs[task] = job
-        self._pending_by_tenant[tenant] += 1
+        future: Future[T] = Future()
+        job = _Job(future, partial(work, *args), tenant, CURRENT_WRITES.get())
+        with self._lock:
+            self._start_queued_jobs()
+            if self._has_free_thread(tenant):
+                self._start_job(job)
+            else:
+                self._enqueue_job(job, mount)
+        self._pending_jobs.add(job)
+        ABANDON_CALLBACKS[task] = partial(self._abandon_job, job)
         try:
-            return await asyncio.wrap_future(job)
+            result = await asyncio.wrap_future(future)
         except asyncio.CancelledError:
             if task is None or task.cancelling():
                 raise
-            raise Unavailable("the client disconnected") from None
+            raise Unavailable("this node is stopping") from None
         finally:
-            del self._jobs[task]
-            _decrement(self._pending_by_tenant, tenant)
+            ABANDON_CALLBACKS.pop(task, None)
+            self._pending_jobs.remove(job)
+            if job.ticket is not None:
+                with self._lock:
+                    self._queue.remove(job.ticket)
+                job.ticket = None  # a reference cycle would keep the arguments, such as a password, in memory
+        if job.writes is not None:
+            job.writes.admitted_by = self._name
+        return result
 
-    def _require_queue_space(self, tenant: str) -> None:
-        total = self.pending_count
-        is_full = total >= QUEUED_MAX
-        if tenant and not is_full:
-            is_full = (
-                self._pending_by_tenant[tenant] >= TENANT_QUEUED_MAX
-                or total - self._pending_by_tenant[""] >= ALL_TENANTS_QUEUED_MAX
-            )
-        if is_full:
-            raise Unavailable("too many password checks and key generations are queued; try again later")
+    def stop(self) -> None:
+        """Cancel queued work and shut down without waiting for running work."""
+        with self._lock:
+            self._queue = FairQueue()
+            self._executor.shutdown(wait=False, cancel_futures=True)
+        if self._expiry_timer is not None:
+            self._expiry_timer.cancel()
+        for job in self._pending_jobs:
+            job.future.cancel()
 
-    def _submit_deferred_jobs(self) -> None:
-        """Submit jobs within the thread limits, the tenant with the fewest threads first. Needs `_tenant_lock`."""
-        while self._deferred_jobs and self._submitted_by_tenant.total() < self._all_tenants_threads_max:
-            tenant = min(self._deferred_jobs, key=self._submitted_by_tenant.__getitem__)
-            if self._submitted_by_tenant[tenant] >= self._threads_per_tenant_max:
-                return
-            jobs = self._deferred_jobs.pop(tenant)
-            job = jobs.popleft()
-            if jobs:
-                self._deferred_jobs[tenant] = jobs  # at the end, so that tenants are served round-robin
-            self._pool.submit(self._run_tenant_job, job)
-            self._submitted_by_tenant[tenant] += 1
+    # --- queueing and rejection, on the event loop
 
-    def _run_tenant_job(self, job: _Job) -> None:
+    def _enqueue_job(self, job: _Job, mount: str) -> None:
+        writes = job.writes
+        if writes is not None and writes.is_abandoned and job.is_droppable:
+            self._reject_job(job, "disconnected")
+            return
+        # Rejecting a later part of a request, such as a slice of a batch, would waste the earlier parts.
+        is_admitted = writes is not None and writes.admitted_by == self._name
+        source = (job.tenant, mount, *_identify_client(None if writes is None else writes.origin))
+        now = self._monotonic()
+        job.ticket = self._queue.add(job, source, now, is_rejectable=job.is_droppable and not is_admitted)
+        if (tenant := self._find_tenant_to_evict_from(job.tenant)) is not None:
+            self._reject_or_requeue(self._queue.evict(now, tenant), "full")
+        self._schedule_expiry()
+
+    def _find_tenant_to_evict_from(self, tenant: str) -> str | None:
+        count = self._queue.count_rejectable
+        if tenant and count(tenant) > TENANT_QUEUED_MAX:
+            return tenant
+        if count() - count("") > ALL_TENANTS_QUEUED_MAX:
+            return max(filter(None, self._queue.list_groups()), key=count)
+        return max(self._queue.list_groups(), key=count) if count() > QUEUED_MAX else None
+
+    def _schedule_expiry(self) -> None:
+        if self._expiry_timer is None and self._queue.count_rejectable():
+            loop = asyncio.get_running_loop()
+            self._expiry_timer = loop.call_later(_EXPIRY_INTERVAL_SECONDS, self._expire_jobs, context=Context())
+
+    def _expire_jobs(self) -> None:
+        self._expiry_timer = None
+        with self._lock:
+            for ticket in self._queue.expire(self._monotonic()):
+                self._reject_or_requeue(ticket, "timeout")
+            self._schedule_expiry()
+
+    def _abandon_job(self, job: _Job) -> None:
+        if job.writes is not None:
+            job.writes.is_abandoned = True
+        if job.ticket is not None:
+            with self._lock:
+                self._queue.record_disconnect(job.ticket, self._monotonic())
+                if job.is_droppable and self._queue.remove(job.ticket):
+                    self._reject_job(job, "disconnected")
+
+    def _reject_or_requeue(self, ticket: Ticket[_Job], reason: str) -> None:
+        job = ticket.item
+        if job.is_droppable:
+            self._reject_job(job, reason)
+        else:  # another task of the request has had an effect during the wait
+            job.ticket = self._queue.add(job, ticket.source, ticket.queued_at, is_rejectable=False)
+
+    def _reject_job(self, job: _Job, reason: str) -> None:
+        if job.future.set_running_or_notify_cancel():
+            self._record_rejection(self._name, reason)
+            job.future.set_exception(Overloaded(_DISCONNECT_MESSAGE if reason == "disconnected" else _OVERLOAD_MESSAGE))
+
+    # --- running, on any thread
+
+    def _has_free_thread(self, tenant: str) -> bool:
+        running = self._running_by_tenant
+        total = running.total()
+        if total >= self._threads - self._count_threads_to_keep_idle():
+            return False
+        return not tenant or (
+            running[tenant] < self._threads_per_tenant_max and total - running[""] < self._all_tenants_threads_max
+        )
+
+    def _start_queued_jobs(self) -> None:
+        """Start jobs within the thread limits, the tenant with the fewest threads first. Needs `_lock`."""
+        while tenants := list(filter(self._has_free_thread, self._queue.list_groups())):
+            self._start_job(self._queue.take(min(tenants, key=self._running_by_tenant.__getitem__)))
+
+    def _start_job(self, job: _Job) -> None:
+        self._executor.submit(self._run_job, job)
+        self._running_by_tenant[job.tenant] += 1
+
+    def _run_job(self, job: _Job) -> None:
         """Run a job on the current pool thread. It counts against its tenant even if its caller was canceled."""
         try:
             if job.future.set_running_or_notify_cancel():
-                job.future.set_result(self._run_in_slot(job.work))
+                job.future.set_result(job.work())
         except BaseException as error:  # noqa: BLE001 -- the caller receives it, as from an executor
             job.future.set_exception(error)
         finally:
-            with self._tenant_lock:
-                _decrement(self._submitted_by_tenant, job.tenant)
-                self._submit_deferred_jobs()
-
-    def _run_in_slot(self, work: Callable[..., T], *args: Any) -> T:
-        """Run work on the current pool thread as soon as a CPU slot is free."""
-        with self._slot_condition:
-            self._slot_condition.wait_for(lambda: self._free_threads > self._count_threads_to_keep_idle())
-            self._free_threads -= 1
-        try:
-            return work(*args)
-        finally:
-            with self._slot_condition:
-                self._free_threads += 1
-                self._slot_condition.notify()
+            with self._lock:
+                _decrement(self._running_by_tenant, job.tenant)
+                self._start_queued_jobs()
 
     def _count_threads_to_keep_idle(self) -> int:
-        """Return how many threads stay idle, based on the recent request rate. Needs `_slot_condition`."""
+        """Return how many threads stay idle, based on the recent request rate. Needs `_lock`."""
         sampled_at, previous_count = self._last_sample
-        now = time.monotonic()
+        now = self._monotonic()
         request_count = self._count_requests()
         if now - sampled_at >= _SAMPLE_INTERVAL_SECONDS:
             self._threads_kept_idle = int(
@@ -171,20 +259,6 @@ class ThreadPool:
             )
             self._last_sample = now, request_count
         return self._threads_kept_idle
-
-    def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
-        """Drop the queued work of a task whose client has disconnected, unless a thread has already started it."""
-        job = self._jobs.get(task)
-        if job is not None:
-            job.cancel()
-
-    def stop(self) -> None:
-        """Cancel queued work and shut down without waiting for running work."""
-        with self._tenant_lock:
-            self._deferred_jobs.clear()
-            self._pool.shutdown(wait=False, cancel_futures=True)
-        for job in self._jobs.values():
-            job.cancel()
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,13 +268,17 @@ class PoolShare:
     pool: ThreadPool
     tenant: str
 
-    def run(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run blocking work in a thread. Raises Unavailable if the tenant's part of the queue is full."""
-        return self.pool.run(work, *args, tenant=self.tenant)
+    def run(self, work: Callable[..., T], *args: Any, mount: str = "") -> Awaitable[T]:
+        """Run blocking work like `ThreadPool.run`. `mount` is the accessor of the mount that needs it."""
+        return self.pool.run(work, *args, tenant=self.tenant, mount=mount)
 
-    def drop_queued_work(self, task: asyncio.Task[Any]) -> None:
-        """Drop the queued work of a task whose client has disconnected, in any namespace."""
-        self.pool.drop_queued_work(task)
+
+def _identify_client(request: object) -> tuple[str, str]:
+    """Return a request's address and caller. Without a token, the caller is the path, which names a login's user."""
+    if not isinstance(request, Request):
+        return "", ""
+    token = request.auth
+    return request.remote_address, request.path if token is None else token.entity_id or token.accessor
 
 
 def _decrement(counts: Counter[str], tenant: str) -> None:

@@ -222,6 +222,7 @@ class RequestForwarder:
         request_writes = (
             self._create_tagged_request_writes(request) if request.lead else RequestWrites(self._log.store_generation)
         )
+        request_writes.origin = request
         context_token = CURRENT_WRITES.set(request_writes)
         try:
             response = await self._run(request)
@@ -236,6 +237,7 @@ class RequestForwarder:
             raise
         finally:
             CURRENT_WRITES.reset(context_token)
+            request_writes.origin = None
             has_effect = not request_writes.has_no_effect
             request.has_effect = request.has_effect or has_effect
         if (active_term and not has_effect) or request_writes.last_seen_write is not None:

@@ -8,6 +8,7 @@ import msgspec
 from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.audit.broker import RequestAuditTimedOut
 from strongroom_node.sdk import errors as sdk
+from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.internal._websocket_stream import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
 
@@ -41,6 +42,7 @@ _STORAGE_RESPONSES: Final[dict[type[BaseException], tuple[int, str]]] = {
 }
 
 _REJECTIONS: Final = (
+    Overloaded,
     RequestAuditTimedOut,
     sdk.BadRequestAs500,
     sdk.ClusterOnHold,
@@ -91,6 +93,8 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
+    if isinstance(error, Overloaded):
+        return {"Retry-After": str(error.retry_after_seconds)}
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     if isinstance(error, WebSocketHandshakeInvalid):

@@ -7,6 +7,7 @@ process accepts it, and only until the request has been handled.
 from typing import Final
 
 from strongroom_client.common import inline_auth
+from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.core.pipeline import EMPTY_SEGMENT_ERROR
 from strongroom_node.namespaces.inline_login import PATH_HEADER, build_inline_login
@@ -97,6 +98,8 @@ class InlineAuthenticator:
         response = await self._namespace_router.handle(login)
         if response is None or response.auth is None or login.inline_entry is None:
             raise BadRequest("the inline login did not issue a token; it must complete in one request")
+        if not route.type.has_stateless_login:  # an LDAP or RADIUS server may have consumed a one-time password
+            record_external_call()
         return response.auth.client_token, login.inline_entry
 
     def _match(self, request: Request) -> tuple[Route | None, Path | None]:

@@ -91,7 +91,7 @@ class SystemView(Protocol):
         """Return for how many seconds removed data must stay restorable; 0 if removal is final."""
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
-        """Run milliseconds of work, such as signing, in a thread. Raises Unavailable if the queue is full."""
+        """Run milliseconds of work, such as signing, in a thread. May raise Unavailable under overload."""
 
     def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run slow work, such as RSA key generation, like `run_blocking`, but without delaying short work."""

@@ -181,6 +181,9 @@ DECLARED: Final = (
     ),
     MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
     MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
+    MetricDeclaration(
+        "overload.rejected", "counter", "Requests that a queue rejected or dropped, in any process", ("queue", "reason")
+    ),
     MetricDeclaration("postgresql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
     MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
     MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),

@@ -149,6 +149,10 @@ class Metrics:
             token_type=token_type,
         ).add()
 
+    def record_overload_rejection(self, queue: str, reason: str, count: int = 1) -> None:
+        """Count requests that a queue has rejected."""
+        self.counter("overload.rejected", queue=queue, reason=reason).add(count)
+
     def record_seal_call(self, operation: str, duration_seconds: float, is_failed: bool) -> None:
         """Record a call to the seal to `encrypt` or `decrypt` a key."""
         self.counter(f"seal.{operation}").add()

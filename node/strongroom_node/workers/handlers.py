@@ -210,6 +210,8 @@ class WorkerHandlers:
                 self._core.components.metrics.record_request(seconds, mount, operation, is_login)
         for milliseconds in report.stalls:  # event loop stalls
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
+        for queue, reason, count in report.rejections:
+            self._core.components.metrics.record_overload_rejection(queue, reason, count)
         self._record_audit_report(process, report.audit)
         await self._core.usage.accept_worker_counters(report.usage)
         return _EMPTY_RESPONSE

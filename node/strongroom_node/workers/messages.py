@@ -138,6 +138,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     load: ProcessLoad = ProcessLoad()
     connection_count: int = 0
     audit: WorkerAuditReport = WorkerAuditReport()
+    rejections: list[tuple[str, str, int]] = []
+    """The number of requests rejected because of overload, by queue and reason."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

@@ -1,6 +1,7 @@
 """A worker's request pipeline. It acts as a standby whose active node is the core process."""
 
 import socket
+from collections import Counter
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from functools import cache, partial
@@ -93,6 +94,7 @@ class WorkerMetrics(Metrics):
         super().__init__()
         self._durations_by_request_kind: dict[tuple[str, str, bool], list[float]] = {}
         self._stalls: list[float] = []
+        self._rejections: Counter[tuple[str, str]] = Counter()
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a request, unless it was forwarded and the core process has already counted it."""
@@ -109,12 +111,21 @@ class WorkerMetrics(Metrics):
         """Record a stall of the event loop for the next report."""
         self._stalls.append(milliseconds)
 
+    def record_overload_rejection(self, queue: str, reason: str, count: int = 1) -> None:
+        """Count rejected requests for the next report."""
+        self._rejections[queue, reason] += count
+
     def take_report(self, in_flight: dict[str, Any]) -> WorkerReport:
         """Return and reset the metrics collected since the last report."""
         durations_by_kind, self._durations_by_request_kind = self._durations_by_request_kind, {}
         stalls, self._stalls = self._stalls, []
+        rejections = [(*labels, count) for labels, count in self._rejections.items()]
+        self._rejections.clear()
         return WorkerReport(
-            [(*key, durations) for key, durations in durations_by_kind.items()], in_flight, stalls=stalls
+            [(*key, durations) for key, durations in durations_by_kind.items()],
+            in_flight,
+            stalls=stalls,
+            rejections=rejections,
         )
 
 

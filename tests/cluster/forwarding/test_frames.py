@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.forwarding import frames
 from strongroom_cluster.forwarding.frames import (
+    AbandonFrame,
     CancelFrame,
     ForwardFrameInvalid,
     OutcomeUnknownFrame,
@@ -32,6 +33,7 @@ FRAMES = st.one_of(
     st.builds(ResponseFrame, NUMBERS, HEADERS, st.binary(max_size=200)),
     st.builds(RejectFrame, NUMBERS, TEXTS),
     st.builds(OutcomeUnknownFrame, NUMBERS, TEXTS),
+    st.builds(AbandonFrame, NUMBERS),
     st.builds(CancelFrame, NUMBERS),
     st.builds(ShutdownFrame, NUMBERS),
     st.builds(WelcomeFrame, NUMBERS),

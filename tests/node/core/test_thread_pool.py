@@ -3,10 +3,10 @@
 import asyncio
 import os
 import threading
-import time
 from functools import partial
 
 import pytest
+from support.harness.faults.busy_pools import start_request
 
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
 from strongroom_node.engines.pki.x509 import keypair
@@ -18,10 +18,9 @@ async def test_login_flood_is_rejected_and_does_not_block_engines(node):
     release = threading.Event()
     mounts, router = node.core.components.mounts.all(), node.core.components.router
     logins, engines = (router.get_route(mounts[path]).engine.system for path in ("auth/token/", "sys/"))
-    waiting = [asyncio.ensure_future(logins.run_blocking(release.wait)) for _ in range(QUEUED_MAX)]
-    await asyncio.sleep(0)
+    waiting = [start_request(logins.run_blocking(release.wait, 60)) for _ in range(LOGIN_THREADS + QUEUED_MAX + 1)]
     with pytest.raises(Unavailable):
-        await logins.run_blocking(int)
+        await waiting.pop(LOGIN_THREADS)
     assert await asyncio.wait_for(engines.run_blocking(int), 20) == 0
     release.set()
     await asyncio.gather(*waiting)
@@ -60,7 +59,7 @@ async def test_engines_generate_rsa_keys_in_the_long_work_pool(node, monkeypatch
     await node.request("update", f"sys/mounts/{kind}", type=kind)
     pools = []
     run = ThreadPool.run
-    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, tenant: pools.append(pool) or run(pool, *work))
+    monkeypatch.setattr(ThreadPool, "run", lambda pool, *work, **_source: pools.append(pool) or run(pool, *work))
     await node.request("update", path, **fields)
     assert pools == [node.core.components.long_work_pool.pool]
 
@@ -69,15 +68,15 @@ async def test_pool_threads_have_a_lower_priority_than_the_event_loop(node):
     before = os.nice(0)
     assert await node.core.components.login_pool.run(os.nice, 0) == min(19, before + NICENESS)
     assert os.nice(0) == before
+    assert 1 < 1.25**NICENESS < 2  # the slowdown beside other programs: each step divides the weight by 1.25
     assert len(os.sched_getaffinity(0)) == LOGIN_THREADS
     assert ENGINE_THREADS > 1
 
 
 @pytest.mark.parametrize(("other_requests", "concurrency"), [(0, 2), (1_000_000, 1)])
-async def test_pool_leaves_a_cpu_core_free_while_other_requests_are_frequent(monkeypatch, other_requests, concurrency):
+async def test_pool_leaves_a_cpu_core_free_while_other_requests_are_frequent(other_requests, concurrency):
     clock, handled = [0.0], [0]
-    monkeypatch.setattr(time, "monotonic", lambda: clock[0])
-    pool = ThreadPool("login", 2, lambda: handled[0])
+    pool = ThreadPool("login", 2, lambda: handled[0], monotonic=lambda: clock[0])
     clock[0], handled[0] = 1.0, other_requests
     started, release = [threading.Event(), threading.Event()], threading.Event()
 

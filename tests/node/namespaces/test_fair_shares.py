@@ -5,6 +5,7 @@ import threading
 
 import msgspec
 import pytest
+from support.harness.faults.busy_pools import start_request
 from support.harness.namespaces import create_namespaces, create_token
 from support.harness.node import running_node
 
@@ -59,10 +60,10 @@ async def run_watch(node, token, paths):
 
 async def test_tenant_and_its_children_cannot_use_all_threads_or_queue_slots(node, release):
     shares = [get_parts(node, path).long_work_pool for path in ("a", "a/c")]
-    calls = [asyncio.ensure_future(shares[number % 2].run(release.wait)) for number in range(TENANT_QUEUED_MAX)]
-    await asyncio.sleep(0)
+    threads = ENGINE_THREADS // 2
+    calls = [start_request(shares[number % 2].run(release.wait)) for number in range(threads + TENANT_QUEUED_MAX + 1)]
     with pytest.raises(Unavailable):
-        await asyncio.wait_for(shares[1].run(int), 20)
+        await asyncio.wait_for(calls.pop(threads), 20)
     assert await asyncio.wait_for(get_parts(node, "b").long_work_pool.run(int), 20) == 0
     release.set()
     assert all(await asyncio.gather(*calls))
@@ -86,11 +87,11 @@ async def test_one_thread_stays_reserved_for_the_root_namespace_even_if_tenant_r
 async def test_tenants_are_scheduled_round_robin_and_receive_their_own_errors(release):
     pool, order = ThreadPool("login", 1, reserves_threads=False), []
     calls = [asyncio.ensure_future(pool.run(release.wait, tenant="a"))]
-    calls += [asyncio.ensure_future(pool.run(order.append, tenant, tenant=tenant)) for tenant in [*"aaabb", ""]]
+    calls += [asyncio.ensure_future(pool.run(order.append, tenant, tenant=tenant)) for tenant in [*"aaabb", "", ""]]
     await asyncio.sleep(0)
     release.set()
     await asyncio.gather(*calls)
-    assert order == ["", *"ababa"]
+    assert order == ["a", "b", "", "a", "b", "", "a"]
     with pytest.raises(ValueError, match="invalid literal"):
         await pool.run(int, "x", tenant="a")
     pool.stop()

@@ -44,9 +44,7 @@ class FakeCore:
 
     def __init__(self, respond=None):
         self.components = self.dispatcher = self.metrics = self
-        self.login_pool = self.watchers = SimpleNamespace(
-            drop_queued_work=lambda _task: None, unregister=lambda _task: None
-        )
+        self.watchers = SimpleNamespace(unregister=lambda _task: None)
         self.requests = []
         self.respond = respond
         self.barrier = Barrier()

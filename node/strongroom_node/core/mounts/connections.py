@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
+from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.expiration.reachability import Reachability
 from strongroom_node.sdk.deprecation import renamed_members
@@ -119,6 +120,7 @@ class ExternalSystem:
     @contextmanager
     def track_call(self, operation: str, *, object_name: str = "") -> Iterator[None]:
         """Time one call and update the system's health from its outcome."""
+        record_external_call()
         started_at = time.perf_counter()
         try:
             yield

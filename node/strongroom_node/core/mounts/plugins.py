@@ -114,7 +114,8 @@ class PluginCatalog:
         """Return a mount's type and a new engine instance for it."""
         engine_type = self.find_mount_type(mount)
         view = self._scope.view(get_storage_prefix(mount))
-        context = MountContext(view=view, mount=mount, system=MountSystemView(self._services, mount))
+        system = MountSystemView(self._services, mount, is_third_party=(mount.type, mount.is_auth) in self._installed)
+        context = MountContext(view=view, mount=mount, system=system)
         try:
             return engine_type, engine_type.create(context)
         except Exception as error:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
+from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.core.acl_resolver import ACLResolver
 from strongroom_node.core.hold import MountHold, TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
@@ -71,7 +72,8 @@ class EngineServices:
 class MountSystemView:
     """Implements `sdk.system.SystemView` for one mount."""
 
-    def __init__(self, services: EngineServices, mount: Mount) -> None:
+    def __init__(self, services: EngineServices, mount: Mount, *, is_third_party: bool) -> None:
+        self._is_third_party = is_third_party
         self._services = services
         self._mount = mount
         self._hold = MountHold(services.takeover_hold, mount, services.namespace.id)
@@ -107,11 +109,17 @@ class MountSystemView:
 
     def run_blocking(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in a thread. Logins have their own pool, so that a login storm delays no secrets engine."""
-        return (self._services.login_pool if self._mount.is_auth else self._services.engine_pool).run(work, *args)
+        pool = self._services.login_pool if self._mount.is_auth else self._services.engine_pool
+        return self._run_in_pool(pool, work, *args)
 
     def run_long(self, work: Callable[..., T], *args: Any) -> Awaitable[T]:
         """Run `work` in the pool for long work, so that it does not delay short work."""
-        return self._services.long_work_pool.run(work, *args)
+        return self._run_in_pool(self._services.long_work_pool, work, *args)
+
+    def _run_in_pool(self, pool: PoolShare, work: Callable[..., T], *args: Any) -> Awaitable[T]:
+        if self._is_third_party:  # it may have used a client library of its own
+            record_external_call()
+        return pool.run(work, *args, mount=self._mount.accessor)
 
     def generate_password(self, policy: str) -> str:
         """Generate a password from the named password policy."""

@@ -157,7 +157,7 @@ class DatabaseEngine(Engine):
 
     async def _hash_next_password(self) -> None:
         password = self.system.generate_password("")
-        with suppress(RequestError):  # the thread pool's queue is full
+        with suppress(RequestError):  # the thread pool has stopped
             self._next_password = password, await self.system.run_blocking(compute_scram_verifier, password)
 
     async def render_statements(

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from strongroom_cluster.abandonment import abandon_task
 from strongroom_node.http.server.acceptor import Acceptor, ClientAddress, DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.context import ListenerContext
@@ -167,8 +168,8 @@ class Listener:
         return APIProtocol(self._http_server, connection)
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
-        """Cancel a request's queued login work and release its watch slot, because its client has disconnected."""
-        self.responder.components.login_pool.drop_queued_work(task)
+        """Drop a request's queued work and release its watch slot, because its client has disconnected."""
+        abandon_task(task)
         self.responder.components.watchers.unregister(task)
 
     def register_connection(self, connection: HTTPConnection) -> bool:

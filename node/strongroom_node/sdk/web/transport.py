@@ -15,6 +15,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from yarl import URL
 
 from strongroom_client.common.proxies import select_proxy
+from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.sdk.deprecation import renamed_parameters
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
@@ -119,6 +120,7 @@ async def exchange(
     `named_by` is the URL of the remote document that supplied `url`, if any. A request that needs its own connector,
     for a Unix socket or to reject private addresses, does not use `pool`.
     """
+    record_external_call()
     may_retry = method in _IDEMPOTENT_METHODS if is_idempotent is None else is_idempotent
 
     async def send(shared_session: aiohttp.ClientSession | None) -> WebResponse:

@@ -1,0 +1,193 @@
+"""A queue that is fair between sources, and limits the waiting time of an overloaded source. No I/O, clock or lock.
+
+A source is a path, such as (tenant, mount, address, caller). The paths form a tree with round-robin at each level, so
+many addresses at one mount take no turns from another mount.
+
+A long wait alone is not overload: it may be a batch of patient clients on a slow host. A source is overloaded while it
+keeps losing items, because its clients disconnect or the queue is full. See ADR 0104.
+"""
+
+import math
+from collections import OrderedDict
+from dataclasses import dataclass, field
+from typing import Final, Generic, TypeVar
+
+T = TypeVar("T")
+
+BACKLOG_ITEMS: Final = 8
+"""A source with this many items gets its own overload state. Smaller ones share their parent's, so that a thousand
+clients with one request each are detected too."""
+
+OVERLOAD_LOSSES: Final = 8
+OVERLOAD_SECONDS: Final = 1.0
+"""Overload needs this many losses, over at least this time. One interrupted batch loses its items at once."""
+
+LOSSES_PER_EVICTION: Final = 4
+"""A full queue is stronger evidence than a disconnect, and its evictions are spread over all large sources."""
+
+LOSSES_TOLERATED_PER_ITEM: Final = 0.25
+"""Each item that starts offsets this many losses, so a few impatient clients cause no rejections for the others."""
+
+RECOVERY_SECONDS: Final = 5.0
+"""Overload ends after this time without a loss or an expiry, or when the whole queue is empty."""
+
+WAIT_SHARE_OF_TIMEOUT: Final = 0.2
+"""The part of its client's timeout that an item may wait under overload. On a slow host, the work needs the rest."""
+
+WAIT_LIMIT_SECONDS_MIN: Final = 0.25
+"""The shortest waiting limit. A client that disconnects even sooner did not time out, and does not count as a loss."""
+
+FULL_WAIT_LIMIT_SECONDS: Final = 2.0
+"""The waiting limit if a full queue is the only evidence. It leaves time for the work within a timeout of 5 s."""
+
+
+@dataclass(slots=True)
+class _OverloadState:
+    losses: float = 0.0
+    first_loss_at: float = 0.0
+    recovers_at: float = -math.inf
+    wait_limit_seconds: float = math.inf
+
+    def record_loss(self, now: float, wait_limit_seconds: float, count: int = 1) -> None:
+        if now >= self.recovers_at:
+            self.losses = 0.0
+            self.wait_limit_seconds = math.inf
+        if not self.losses:
+            self.first_loss_at = now
+        self.losses = min(self.losses + count, OVERLOAD_LOSSES)
+        self.recovers_at = now + RECOVERY_SECONDS
+        if self.losses == OVERLOAD_LOSSES and now - self.first_loss_at >= OVERLOAD_SECONDS:
+            self.wait_limit_seconds = min(self.wait_limit_seconds, wait_limit_seconds)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Ticket(Generic[T]):
+    """An item's place in a queue. An item that is not rejectable never expires and is never evicted."""
+
+    item: T = field(repr=False)
+    source: tuple[str, ...] = field(repr=False)
+    queued_at: float
+    is_rejectable: bool
+
+
+@dataclass(slots=True)
+class _SourceNode(Generic[T]):
+    children: "OrderedDict[str, _SourceNode[T]]" = field(default_factory=OrderedDict)  # in the order of their turns
+    tickets: OrderedDict[Ticket[T], None] = field(default_factory=OrderedDict)  # of the whole subtree, oldest first
+    rejectable_count: int = 0
+    overload: _OverloadState | None = None
+
+
+class FairQueue(Generic[T]):
+    """Orders waiting items. All sources must have the same length; a source's first element is its *group*.
+
+    The owner calls `expire` periodically, and `evict` when it considers the queue full. Times are monotonic seconds.
+    """
+
+    def __init__(self) -> None:
+        self._root: _SourceNode[T] = _SourceNode()
+        # Expiry often empties a small source, whose overload would otherwise have to be detected again.
+        self._idle_states: dict[tuple[str, ...], _OverloadState] = {}
+
+    def __len__(self) -> int:
+        """Return the number of waiting items."""
+        return len(self._root.tickets)
+
+    def list_groups(self) -> list[str]:
+        """Return the groups that have items, in the order of their turns."""
+        return list(self._root.children)
+
+    def count_rejectable(self, group: str | None = None) -> int:
+        """Return the number of rejectable items in one group, or in all."""
+        node = self._root if group is None else self._root.children.get(group)
+        return 0 if node is None else node.rejectable_count
+
+    def add(self, item: T, source: tuple[str, ...], now: float, *, is_rejectable: bool) -> Ticket[T]:
+        """Queue an item behind the others of its source."""
+        ticket = Ticket(item, source, now, is_rejectable)
+        path = self._find_path(source)
+        for key in source[len(path) - 1 :]:
+            overload = self._idle_states.pop(source[: len(path)], None)
+            path.append(path[-1].children.setdefault(key, _SourceNode(overload=overload)))
+        for node in path:
+            node.tickets[ticket] = None
+            node.rejectable_count += is_rejectable
+            if node.overload is None and len(node.tickets) >= BACKLOG_ITEMS:
+                node.overload = _OverloadState()
+        return ticket
+
+    def take(self, group: str | None = None) -> T:
+        """Remove and return the next item of one group, or of any. There must be one."""
+        node = self._root if group is None else self._root.children[group]
+        while node.children:
+            node = next(iter(node.children.values()))
+        ticket = next(iter(node.tickets))
+        for parent, key in zip(self._find_path(ticket.source), ticket.source, strict=False):
+            parent.children.move_to_end(key)
+        if (overload := self._find_overload_state(ticket)) is not None:
+            overload.losses = max(0.0, overload.losses - LOSSES_TOLERATED_PER_ITEM)
+        self.remove(ticket)
+        return ticket.item
+
+    def remove(self, ticket: Ticket[T]) -> bool:
+        """Remove an item, and return whether it was still waiting."""
+        if ticket not in self._root.tickets:
+            return False
+        path = self._find_path(ticket.source)
+        for node in path:
+            del node.tickets[ticket]
+            node.rejectable_count -= ticket.is_rejectable
+        for depth, child in enumerate(path[1:]):
+            if not child.tickets:
+                del path[depth].children[ticket.source[depth]]
+                if child.overload is not None and child.overload.wait_limit_seconds < math.inf:
+                    self._idle_states[ticket.source[: depth + 1]] = child.overload
+        if not self._root.tickets:
+            self._root.overload = None
+            self._idle_states.clear()
+        return True
+
+    def record_disconnect(self, ticket: Ticket[T], now: float) -> None:
+        """Record that the client of a waiting or started item has left. Its wait shows the clients' timeout."""
+        waited_seconds = now - ticket.queued_at
+        overload = self._find_overload_state(ticket)
+        if overload is not None and waited_seconds >= WAIT_LIMIT_SECONDS_MIN:
+            # One group's clients must not be able to impose a very short limit on the others.
+            seconds_min = FULL_WAIT_LIMIT_SECONDS if overload is self._root.overload else WAIT_LIMIT_SECONDS_MIN
+            overload.record_loss(now, max(seconds_min, waited_seconds * WAIT_SHARE_OF_TIMEOUT))
+
+    def evict(self, now: float, group: str | None = None) -> Ticket[T]:
+        """Remove the oldest rejectable item of the largest source in one group, or in any. There must be one."""
+        node = self._root if group is None else self._root.children[group]
+        while node.children:
+            node = max(node.children.values(), key=lambda child: child.rejectable_count)
+        ticket = next(ticket for ticket in node.tickets if ticket.is_rejectable)
+        if (overload := self._find_overload_state(ticket)) is not None:
+            overload.record_loss(now, FULL_WAIT_LIMIT_SECONDS, LOSSES_PER_EVICTION)
+        self.remove(ticket)
+        return ticket
+
+    def expire(self, now: float) -> list[Ticket[T]]:
+        """Remove the rejectable items that have exceeded the waiting limit of an overloaded source."""
+        self._idle_states = {key: state for key, state in self._idle_states.items() if now < state.recovers_at}
+        expired_tickets = []
+        for ticket in self._root.tickets:
+            overload = self._find_overload_state(ticket) if ticket.is_rejectable else None
+            if overload is not None and ticket.queued_at + overload.wait_limit_seconds < now < overload.recovers_at:
+                overload.recovers_at = now + RECOVERY_SECONDS
+                expired_tickets.append(ticket)
+        for ticket in expired_tickets:
+            self.remove(ticket)
+        return expired_tickets
+
+    def _find_path(self, source: tuple[str, ...]) -> list[_SourceNode[T]]:
+        """Return the root and the existing nodes on the way to a source."""
+        path = [self._root]
+        for key in source:
+            if (child := path[-1].children.get(key)) is None:
+                break
+            path.append(child)
+        return path
+
+    def _find_overload_state(self, ticket: Ticket[T]) -> _OverloadState | None:
+        return next((node.overload for node in reversed(self._find_path(ticket.source)) if node.overload), None)

@@ -1,0 +1,10 @@
+"""The error of a request that was rejected because of overload."""
+
+from strongroom_node.sdk.errors import Unavailable
+
+
+class Overloaded(Unavailable):
+    """A queue rejected a request that has had no effect."""
+
+    retry_after_seconds = 1
+    """The shortest delay that `Retry-After` can express. Clients add their own backoff and jitter."""
