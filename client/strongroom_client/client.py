@@ -10,7 +10,6 @@ from typing import Any, Final, Self
 from strongroom_client.auth.inline import InlineLogin
 from strongroom_client.auth.method import LoginMethod
 from strongroom_client.auth.methods import token
-from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import Clock
 from strongroom_client.environment import get_variable
 from strongroom_client.errors import (
@@ -25,6 +24,7 @@ from strongroom_client.json_text import read_json
 from strongroom_client.lease import Lease, hold_lease
 from strongroom_client.request import encode_json
 from strongroom_client.response import Response, parse_envelope
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.secret import Secret
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings, settings_from_environment
@@ -214,8 +214,8 @@ class Client(Session):
                 log_error("read of a watched secret", error)
                 if isinstance(error, NotFound):
                     return None
-            failures += 1
-            await self.clock.sleep(REQUEST_BACKOFF.compute_delay(failures, self.clock.random()))
+                failures += 1
+                await self.clock.sleep(compute_backoff_delay(failures, error, self.clock.random()))
 
     async def _compare_and_set(self, path: str, api_path: str, data: dict[str, Any], cas: int) -> Secret:
         """Write with `cas`. Repeating the write is safe, because at most one attempt can match the version."""

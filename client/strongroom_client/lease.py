@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, Final
 
-from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.secret import Secret
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import log_error
@@ -102,7 +102,7 @@ async def _keep_valid(
             except ClientError as error:
                 log_error("lease replacement", error)
                 failures += 1
-                await clock.sleep(REQUEST_BACKOFF.compute_delay(failures, clock.random()))
+                await clock.sleep(compute_backoff_delay(failures, error, clock.random()))
 
 
 async def _revoke(session: Session, lease_id: str) -> None:

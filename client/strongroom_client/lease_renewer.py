@@ -3,10 +3,10 @@
 import asyncio
 import enum
 
-from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lifetime import REPLACE_FRACTION_DEFAULT, Lifetime
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import ErrorHandler, log_error
 from strongroom_client.watcher import Watcher
@@ -80,8 +80,7 @@ class LeaseRenewer:
                 if not isinstance(error, RequestFailed) or not error.is_transient:
                     return ReplaceReason.DENIED
                 failures += 1
-                delay = REQUEST_BACKOFF.compute_delay(failures, self._clock.random())
-                retry_at = self._clock.monotonic() + max(delay, error.retry_after_seconds or 0)
+                retry_at = self._clock.monotonic() + compute_backoff_delay(failures, error, self._clock.random())
                 due_at = min(retry_at, self.lifetime.expires_at)
             else:
                 failures = 0

@@ -3,6 +3,8 @@
 import enum
 from typing import Final
 
+from strongroom_client.common.backoff import REQUEST_BACKOFF, Backoff
+from strongroom_client.errors import RequestFailed
 from strongroom_client.response import Response, extract_errors
 
 OUTCOME_HEADER: Final = "X-Strongroom-Outcome"
@@ -12,6 +14,8 @@ DELAY_SECONDS_MIN: Final = 1.0
 DELAY_SECONDS_MAX: Final = 1.5
 RETRY_AFTER_SECONDS_MAX: Final = 3600.0
 """Upper bound on a Retry-After delay; with a longer one, the client would seem to hang."""
+RETRY_AFTER_JITTER_SECONDS_MAX: Final = 30.0
+"""The most that jitter adds to a Retry-After delay; the cap of REQUEST_BACKOFF."""
 
 NOT_INITIALIZED: Final = 501
 
@@ -47,14 +51,35 @@ def is_retryable(response: Response) -> bool:
     return response.status in {412, 429} or (response.status >= 500 and response.status != NOT_INITIALIZED)
 
 
-def compute_retry_delay(attempt: int, response: Response | None = None) -> float:
+def compute_backoff_delay(
+    failures: int, error: Exception | None, random: float, backoff: Backoff = REQUEST_BACKOFF
+) -> float:
+    """Return the delay in seconds after consecutive `failures`: the backoff, or the last error's longer Retry-After."""
+    retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
+    return max(backoff.compute_delay(failures, random), _add_jitter(retry_after or 0.0, random))
+
+
+def compute_overload_delay(failures: int, response: Response, random: float) -> float | None:
+    """Return the delay in seconds after a 503 that has Retry-After and certainly had no effect, or else None."""
+    retry_after = parse_retry_after(response)
+    if response.status != 503 or retry_after is None or classify_response(response) is not Outcome.RETRYABLE:
+        return None
+    return max(REQUEST_BACKOFF.compute_delay(failures, random), _add_jitter(retry_after, random))
+
+
+def _add_jitter(seconds: float, random: float) -> float:
+    """Lengthen a delay to at most its double, so that clients that were rejected together do not return together."""
+    return seconds + min(seconds, RETRY_AFTER_JITTER_SECONDS_MAX) * random
+
+
+def compute_retry_delay(attempt: int, response: Response | None = None, random: float = 0.0) -> float:
     """Return the CLI's delay in seconds before attempt `attempt + 1`.
 
     Like Vault's client, honor the Retry-After header of a 429 or 503. Otherwise back off exponentially from 1 second,
-    capped at 1.5 seconds.
+    capped at 1.5 seconds. `random` is in [0, 1), and adds jitter to Retry-After.
     """
     if response is not None and (seconds := parse_retry_after(response)) is not None:
-        return seconds
+        return _add_jitter(seconds, random)
     return min(DELAY_SECONDS_MIN * (1 << attempt), DELAY_SECONDS_MAX)
 
 

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final, Protocol, Self
 
 from strongroom_client import approval
-from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import Clock, SystemClock
 from strongroom_client.errors import (
     ApprovalRequired,
@@ -22,7 +21,7 @@ from strongroom_client.errors import (
 from strongroom_client.mounts import MountCache
 from strongroom_client.request import APPROVAL_HEADER, Query, Request, encode_json
 from strongroom_client.response import REDIRECTS, Response, extract_errors
-from strongroom_client.retry import Outcome, classify_response, parse_retry_after
+from strongroom_client.retry import Outcome, classify_response, compute_backoff_delay, parse_retry_after
 from strongroom_client.settings import Settings, is_header_value
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream, Transport
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect, is_same_api_request
@@ -200,10 +199,12 @@ class Session:
             except RequestRejected as error:
                 if not error.is_transient:
                     raise
+                delay = max(approval.POLL_INTERVAL_SECONDS, compute_backoff_delay(1, error, self.clock.random()))
             else:
                 if response.data().get("status") != "pending":
                     break
-            await self.clock.sleep(approval.POLL_INTERVAL_SECONDS)
+                delay = approval.POLL_INTERVAL_SECONDS
+            await self.clock.sleep(delay)
 
     async def forward(self, method: str, target: str, headers: HeaderPairs, body: bytes = b"") -> Response:
         """Send a request once, as it is, and return the response whatever its status. Raises ConnectionFailed.
@@ -262,8 +263,7 @@ class Session:
             failures += 1
             if is_outcome_unknown or not may_retry or failures > retries:
                 raise error
-            delay = REQUEST_BACKOFF.compute_delay(failures, self.clock.random())
-            await self.clock.sleep(max(delay, error.retry_after_seconds or 0))
+            await self.clock.sleep(compute_backoff_delay(failures, error, self.clock.random()))
 
     async def _send(self, endpoint: Endpoint, request: Request) -> Response:
         headers = list(request.headers.items())

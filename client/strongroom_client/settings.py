@@ -11,6 +11,7 @@ from strongroom_client.errors import SettingsInvalid
 
 ADDRESS_DEFAULT = "https://127.0.0.1:8200"
 TIMEOUT_SECONDS_DEFAULT = 60.0
+OVERLOAD_RETRIES_DEFAULT = 4
 RESERVED_HEADER_PREFIX = "x-vault-"
 
 
@@ -32,6 +33,8 @@ class Settings(NamedTuple):
     proxy: str = ""
     disable_redirects: bool = False
     headers: tuple[tuple[str, str], ...] = ()
+    overload_retries_max: int = 0
+    """How often the blocking client repeats a request that had no effect and got a 503 with Retry-After."""
 
     def __repr__(self) -> str:
         """Omit the headers, which can hold MFA credentials."""
@@ -60,6 +63,7 @@ def settings_from_environment(environment: Mapping[str, str]) -> Settings:
         proxy=get_variable(environment, "PROXY_ADDR") or get_variable(environment, "HTTP_PROXY"),
         disable_redirects=is_true(environment, "DISABLE_REDIRECTS"),
         headers=tuple(headers),
+        overload_retries_max=0 if get_variable(environment, "MAX_RETRIES") else OVERLOAD_RETRIES_DEFAULT,
     )
 
 

@@ -17,7 +17,7 @@ from strongroom_client.request import (
     encode_json,
 )
 from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, extract_errors
-from strongroom_client.retry import compute_retry_delay, is_retryable
+from strongroom_client.retry import compute_overload_delay, compute_retry_delay, is_retryable
 from strongroom_client.settings import Settings, redact_address
 from strongroom_client.transports.connection_errors import describe_failure
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
@@ -178,7 +178,8 @@ class SyncClient:
         """Send a request, optionally with a file as its body, and return the unread response.
 
         The caller reads the response with `iter_chunks` and closes it. One redirect is followed, with the file rewound;
-        nothing else is retried. `timeout_seconds` replaces the configured timeout if it is longer. Raises ClientError.
+        only a rejection for overload is retried. `timeout_seconds` replaces the configured timeout if it is longer.
+        Raises ClientError.
         """
         request = self.build(method, path, None, query, is_wrapped=False)
         if self.is_dry_run:
@@ -235,7 +236,7 @@ class SyncClient:
             else:
                 if attempt >= self.settings.retries_max or not is_retryable(response):
                     return response
-            self._sleep(compute_retry_delay(attempt, response))
+            self._sleep(compute_retry_delay(attempt, response, _draw_jitter()))
             attempt += 1
 
     def _send(self, request: Request) -> Response:
@@ -259,6 +260,28 @@ class SyncClient:
         return self._connect(request, upload, timeout_seconds, "close")[1]
 
     def _connect(
+        self, request: Request, upload: BinaryIO | None, timeout_seconds: float, connection_option: str
+    ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
+        """Send a request, and repeat it while the server rejects it for overload and the delays fit the timeout."""
+        failures = 0
+        remaining_seconds = self.settings.timeout_seconds
+        while True:
+            connection, response = self._connect_once(request, upload, timeout_seconds, connection_option)
+            if response.status != 503:
+                return connection, response
+            failures += 1
+            head = Response(response.status, dict(response.headers.items()), b"")
+            delay = compute_overload_delay(failures, head, _draw_jitter())
+            if delay is None or delay > remaining_seconds or failures > self.settings.overload_retries_max:
+                return connection, response
+            response.close()
+            connection.close()
+            if upload is not None:
+                upload.seek(0)
+            remaining_seconds -= delay
+            self._sleep(delay)
+
+    def _connect_once(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float, connection_option: str
     ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
         settings = self.settings
@@ -313,6 +336,13 @@ def build_api_error(request: Request, response: Response) -> APIError:
         is_raw=is_raw,
         namespace=request.headers.get("X-Vault-Namespace", ""),
     )
+
+
+def _draw_jitter() -> float:
+    """Return a random number in [0, 1). SystemClock would import asyncio, which slows the CLI's start."""
+    import secrets  # noqa: PLC0415  -- loads hashlib; retries are rare
+
+    return secrets.randbits(53) / (1 << 53)
 
 
 def _upload(

@@ -11,6 +11,7 @@ from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected
 from strongroom_client.lifetime import RENEW_FRACTION, Lifetime
 from strongroom_client.response import Body, ResponseEnvelope
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.session import Session
 
 LOGIN_INTERVAL_SECONDS_MIN: Final = 1.0
@@ -180,8 +181,7 @@ class TokenRenewer:
         return not previous.is_capped(renewed_lifetime)
 
     def _compute_delay(self, backoff: Backoff, failures: int, error: ClientError) -> float:
-        retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
-        return max(backoff.compute_delay(failures, self._clock.random()), retry_after or 0)
+        return compute_backoff_delay(failures, error, self._clock.random(), backoff)
 
 
 def _is_definitive_error(error: ClientError) -> bool:

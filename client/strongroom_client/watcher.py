@@ -10,6 +10,7 @@ from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected, ResponseInvalid
 from strongroom_client.response import Body
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.session import Session, build_error
 from strongroom_client.subscription import Subscription, WatchEntry, WatchState
 from strongroom_client.token_renewer import ErrorHandler, log_error
@@ -228,7 +229,7 @@ class _WatchBatch:
         now = self._clock.monotonic()
         if not isinstance(error, RequestFailed) or error.is_transient:
             self._on_error("watch", error)
-            self._back_off(started_at, error.retry_after_seconds if isinstance(error, RequestFailed) else None)
+            self._back_off(started_at, error)
         elif error.status == 400 and any(entry.is_lease for entry in entries):
             for entry in entries:  # an older node, which watches only paths
                 if entry.is_lease:
@@ -237,11 +238,10 @@ class _WatchBatch:
         else:
             self._pause(math.inf)  # Vault and OpenBao respond with 403 or 404; try again after the next login
 
-    def _back_off(self, started_at: float, retry_after_seconds: float | None = None) -> None:
+    def _back_off(self, started_at: float, error: ClientError | None = None) -> None:
         now = self._clock.monotonic()
         self._failures = 1 if now - started_at >= BACKOFF_RESET_SECONDS else self._failures + 1
-        delay = REQUEST_BACKOFF.compute_delay(self._failures, self._clock.random())
-        self._pause(now + max(delay, retry_after_seconds or 0))
+        self._pause(now + compute_backoff_delay(self._failures, error, self._clock.random()))
 
     def _pause(self, until: float) -> None:
         self._paused_until = until

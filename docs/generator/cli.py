@@ -20,7 +20,8 @@ CLI_VARIABLES = {
     "VAULT_CONFIG_PATH": "The file that sets `token_helper`; `~/.vault` by default. For `server`, a default `-config`.",
     "VAULT_HTTP_PROXY": "The proxy, if `VAULT_PROXY_ADDR` is not set.",
     "VAULT_LOCAL_CONFIG": "Configuration text for `server`, read before the files.",
-    "VAULT_MAX_RETRIES": "The number of retries; 0 by default.",
+    "VAULT_MAX_RETRIES": "The number of retries of any failed request, even a write whose result is unknown, "
+    "as in Vault. If unset, only a 503 that has `Retry-After` and had no effect is retried, up to four times.",
     "VAULT_PROXY_ADDR": "The proxy. It takes precedence over `HTTPS_PROXY` and `HTTP_PROXY`.",
     "VAULT_SECONDARY_TOKEN": "The token that `replication link` sends to the secondary.",
     "VAULT_TOKEN": "The token. It takes precedence over the one that `login` stored.",

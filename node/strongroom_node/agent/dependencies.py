@@ -9,10 +9,10 @@ from typing import Final
 
 import structlog
 
-from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import SLEEP_SECONDS_MAX, wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
+from strongroom_client.retry import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_client.subscription import Subscription
 from strongroom_client.watcher import Watcher
@@ -203,8 +203,7 @@ class DependencyStore:
             _log.error("the rendered secret has expired", secret=str(dependency), expired_at=expired_at)
             entry.expires_at = math.inf
         self._on_failure_change()
-        retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
-        return max(REQUEST_BACKOFF.compute_delay(entry.failures, self._clock.random()), retry_after or 0)
+        return compute_backoff_delay(entry.failures, error, self._clock.random())
 
 
 def _log_retry(action: str, error: ClientError) -> None:

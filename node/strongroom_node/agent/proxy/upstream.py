@@ -7,6 +7,7 @@ from typing import Final
 from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
+from strongroom_client.retry import compute_overload_delay
 from strongroom_client.session import STALE_RETRIES_MAX, STALE_RETRY_SECONDS, Session
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream
 from strongroom_node.agent.config.schema import APIProxyConfig
@@ -14,6 +15,9 @@ from strongroom_node.agent.proxy.messages import INCONSISTENT_HEADER, INDEX_HEAD
 
 RETRIES_MAX: Final = 4
 """The cap on `num_retries`. Four seconds of backoff cover a server restart; more would exceed clients' timeouts."""
+
+OVERLOAD_WAIT_SECONDS_MAX: Final = 10.0
+"""The total time that a request waits for Retry-After: a third of hvac's timeout. Then the client gets the 503."""
 
 
 class Upstream:
@@ -26,12 +30,13 @@ class Upstream:
         """The index of the latest write, for `enforce_consistency`."""
 
     async def send(self, request: ProxyRequest) -> Response:
-        """Return the server's response, whatever its status. A write that was sent is not repeated.
+        """Return the server's response, whatever its status. A write that may have had an effect is not repeated.
 
         Raises ConnectionFailed or ContentInvalid.
         """
         failures = stale_retries = 0
         clock = self._session.clock
+        deadline = clock.monotonic() + OVERLOAD_WAIT_SECONDS_MAX
         while True:
             try:
                 headers = self._build_headers(request)
@@ -41,6 +46,11 @@ class Upstream:
                 if failures > self._retries_max or not error.is_retryable or (error.was_sent and not request.is_read):
                     raise
                 await clock.sleep(REQUEST_BACKOFF.compute_delay(failures, clock.random()))
+                continue
+            delay = compute_overload_delay(failures + 1, response, clock.random())
+            if delay is not None and failures < self._retries_max and clock.monotonic() + delay <= deadline:
+                failures += 1
+                await clock.sleep(delay)
                 continue
             if (
                 response.status != 412

@@ -176,7 +176,7 @@ def _check_capabilities(client: SyncClient, mount: str) -> None:
 
 def _create_load_clients(context: Context, client: SyncClient, request: Body, status: Body) -> list[SyncClient]:
     """Create a client for each address that receives load. Raises ClientError if a `-via` address does not work."""
-    client = client.with_settings(timeout_seconds=REQUEST_TIMEOUT_SECONDS, retries_max=0)
+    client = client.with_settings(timeout_seconds=REQUEST_TIMEOUT_SECONDS, retries_max=0, overload_retries_max=0)
     if addresses := context.flags.get_list("via"):
         clients = [client.with_settings(address=address) for address in addresses]
         for load_client in clients:
