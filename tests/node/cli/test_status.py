@@ -199,3 +199,13 @@ def test_step_down_prints_the_address_of_the_former_active_node(
     vault.add_response("GET", "sys/leader", {**LEADER, "is_self": is_self, **addresses})
     assert strongroom("operator", "step-down").out == f"Success! Stepped down: {expected}\n"
     assert 'path "sys/step-down"' in strongroom("operator", "step-down", "-output-policy").out
+
+
+@pytest.mark.parametrize(("reachable", "is_lost"), [(0, True), (2, True), (3, False)])
+def test_status_reports_a_lost_quorum_and_keeps_its_exit_code(strongroom, vault: FakeVault, reachable, is_lost):
+    vault.add_response("GET", "sys/seal-status", {"sealed": False})
+    vault.add_response("GET", "sys/leader", {"ha_enabled": True, "raft_voters": 4, "raft_reachable_voters": reachable})
+    outcome = strongroom("status")
+    assert (outcome.code, "lost" in outcome.out) == (0, is_lost)
+    assert f"{reachable} of 4 (a quorum needs 3)" in outcome.out
+    assert strongroom("status", "-field=raft_reachable_voters").out == str(reachable)

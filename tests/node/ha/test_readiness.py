@@ -1,6 +1,7 @@
 """The readiness probe fails after a second without a read index, and recovers when reads succeed again."""
 
 import asyncio
+import io
 import time
 
 import pytest
@@ -9,6 +10,8 @@ from support.harness.edge import edge, message
 from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
 from strongroom_node.ha import readiness
 from strongroom_node.ha.readiness import ReadinessProbe
 
@@ -151,3 +154,29 @@ def test_node_without_a_quorum_is_unhealthy_until_a_peer_returns(tmp_path):
         for node in (survivor, others[0]):
             cluster.wait(lambda node=node: cluster.health(node) in {200, 429}, "it is well again")
         assert "serving reads again" in survivor.log
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("is_leader", [True, False])
+def test_status_counts_the_reachable_voters_only_without_a_quorum(tmp_path, is_leader):
+    with running_cluster(tmp_path) as cluster:
+        survivor = cluster.leader() if is_leader else cluster.standbys()[0]
+        sealed, killed = (node for node in cluster if node is not survivor)
+
+        def read_leader():
+            return survivor.request("GET", "sys/leader", token="").body
+
+        cluster.wait(lambda: "raft_voters" not in read_leader(), "a healthy node reports no counts")
+        vault_fields = read_leader().keys()
+        cluster.root(sealed, "PUT", "sys/seal")
+        cluster.kill(killed)
+        cluster.wait(lambda: read_leader().get("raft_reachable_voters") == 1, "only the survivor is counted")
+        added = {name: value for name, value in read_leader().items() if name not in vault_fields}
+        assert added == {"raft_voters": 3, "raft_reachable_voters": 1}
+        output = io.StringIO()
+        environment = {"VAULT_ADDR": survivor.address, "HOME": str(tmp_path)}
+        assert run(["status"], environment, Streams(io.BytesIO(), output, output)) == 0
+        assert "Reachable Voters 1 of 3 (a quorum needs 2) Quorum lost" in " ".join(output.getvalue().split())
+        cluster.wait(lambda: survivor.log.count("peer unreachable") >= 2, "the log names both voters")
+        cluster.start(killed)
+        cluster.wait(lambda: read_leader().keys() == vault_fields, "the counts disappear")

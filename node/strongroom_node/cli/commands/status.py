@@ -52,9 +52,14 @@ LEADER_STATUS_FIELDS: Final = (
     "last_wal",
     "raft_committed_index",
     "raft_applied_index",
+    "raft_voters",
+    "raft_reachable_voters",
     "replication_dr_mode",
 )
-_OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_STATUS_FIELDS}) - {"ha_enabled"}
+_OMITTED_WHEN_EMPTY: Final = frozenset({"cluster_name", "cluster_id", *LEADER_STATUS_FIELDS}) - {
+    "ha_enabled",
+    "raft_reachable_voters",
+}
 
 
 def read_status(context: Context) -> Body:
@@ -123,7 +128,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
         rows.append(("On Hold", "true (no carried credential is changed until sys/takeover/activate)"))
     rows.append(("HA Enabled", format_cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
-        rows += _build_ha_rows(status)
+        rows += _build_ha_rows(status) + _build_quorum_rows(status)
     for key, title in (
         ("raft_committed_index", "Raft Committed Index"),
         ("raft_applied_index", "Raft Applied Index"),
@@ -157,6 +162,18 @@ def _build_ha_rows(status: Body) -> list[tuple[str, str]]:
     rows.append(("Active Node Address", str(status.get("leader_address") or "<none>")))
     if is_performance:
         rows.append(("Performance Standby Node", "true"))
+    return rows
+
+
+def _build_quorum_rows(status: Body) -> list[tuple[str, str]]:
+    voters = status.get("raft_voters")
+    reachable = status.get("raft_reachable_voters")
+    if not isinstance(voters, int) or not isinstance(reachable, int):
+        return []
+    quorum = voters // 2 + 1
+    rows = [("Reachable Voters", f"{reachable} of {voters} (a quorum needs {quorum})")]
+    if reachable < quorum:
+        rows.append(("Quorum", 'lost; "peer unreachable" in this node\'s log names the missing voters'))
     return rows
 
 

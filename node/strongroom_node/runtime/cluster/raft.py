@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.raft.store import RaftStore
@@ -60,6 +60,18 @@ class RaftBackend(RaftCluster):
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
         return "" if self.are_reads_failing else super().get_active_address()
+
+    def get_leader_status(self, active_since: str) -> dict[str, Any]:
+        """Return the body of `sys/leader`. A member that cannot serve requests adds how many voters it can reach.
+
+        The route needs no token, and none can be verified without a quorum, so only the log names the voters.
+        """
+        status = super().get_leader_status(active_since)
+        voters = self.log.members.voters.keys()
+        if voters and not self.is_removed and (self.are_reads_failing or not self.log.leader):
+            reachable = voters & {self.node_id, *self.log.core.configuration.connected}
+            status |= {"raft_voters": len(voters), "raft_reachable_voters": len(reachable)}
+        return status
 
     def list_standbys(self) -> Standbys:
         """List the other voters. A failover needs enough of them to form a quorum without this node."""
