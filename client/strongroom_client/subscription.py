@@ -43,6 +43,8 @@ class WatchEntry:
     """The monotonic time until which watch requests omit this entry."""
     denials: int = 0
     subscriptions: list["Subscription"] = field(default_factory=list)
+    closed_at: float = -math.inf
+    """The monotonic time at which `is_open` last became false."""
 
     def notify(self) -> None:
         """Tell every subscription to read the path again, or that the lease was revoked."""
@@ -101,6 +103,11 @@ class Subscription:
     def is_open(self) -> bool:
         """Whether the server is waiting for a change right now. A cache may serve the path only while this is true."""
         return self._entry.is_open
+
+    @property
+    def last_open_at(self) -> float:
+        """The latest monotonic time at which `is_open` was true."""
+        return self._clock.monotonic() if self._entry.is_open else self._entry.closed_at
 
     @property
     def index(self) -> int | None:

@@ -191,6 +191,8 @@ class _WatchBatch:
                 response = await stream.read()
         finally:
             for entry in entries:
+                if entry.is_open:
+                    entry.closed_at = self._clock.monotonic()
                 entry.is_open = False
         response = response._replace(body=first_chunk + response.body)
         if response.status >= 300:

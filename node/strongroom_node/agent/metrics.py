@@ -1,4 +1,4 @@
-"""The metrics of the agent and the proxy. Only `auth*`, `proxy.*` and `cache.*` also exist in Vault."""
+"""The metrics of the agent and the proxy. Only `auth*`, `proxy.*`, `cache.hit` and `cache.miss` also exist in Vault."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -19,6 +19,7 @@ COUNTERS: Final[Mapping[str, str]] = {
     "proxy.client_error": "Proxied requests to which the server responded with an error.",
     "proxy.error": "Proxied requests that got no response from the server.",
     "cache.hit": "Successful requests that were served from the cache.",
+    "cache.stale": "Requests that got a stale secret because the server could not respond.",
     "cache.miss": "Successful requests that were forwarded to the server.",
 }
 GAUGES: Final[Mapping[str, str]] = {

@@ -65,9 +65,9 @@ class ProxyClient:
         body = {"role_id": app.read("role-id"), "secret_id": app.read("secret-id")}
         return await self.call("PUT", f"auth/{app.name}/login", body, **headers)
 
-    async def get_until(self, path: str, condition: Any, token: str = "") -> Response:
+    async def get_until(self, path: str, condition: Any, token: str = "", **headers: str) -> Response:
         async with asyncio.timeout(WAIT_SECONDS_MAX):
-            while not condition(response := await self.get(path, token)):
+            while not condition(response := await self.get(path, token, **headers)):
                 await asyncio.sleep(POLL_SECONDS)
         return response
 

@@ -280,14 +280,16 @@ class CacheConfig:
     when_inconsistent: str = setting(values.read_string, "")
     """Deprecated: set `fail`, `retry` or `forward` in `api_proxy`."""
     cache_static_secrets: bool = setting(values.read_boolean, default=False)
-    """Cache KV secrets. A cached secret is served only while the server watches it for changes."""
+    """Cache KV secrets. By default, a cached secret is served only while the server watches it for changes."""
     disable_caching_dynamic_secrets: bool = setting(values.read_boolean, default=False)
     """Do not cache logins and leases."""
     static_secret_token_capability_refresh_interval: float = setting(values.read_duration, 300.0)
-    """The maximum age of a cached KV secret."""
+    """The maximum age of a cached KV secret while the server responds."""
     static_secret_token_capability_refresh_behavior: str = setting(values.read_string, "optimistic")
-    """`optimistic` or `pessimistic`. The setting has no effect, because a cached KV secret is never served while the
-    server is unreachable."""
+    """`optimistic` or `pessimistic`. The setting has no effect; use `static_secret_stale_if_error`."""
+    static_secret_stale_if_error: float = setting(values.read_duration, 0.0)
+    """How long a cached KV secret is still served while the server cannot respond, but never after its token's expiry.
+    The proxy cannot learn of a revocation during that time."""
     persist: PersistConfig | None = None
 
 

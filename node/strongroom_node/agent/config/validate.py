@@ -38,6 +38,12 @@ def _list_proxy_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
         )
     if config.cache and config.cache.cache_static_secrets:
         yield not config.auto_auth, "cache", "cache_static_secrets requires an auto_auth block"
+    elif config.cache:
+        yield (
+            config.cache.static_secret_stale_if_error,
+            "cache",
+            "static_secret_stale_if_error requires cache_static_secrets",
+        )
 
 
 def _list_auth_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:

@@ -18,7 +18,13 @@ from strongroom_node.agent.config.schema import APIProxyConfig
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.proxy.cache import ResponseCache
 from strongroom_node.agent.proxy.eviction import Eviction
-from strongroom_node.agent.proxy.messages import NAMESPACE_HEADER, ProxyRequest, build_error_response, set_headers
+from strongroom_node.agent.proxy.messages import (
+    NAMESPACE_HEADER,
+    ProxyRequest,
+    build_error_response,
+    is_stale,
+    set_headers,
+)
 from strongroom_node.agent.proxy.redaction import echoes_token, redact_tokens
 from strongroom_node.agent.proxy.upstream import Upstream
 from strongroom_node.agent.runtime import Runtime
@@ -74,6 +80,9 @@ class APIProxy:
             return response
         self._metrics.increment("proxy.success")
         if not isinstance(response, Response):
+            return response
+        if is_stale(response):
+            self._metrics.increment("cache.stale")
             return response
         is_hit = self._cache is not None and response.get_header("X-Cache") == "HIT"
         self._metrics.increment("cache.hit" if is_hit else "cache.miss")

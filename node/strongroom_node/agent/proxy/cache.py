@@ -6,9 +6,10 @@ from functools import partial
 
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
+from strongroom_client.retry import Outcome, classify_response
 from strongroom_node.agent.proxy.eviction import Eviction, find_revocation
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
-from strongroom_node.agent.proxy.messages import ProxyRequest, set_headers
+from strongroom_node.agent.proxy.messages import ProxyRequest, is_stale, set_headers
 from strongroom_node.agent.proxy.static_cache import StaticSecretCache
 
 Send = Callable[[ProxyRequest], Awaitable[Response]]
@@ -71,15 +72,17 @@ class ResponseCache:
             response = await send(request)
         except ConnectionFailed as error:
             if error.was_sent:
-                self._invalidate(request)
+                self._invalidate(request, may_have_written=True)
             raise
         if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
-            self._invalidate(request)
+            self._invalidate(request, may_have_written=classify_response(response) is not Outcome.RETRYABLE)
+        if is_stale(response):
+            return response
         # An upstream proxy may report a hit, but the request missed this proxy's cache.
         return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
 
-    def _invalidate(self, request: ProxyRequest) -> None:
+    def _invalidate(self, request: ProxyRequest, *, may_have_written: bool) -> None:
         if (revocation := find_revocation(request)) is not None:
             self.evict(revocation)
-        if self._static_secrets is not None and not request.is_read:
+        if self._static_secrets is not None and may_have_written and not request.is_read:
             self._static_secrets.invalidate_after_write(request)

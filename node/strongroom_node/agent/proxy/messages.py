@@ -138,6 +138,11 @@ def add_cache_hit_headers(response: Response, age_seconds: float) -> Response:
     return set_headers(response._replace(header_pairs=tuple(pairs)), headers)
 
 
+def is_stale(response: Response) -> bool:
+    """Return whether this proxy or an upstream one served a response without the server's confirmation."""
+    return response.get_header("X-Cache") == "STALE"
+
+
 def normalize_namespace(namespace: str) -> str:
     """Remove empty path segments as the server does, and return "" for the root namespace.
 

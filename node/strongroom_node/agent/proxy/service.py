@@ -17,6 +17,7 @@ from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.jobs import JobGroup
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
 from strongroom_node.agent.proxy.listener import Listener
+from strongroom_node.agent.proxy.outage import OutagePolicy
 from strongroom_node.agent.proxy.routes import Router
 from strongroom_node.agent.proxy.static_cache import StaticSecretCache
 from strongroom_node.agent.proxy.watchers import TokenWatchers
@@ -63,7 +64,14 @@ class ProxyService:
                 auth.renewer.subscribe(lambda: leases.set_auto_auth_token(auth.renewer.token))
         if config.cache_static_secrets:
             age_seconds_max = config.static_secret_token_capability_refresh_interval
-            self._static_secrets = StaticSecretCache(session, watchers, age_seconds_max)
+            stale_seconds = config.static_secret_stale_if_error
+            if not stale_seconds:
+                _log.info(
+                    "cached secrets are not served during an outage, unlike in Vault Proxy",
+                    hint="set static_secret_stale_if_error to serve them",
+                )
+            outage_policy = OutagePolicy(session, self._jobs, stale_seconds) if stale_seconds else None
+            self._static_secrets = StaticSecretCache(session, watchers, age_seconds_max, outage_policy)
         cache = ResponseCache(self._leases, self._static_secrets)
         watchers.on_invalid_token = lambda token: cache.evict(Eviction("token", token))
         return cache

@@ -5,15 +5,17 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
-from strongroom_client.errors import ResponseInvalid
+from strongroom_client.errors import ConnectionFailed, ResponseInvalid
 from strongroom_client.response import Response
 from strongroom_client.session import Session
 from strongroom_client.subscription import Subscription
 from strongroom_node.agent.proxy.eviction import Eviction
-from strongroom_node.agent.proxy.messages import ProxyRequest, add_cache_hit_headers
+from strongroom_node.agent.proxy.messages import ProxyRequest, add_cache_hit_headers, is_stale, set_headers
+from strongroom_node.agent.proxy.outage import OutagePolicy, is_outage
 from strongroom_node.agent.proxy.watchers import TokenWatchers
 
 ENTRIES_MAX: Final = 1024
@@ -22,6 +24,12 @@ ENTRIES_MAX: Final = 1024
 BYTES_MAX: Final = 16 << 20
 WATCH_START_TIMEOUT_SECONDS: Final = 2.0
 """How long the first read of a secret waits for the watch, before it returns without caching."""
+
+STALE_TIMEOUT_SECONDS: Final = 2.0
+"""How long a read waits for the server if a stale response is available. That is enough for an election."""
+
+_TRANSIENT_STATUSES: Final = frozenset({408, 412, 429, 500})
+"""Errors that are no outage, and say nothing about the secret or the token's access."""
 
 _HEADERS_OMITTED_FROM_KEY: Final = frozenset(
     {"accept", "accept-encoding", "content-type", "user-agent", "x-vault-request"}
@@ -71,9 +79,17 @@ class StaticSecretCache:
     """Caches KV secrets by token, namespace and path.
 
     `age_seconds_max` limits how long an entry is served after a permission expires, which a watch cannot detect.
+    Without an `outage_policy`, no stale response is served.
     """
 
-    def __init__(self, session: Session, watchers: TokenWatchers, age_seconds_max: float) -> None:
+    def __init__(
+        self,
+        session: Session,
+        watchers: TokenWatchers,
+        age_seconds_max: float,
+        outage_policy: OutagePolicy | None = None,
+    ) -> None:
+        self._outage_policy = outage_policy
         self._clock, self._watchers, self._age_seconds_max = session.clock, watchers, age_seconds_max
         self._entries: dict[_EntryKey, _Entry] = {}
         """The entries, least recently used first."""
@@ -110,18 +126,59 @@ class StaticSecretCache:
                     await entry.changed.wait()
             if not entry.subscription.index:
                 return response
+        refresh = partial(self._refresh, entry, request, forward)
+        if self._lookup_stale(entry_key, request) is None:
+            return await refresh()
+        # Every read tries the server first, so that a denial takes effect as soon as the outage ends.
+        with suppress(ConnectionFailed, TimeoutError):
+            async with asyncio.timeout(STALE_TIMEOUT_SECONDS):
+                response = await refresh()
+            if not is_outage(response):
+                return response
+        return self._lookup_stale(entry_key, request) or await refresh()  # the entry may have expired meanwhile
+
+    def _lookup_stale(self, entry_key: _EntryKey, request: ProxyRequest) -> Response | None:
+        entry = self._entries.get(entry_key)
+        if self._outage_policy is None or entry is None or entry.response is None:
+            return None
+        if entry.request_key != request.compute_cache_key(_HEADERS_OMITTED_FROM_KEY):
+            return None
+        confirmed_at = max(entry.fetched_at, entry.subscription.last_open_at)
+        fresh_until = min(confirmed_at, entry.fetched_at + self._age_seconds_max)
+        if not self._outage_policy.may_serve(request.token, fresh_until):
+            return None
+        response = add_cache_hit_headers(entry.response, self._clock.monotonic() - entry.fetched_at)
+        return set_headers(response, {"X-Cache": "STALE"})
+
+    async def _refresh(
+        self, entry: _Entry, request: ProxyRequest, forward: Callable[[], Awaitable[Response]]
+    ) -> Response:
         # A watch index of 0 means that the secret does not exist, and then nothing is cached. If the secret were
         # created, read and deleted between two comparisons of the index, the watch would report no change.
         is_watched, generation, started_at = bool(entry.subscription.index), entry.generation, self._clock.monotonic()
         response = await forward()
+        if is_outage(response) or response.status in _TRANSIENT_STATUSES:
+            return response
+        if response.status >= 400:
+            if response.status != 404 and entry.response is not None:
+                self._invalidate_unwatched(request.token)
+            entry.invalidate()
         entry.fetched_at, entry.response = started_at, None
         if is_watched and entry.generation == generation and _is_static_secret(response):
             entry.response, entry.request_key = response, request.compute_cache_key(_HEADERS_OMITTED_FROM_KEY)
             self._enforce_limits()
         return response
 
+    def _invalidate_unwatched(self, token: str) -> None:
+        """Invalidate the entries of a token that has lost some access, unless an open watch confirms them."""
+        for entry_key, entry in self._entries.items():
+            if entry_key.token == token and not entry.subscription.is_open:
+                entry.invalidate()
+
     def invalidate_after_write(self, request: ProxyRequest) -> None:
         """Invalidate the entries that a write may have changed, so that a client always reads its own writes."""
+        if self._outage_policy is not None and "/auth/token/renew" in request.path:
+            self._outage_policy.refresh_token(str(request.parse_body().get("token") or request.token))
         affects_all = _ACCESS_CHANGING_PATHS.search(request.path) is not None
         written_prefix = _build_mount_prefix(request.namespace, request.api_path)
         for entry_key, entry in self._entries.items():
@@ -139,7 +196,8 @@ class StaticSecretCache:
 
     def evict_unused(self) -> None:
         """Close the watches of secrets that have not been read again since their response became too old."""
-        cutoff = self._clock.monotonic() - 2 * self._age_seconds_max
+        stale_seconds = 0.0 if self._outage_policy is None else self._outage_policy.stale_seconds_max
+        cutoff = self._clock.monotonic() - 2 * self._age_seconds_max - stale_seconds
         for entry_key in [entry_key for entry_key, entry in self._entries.items() if entry.fetched_at < cutoff]:
             self._remove(entry_key)
 
@@ -159,6 +217,8 @@ class StaticSecretCache:
         entry = self._entries[entry_key] = _Entry(fetched_at=self._clock.monotonic())
         watcher = entry.cleanup.enter_context(self._watchers.acquire(token, namespace))
         entry.subscription = entry.cleanup.enter_context(watcher.watch_path(path, on_change=entry.handle_change))
+        if self._outage_policy is not None:
+            self._outage_policy.track_token(token, namespace)
         self._enforce_limits()
         return entry
 
@@ -173,6 +233,8 @@ class StaticSecretCache:
         entry = self._entries.pop(entry_key)
         entry.handle_change()
         entry.cleanup.close()
+        if self._outage_policy is not None and all(other.token != entry_key.token for other in self._entries):
+            self._outage_policy.release_token(entry_key.token)
 
 
 def _build_mount_prefix(namespace: str, path: str) -> str:
@@ -183,7 +245,7 @@ def _build_mount_prefix(namespace: str, path: str) -> str:
 def _is_static_secret(response: Response) -> bool:
     """Return whether a response is from a KV engine, and changes only with a write."""
     try:
-        envelope = response.envelope() if response.status == 200 else None
+        envelope = response.envelope() if response.status == 200 and not is_stale(response) else None
     except ResponseInvalid:
         return False
     if envelope is None or envelope.mount_type not in ("kv", "generic") or envelope.lease_id or envelope.wrap_info:

@@ -1,0 +1,96 @@
+"""`static_secret_stale_if_error`: what counts as an outage, and until when a token may get a stale secret."""
+
+import asyncio
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import structlog
+
+from strongroom_client.common.clock import wait_for_event
+from strongroom_client.errors import ClientError, RequestFailed
+from strongroom_client.response import Response
+from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.session import Session
+from strongroom_node.agent.errors import describe_error
+from strongroom_node.agent.proxy.jobs import JobGroup
+from strongroom_node.agent.proxy.messages import NAMESPACE_HEADER
+
+LOOKUP_INTERVAL_SECONDS_MIN: Final = 1.0
+LOOKUP_INTERVAL_SECONDS_MAX: Final = 300.0
+"""The default interval of Vault Proxy's capability checks, so that the audit log grows no faster than with those."""
+
+_NAMESPACE_LOCKED: Final = b"namespace has been locked"
+
+_log: Final = structlog.get_logger("agent.cache")
+
+
+def is_outage(response: Response) -> bool:
+    """Return whether the server or its load balancer cannot serve requests. A namespace lock's 503 is a denial."""
+    return response.status in {502, 503, 504} and _NAMESPACE_LOCKED not in response.body
+
+
+@dataclass(slots=True)
+class _TrackedToken:
+    cancel: Callable[[], None] = field(init=False)
+    expires_at: float = -math.inf
+    renewed: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+class OutagePolicy:
+    """Limits stale responses to `stale_seconds_max` and to the expiry of their token, which it looks up in advance."""
+
+    def __init__(self, session: Session, jobs: JobGroup, stale_seconds_max: float) -> None:
+        self.stale_seconds_max = stale_seconds_max
+        self._session = session
+        self._clock = session.clock
+        self._jobs = jobs
+        self._tokens: dict[str, _TrackedToken] = {}
+
+    def may_serve(self, token: str, fresh_until: float) -> bool:
+        """Return whether a tracked token may get a secret that was fresh until a monotonic time."""
+        return self._clock.monotonic() < min(fresh_until + self.stale_seconds_max, self._tokens[token].expires_at)
+
+    def track_token(self, token: str, namespace: str) -> None:
+        """Keep a token's expiry current until `release_token`."""
+        if token not in self._tokens:
+            tracked = self._tokens[token] = _TrackedToken()
+            tracked.cancel = self._jobs.start(partial(self._follow_expiry, token, namespace, tracked))
+
+    def release_token(self, token: str) -> None:
+        """Stop looking a token up."""
+        self._tokens.pop(token).cancel()
+
+    def refresh_token(self, token: str) -> None:
+        """Look a token up again if it is tracked. A renewal can also shorten a TTL."""
+        if (tracked := self._tokens.get(token)) is not None:
+            tracked.renewed.set()
+
+    async def _follow_expiry(self, token: str, namespace: str, tracked: _TrackedToken) -> None:
+        failures = 0
+        while True:
+            tracked.renewed.clear()
+            started_at = self._clock.monotonic()
+            try:
+                response = await self._session.request(
+                    "GET", "auth/token/lookup-self", token=token, headers={NAMESPACE_HEADER: namespace}, retries=0
+                )
+                details = response.data()
+            except ClientError as error:
+                failures += 1
+                delay = compute_backoff_delay(failures, error, self._clock.random())
+                if not (isinstance(error, RequestFailed) and error.is_transient):
+                    _log.warning("token gets no stale secrets, because its lookup failed", error=describe_error(error))
+                    tracked.expires_at = -math.inf
+                    delay = LOOKUP_INTERVAL_SECONDS_MAX
+            else:
+                ttl = details.get("ttl")
+                if details.get("num_uses") or not isinstance(ttl, int):  # only the server can count uses
+                    return
+                failures = 0
+                ttl_seconds = ttl if details.get("expire_time") else math.inf
+                tracked.expires_at = started_at + ttl_seconds - 1  # the server rounds the TTL
+                delay = min(max(ttl_seconds / 4, LOOKUP_INTERVAL_SECONDS_MIN), LOOKUP_INTERVAL_SECONDS_MAX)
+            await wait_for_event(self._clock, tracked.renewed, delay)
