@@ -24,7 +24,7 @@ from strongroom_client.json_text import read_json
 from strongroom_client.lease import Lease, hold_lease
 from strongroom_client.request import encode_json
 from strongroom_client.response import Response, parse_envelope
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.secret import Secret
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings, settings_from_environment

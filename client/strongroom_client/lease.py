@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.secret import Secret
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import log_error

@@ -6,7 +6,7 @@ import enum
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lifetime import REPLACE_FRACTION_DEFAULT, Lifetime
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import ErrorHandler, log_error
 from strongroom_client.watcher import Watcher

@@ -3,8 +3,6 @@
 import enum
 from typing import Final
 
-from strongroom_client.common.backoff import REQUEST_BACKOFF, Backoff
-from strongroom_client.errors import RequestFailed
 from strongroom_client.response import Response, extract_errors
 
 OUTCOME_HEADER: Final = "X-Strongroom-Outcome"
@@ -51,23 +49,7 @@ def is_retryable(response: Response) -> bool:
     return response.status in {412, 429} or (response.status >= 500 and response.status != NOT_INITIALIZED)
 
 
-def compute_backoff_delay(
-    failures: int, error: Exception | None, random: float, backoff: Backoff = REQUEST_BACKOFF
-) -> float:
-    """Return the delay in seconds after consecutive `failures`: the backoff, or the last error's longer Retry-After."""
-    retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
-    return max(backoff.compute_delay(failures, random), _add_jitter(retry_after or 0.0, random))
-
-
-def compute_overload_delay(failures: int, response: Response, random: float) -> float | None:
-    """Return the delay in seconds after a 503 that has Retry-After and certainly had no effect, or else None."""
-    retry_after = parse_retry_after(response)
-    if response.status != 503 or retry_after is None or classify_response(response) is not Outcome.RETRYABLE:
-        return None
-    return max(REQUEST_BACKOFF.compute_delay(failures, random), _add_jitter(retry_after, random))
-
-
-def _add_jitter(seconds: float, random: float) -> float:
+def add_jitter(seconds: float, random: float) -> float:
     """Lengthen a delay to at most its double, so that clients that were rejected together do not return together."""
     return seconds + min(seconds, RETRY_AFTER_JITTER_SECONDS_MAX) * random
 
@@ -79,7 +61,7 @@ def compute_retry_delay(attempt: int, response: Response | None = None, random: 
     capped at 1.5 seconds. `random` is in [0, 1), and adds jitter to Retry-After.
     """
     if response is not None and (seconds := parse_retry_after(response)) is not None:
-        return _add_jitter(seconds, random)
+        return add_jitter(seconds, random)
     return min(DELAY_SECONDS_MIN * (1 << attempt), DELAY_SECONDS_MAX)
 
 

@@ -21,7 +21,8 @@ from strongroom_client.errors import (
 from strongroom_client.mounts import MountCache
 from strongroom_client.request import APPROVAL_HEADER, Query, Request, encode_json
 from strongroom_client.response import REDIRECTS, Response, extract_errors
-from strongroom_client.retry import Outcome, classify_response, compute_backoff_delay, parse_retry_after
+from strongroom_client.retry import Outcome, classify_response, parse_retry_after
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.settings import Settings, is_header_value
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream, Transport
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect, is_same_api_request

@@ -17,7 +17,7 @@ from strongroom_client.request import (
     encode_json,
 )
 from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, extract_errors
-from strongroom_client.retry import compute_overload_delay, compute_retry_delay, is_retryable
+from strongroom_client.retry import compute_retry_delay, is_retryable
 from strongroom_client.settings import Settings, redact_address
 from strongroom_client.transports.connection_errors import describe_failure
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
@@ -269,6 +269,8 @@ class SyncClient:
             connection, response = self._connect_once(request, upload, timeout_seconds, connection_option)
             if response.status != 503:
                 return connection, response
+            from strongroom_client.retry_delays import compute_overload_delay  # noqa: PLC0415  -- slows the start
+
             failures += 1
             head = Response(response.status, dict(response.headers.items()), b"")
             delay = compute_overload_delay(failures, head, _draw_jitter())

@@ -11,7 +11,7 @@ from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected
 from strongroom_client.lifetime import RENEW_FRACTION, Lifetime
 from strongroom_client.response import Body, ResponseEnvelope
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 
 LOGIN_INTERVAL_SECONDS_MIN: Final = 1.0

@@ -10,7 +10,7 @@ from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed, RequestRejected, ResponseInvalid
 from strongroom_client.response import Body
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session, build_error
 from strongroom_client.subscription import Subscription, WatchEntry, WatchState
 from strongroom_client.token_renewer import ErrorHandler, log_error

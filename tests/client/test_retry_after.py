@@ -8,7 +8,7 @@ from support.harness.clocks import InstantClock
 
 from strongroom_client.errors import APIError, OutcomeUnknown, RequestRejected
 from strongroom_client.lease_renewer import LeaseRenewer
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_client.settings import Settings, settings_from_environment
 from strongroom_client.sync_client import SyncClient

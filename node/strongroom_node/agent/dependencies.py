@@ -12,7 +12,7 @@ import structlog
 from strongroom_client.common.clock import SLEEP_SECONDS_MAX, wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.lease_renewer import LeaseRenewer
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_client.subscription import Subscription
 from strongroom_client.watcher import Watcher

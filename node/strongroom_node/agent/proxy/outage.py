@@ -12,7 +12,7 @@ import structlog
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
 from strongroom_client.response import Response
-from strongroom_client.retry import compute_backoff_delay
+from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_node.agent.errors import describe_error
 from strongroom_node.agent.proxy.jobs import JobGroup

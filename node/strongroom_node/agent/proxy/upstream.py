@@ -7,7 +7,7 @@ from typing import Final
 from strongroom_client.common.backoff import REQUEST_BACKOFF
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
-from strongroom_client.retry import compute_overload_delay
+from strongroom_client.retry_delays import compute_overload_delay
 from strongroom_client.session import STALE_RETRIES_MAX, STALE_RETRY_SECONDS, Session
 from strongroom_client.transports.async_transport import HeaderPairs, ResponseStream
 from strongroom_node.agent.config.schema import APIProxyConfig

@@ -1,0 +1,22 @@
+"""Delays that combine exponential backoff with the server's Retry-After. No I/O."""
+
+from strongroom_client.common.backoff import REQUEST_BACKOFF, Backoff
+from strongroom_client.errors import RequestFailed
+from strongroom_client.response import Response
+from strongroom_client.retry import Outcome, add_jitter, classify_response, parse_retry_after
+
+
+def compute_backoff_delay(
+    failures: int, error: Exception | None, random: float, backoff: Backoff = REQUEST_BACKOFF
+) -> float:
+    """Return the delay in seconds after consecutive `failures`: the backoff, or the last error's longer Retry-After."""
+    retry_after = error.retry_after_seconds if isinstance(error, RequestFailed) else None
+    return max(backoff.compute_delay(failures, random), add_jitter(retry_after or 0.0, random))
+
+
+def compute_overload_delay(failures: int, response: Response, random: float) -> float | None:
+    """Return the delay in seconds after a 503 that has Retry-After and certainly had no effect, or else None."""
+    retry_after = parse_retry_after(response)
+    if response.status != 503 or retry_after is None or classify_response(response) is not Outcome.RETRYABLE:
+        return None
+    return max(REQUEST_BACKOFF.compute_delay(failures, random), add_jitter(retry_after, random))
