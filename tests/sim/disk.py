@@ -133,7 +133,7 @@ class SimDisk:
 class SimMachine:
     """A state machine of registers. `checkpoint` survives a power cut; the rest survives only a process crash."""
 
-    def __init__(self, on_apply: Any) -> None:
+    def __init__(self, on_apply: Any, chunk_bytes_max: int) -> None:
         self.on_apply = on_apply
         self.applied_index = self.applied_term = 0
         self.registers: dict[str, tuple[int, int]] = {}  # name -> (value, index of the write)
@@ -144,6 +144,7 @@ class SimMachine:
         self.disk: SimDisk
         self.stages = SimStages(self)
         self.store_generation = 0
+        self.chunk_bytes_max = chunk_bytes_max
 
     def members(self) -> bytes | None:
         return self.config
@@ -185,18 +186,19 @@ class SimMachine:
         self.registers = {name: (value, index) for name, (value, index) in registers.items()}
 
     def open_snapshot(self) -> "Reader":
-        return Reader(self.applied_index, self.applied_term, self.image())
+        return Reader(self.applied_index, self.applied_term, self.image(), self.chunk_bytes_max)
 
     def begin_snapshot(self, index: int, term: int) -> "Writer":
         return Writer(self, index, term)
 
 
 class Reader:
-    def __init__(self, index: int, term: int, data: bytes) -> None:
+    def __init__(self, index: int, term: int, data: bytes, chunk_bytes_max: int) -> None:
         self.index, self.term, self._data = index, term, data
+        self._chunk_bytes_max = chunk_bytes_max
 
     def read(self, offset: int, size: int) -> tuple[bytes, bool]:
-        size = 40  # so that even small states are sent in several chunks
+        size = min(size, self._chunk_bytes_max)
         return self._data[offset : offset + size], offset + size >= len(self._data)
 
     def close(self) -> None:
@@ -249,7 +251,7 @@ class SimStages:
         return StagedSnapshotWriter(self._machine, stage)
 
     def open(self, stage: bytes) -> Reader:
-        return Reader(0, 0, self._machine.disk.stages[stage])
+        return Reader(0, 0, self._machine.disk.stages[stage], self._machine.chunk_bytes_max)
 
     def delete_except(self, stages: set[bytes]) -> None:
         disk = self._machine.disk

@@ -6,12 +6,15 @@ are checked during the run, and the guarantees to clients after it.
 
 import heapq
 import random
+from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import msgpack
 import structlog
+from sim.connection import LinkShape, SimConnection
 from sim.disk import SimDisk, SimMachine
 from sim.history import History, Operation, Violation
 from sim.replacement import Replacement
@@ -76,6 +79,8 @@ class Plan:
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
     bad_disk_every: float = 1e9  # mean seconds until a disk hangs or becomes slow, for longer than its deadline
+    link: LinkShape | None = None  # ordered connections, in place of the drops, duplicates and delays above
+    chunk_bytes_max: int = 40  # so that even small states are sent in several chunks
     skips_iterations: bool = False  # whether nodes skip the iterations around a sync, as the asyncio driver does
     syncobj_fixes: SyncObjFixes = field(default_factory=SyncObjFixes)
 
@@ -105,6 +110,9 @@ def plan_for(seed: int) -> Plan:
         **rng.choice([{}, {}, {"sync_loss": 0.5}, {"empty_every": 0.5}]),
         stall_every=rng.choice([0.4, 1.5, NEVER]),
     )
+    if seed % 8 == 5:  # records are so short that most entries and chunks arrive in parts
+        shape = LinkShape(rng.choice([4000, 20_000]), rng.choice([0.002, 0.07]), loss=plan.drop, record_bytes=16)
+        return replace(plan, link=shape)
     return add_bad_disks(plan) if seed % 40 == 39 else plan
 
 
@@ -158,7 +166,7 @@ class SimNode:
     def _reset_storage(self) -> None:
         world = self.world
         self.disk = SimDisk(self.crash_point, self._has_room)
-        self.machine = SimMachine(self._applied)
+        self.machine = SimMachine(self._applied, world.plan.chunk_bytes_max)
         self.machine.disk = self.disk
         self.machine.finish_later = lambda work: self.later(world.rng.uniform(0, 0.02), work)
         self.machine.fails = lambda: world.is_hostile and world.rng.random() < world.plan.stage_fails
@@ -418,6 +426,9 @@ class World:
         self._committed: tuple[int, int] = (0, 0)  # index, term
         self._configurations: list[Members] = [Members()]
         self._cut: set[frozenset[str] | tuple[str, str]] = set()
+        self.link_shapes: dict[str, LinkShape] = {}  # replaces the plan's link towards a node
+        self.bytes_sent: Counter[str] = Counter()  # over ordered connections, by receiver
+        self._connections: dict[tuple[str, str, int, int], SimConnection] = defaultdict(SimConnection)
         self._value = 0
         raft_clock.source = lambda: self.clock
         names = [f"n{number}" for number in range(self.plan.nodes)]
@@ -459,7 +470,28 @@ class World:
     def post(self, source: str, target: str, message: wire.Message) -> None:
         body = wire.encode(message)
         rng = self._report_rng if isinstance(message, wire.DiskHealthReport) else self.rng
-        self._transmit(source, target, lambda core: self._receive(core, source, wire.decode(body)), rng)
+        shape = self.link_shapes.get(target, self.plan.link)
+        if shape is None:
+            self._transmit(source, target, lambda core: self._receive(core, source, wire.decode(body)), rng)
+        elif target in self.nodes and self.is_linked(source, target):
+            self._stream(self.nodes[source], self.nodes[target], body, shape, rng)
+
+    def _stream(self, source: SimNode, target: SimNode, body: bytes, shape: LinkShape, rng: random.Random) -> None:
+        """Send a message over an ordered connection, which is reset when either node crashes."""
+        lives = (source.life, target.life)
+
+        def handle(received_bytes: int, core: RaftCore) -> None:
+            if lives != (source.life, target.life):
+                return
+            if received_bytes == len(body):
+                self._receive(core, source.name, wire.decode(body))
+            elif (term := wire.peek_leader_term(body[: min(received_bytes, wire.HEAD_BYTES)])) is not None:
+                core.on_partial_message(source.name, term)
+
+        self.bytes_sent[target.name] += len(body)
+        connection = self._connections[source.name, target.name, *lives]
+        for delay, received_bytes in connection.transmit(len(body), shape, self.clock, rng):
+            self.at(delay, partial(self._deliver, source.name, target.name, partial(handle, received_bytes)))
 
     def post_notice(self, source: str, target: str, term: int) -> None:
         self._transmit(source, target, lambda core: core.stalls.on_notice(source, term), self.rng)

@@ -415,6 +415,15 @@ class RaftCore:
                 self._dispatch_message(peer, message)
                 self.wake()
 
+    def on_partial_message(self, peer: str, term: int) -> None:
+        """Handle more bytes of an incomplete message that `peer` sent as the leader of `term`."""
+        if self.failure is None:
+            with self._fail_stop:
+                self._on_leader_data(peer, term)
+
+    def _on_leader_data(self, peer: str, term: int) -> None:
+        self.follower_replication.on_leader_data(peer, term, self.catchup.disk_status)
+
     def _is_from_lost_node(self, peer: str, message: wire.Message) -> bool:
         """Return whether a non-member sent a message in a term that this log has left behind.
 
@@ -450,7 +459,10 @@ class RaftCore:
                 self.leader_replication.on_snapshot_ack(peer, message)
             case wire.NotMember():
                 self.configuration.record_not_member(peer)
-            case wire.StagedSnapshotChunk() | wire.StageAck() | wire.StageCancel():
+            case wire.StagedSnapshotChunk():
+                self._on_leader_data(peer, message.term)
+                self.restore_coordinator.receive(peer, message)
+            case wire.StageAck() | wire.StageCancel():
                 self.restore_coordinator.receive(peer, message)
             case wire.ReadRequest() | wire.ReadReply() | wire.DiskHealthReport() | wire.GenerationStatus():
                 raise AssertionError("this message is handled on arrival")

@@ -94,9 +94,18 @@ class EntryPipeline:
         if disk_space.is_full and raft.applied_index == min(raft.commit_index, journal.durable_index):
             self._disks.record_write_result(DiskConsumer.STORE, is_full=False)
         self._reads.complete_ready_reads(raft.applied_index)
-        journal.trim(raft.applied_index)
+        journal.trim(raft.applied_index, self._list_catchup_indexes)
         if self.pending and raft.is_established_leader:
             self._reject_overwritten()
+
+    def _list_catchup_indexes(self) -> list[int]:
+        """Return where followers continue after a snapshot. Without the later entries, they would need another one."""
+        configuration = self._configuration
+        return [
+            max(progress.catchup_index, progress.match_index)
+            for peer, progress in configuration.progress.items()
+            if progress.catchup_index and peer in configuration.connected and self._raft.is_leader
+        ]
 
     def evict_old_entries(self) -> None:
         """Evict from memory the entries that were applied before the previous call, unless a follower lacks them.

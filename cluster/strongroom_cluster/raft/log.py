@@ -301,6 +301,11 @@ class RaftLog(NotifyingLog):
             if self._is_paused and type(message) is AppendEntries:
                 self.on_heartbeat()
 
+    def on_partial_message(self, peer: str, term: int) -> None:
+        """Report to the core that more of a leader's message has arrived."""
+        if self._is_running:
+            self.core.on_partial_message(peer, term)
+
     def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
         """Report a peer's generations to the core."""
         self.core.on_peer_generation(peer, status, is_dialed=is_dialed)

@@ -6,6 +6,7 @@ The encoding cannot name a type or a function, so a peer's bytes either decode t
 from collections.abc import Mapping
 from typing import Annotated, Final, get_args
 
+import msgpack
 import msgspec
 
 from strongroom_cluster import formats
@@ -18,6 +19,8 @@ FRAME_BYTES_MAX: Final = COMMAND_BYTES_MAX + (64 << 10)
 ENTRIES_MAX: Final = 4096
 # The first format whose nodes send `GenerationStatus`.
 FIRST_FENCING_FORMAT: Final = 6
+# The start of a frame body that holds the array's header, the code and the term, which take 11 bytes at most.
+HEAD_BYTES: Final = 16
 
 _KINDS: Final = frozenset({KIND_COMMAND, KIND_NOOP, KIND_MEMBERS, KIND_RESTORE})
 
@@ -119,7 +122,11 @@ class SnapshotChunk(_RaftMessage, frozen=True, tag=7):
 
 
 class SnapshotAck(_RaftMessage, frozen=True, tag=8):
-    """The InstallSnapshot response: the next expected offset of the snapshot at `last_included_index`."""
+    """The InstallSnapshot response: the next expected offset of the snapshot at `last_included_index`.
+
+    With index 0 and round 0, it is a *receipt*: the leader's data is arriving. No snapshot or round has that number, so
+    a leader of any release counts a receipt as contact, and confirms no entry or read with it.
+    """
 
     term: Number
     last_included_index: Number = msgspec.field(name="state_index")
@@ -215,6 +222,8 @@ Message = (
 )
 
 _CODES: Final = frozenset(kind.__struct_config__.tag for kind in get_args(Message))
+# The messages that can be large. Only a leader sends them, and their first field is its term.
+_BULK_CODES: Final = tuple(kind.__struct_config__.tag for kind in (AppendEntries, SnapshotChunk, StagedSnapshotChunk))
 
 # The number of fields in each message of the first release. Never add to this table.
 _FIRST_RELEASE_FIELD_COUNTS: Final[Mapping[type[formats.WireMessage], int]] = {
@@ -247,6 +256,19 @@ def decode(body: bytes) -> Message:
     if type(message) is AppendEntries:
         _require_entry_sequence(message)
     return message
+
+
+def peek_leader_term(head: bytes) -> int | None:
+    """Return the term of an incomplete frame body, or None unless it starts like a leader's entries or chunk."""
+    unpacker = msgpack.Unpacker(max_buffer_size=HEAD_BYTES)
+    unpacker.feed(head[:HEAD_BYTES])
+    try:
+        unpacker.read_array_header()
+        code = unpacker.unpack()
+        term = unpacker.unpack()
+    except (ValueError, msgpack.UnpackException):
+        return None
+    return term if code in _BULK_CODES and type(term) is int else None
 
 
 def _require_entry_sequence(message: AppendEntries) -> None:

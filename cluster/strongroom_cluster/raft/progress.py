@@ -21,8 +21,10 @@ BATCH_ENTRIES: Final = 1024
 
 SNAPSHOT_CHUNK_BYTES: Final = 256 << 10
 
-# Rounds without progress after which in-flight chunks are considered lost.
-_SNAPSHOT_IDLE_ROUNDS_MAX: Final = 6
+# The time that a follower gets to store chunks that must have reached it. It doubles with each resend, so that a slow
+# disk causes only a few.
+_RESEND_DELAY_SECONDS_MIN: Final = 0.3
+_RESEND_DELAY_SECONDS_MAX: Final = 5.0
 
 
 class SnapshotReader(Protocol):
@@ -49,12 +51,14 @@ class OutgoingSnapshot:
     acked_bytes: int = 0
     requested_offset: int = 0
     is_all_sent: bool = False
-    idle_rounds: int = 0
+    _last_chunk_round: int | None = None  # later rounds follow all chunks in flight; None until the next round
+    _resend_at: float = 0.0
+    _resend_delay_seconds: float = _RESEND_DELAY_SECONDS_MIN
 
     def acknowledge(self, offset: int) -> bool:
         """Record the follower's next expected offset and return whether it advanced.
 
-        If it did not, either data was lost or the response is stale; `count_heartbeat_round` resends after a timeout.
+        If it did not, either data was lost or the response is stale; `rewind_if_lost` decides which.
         Nothing is resent immediately, because each late response would then trigger a full window of duplicate chunks,
         and each duplicate would trigger another response.
         """
@@ -62,14 +66,22 @@ class OutgoingSnapshot:
         if not self.acked_bytes < offset <= self.sent_bytes:
             return False
         self.acked_bytes = offset
-        self.idle_rounds = 0
+        self._last_chunk_round = None
         return True
 
-    def count_heartbeat_round(self) -> None:
-        """Count a heartbeat round. After too many without progress, resend from the last requested offset."""
-        self.idle_rounds += 1
-        if self.idle_rounds > _SNAPSHOT_IDLE_ROUNDS_MAX:
-            self.idle_rounds = 0
+    def rewind_if_lost(self, current_round: int, acked_round: int, current_time: float) -> None:
+        """Rewind to the last requested offset if the chunks in flight are lost. Call before sending in each round.
+
+        A connection delivers in order, so chunks may still be queued until the follower has responded to a later round.
+        No timeout runs until then, and even the slowest link holds at most one window.
+        """
+        if self._last_chunk_round is None:
+            self._last_chunk_round = current_round
+        if acked_round <= self._last_chunk_round:
+            self._resend_at = current_time + self._resend_delay_seconds
+        elif current_time >= self._resend_at:
+            self._last_chunk_round = None
+            self._resend_delay_seconds = min(2 * self._resend_delay_seconds, _RESEND_DELAY_SECONDS_MAX)
             self.sent_bytes = self.acked_bytes = min(self.requested_offset, self.sent_bytes)
             self.is_all_sent = False
 
@@ -92,6 +104,7 @@ class FollowerProgress:
     disk_report: DiskReport | None = None  # None until it reports its disk's health, which an older node never does
     disk_reported_at: float = 0.0
     snapshot: OutgoingSnapshot | None = None
+    catchup_index: int = 0  # the index of its snapshot, until the entries after that have been sent too; otherwise 0
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
     _in_flight_bytes: int = 0
 

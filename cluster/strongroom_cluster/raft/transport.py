@@ -15,6 +15,7 @@ from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
 from strongroom_cluster.raft.messages import (
     FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
+    HEAD_BYTES,
     GenerationStatus,
     Message,
     MessageInvalid,
@@ -23,6 +24,7 @@ from strongroom_cluster.raft.messages import (
     decode,
     encode,
     encode_for_first_release,
+    peek_leader_term,
 )
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -74,6 +76,10 @@ class TransportReceiver(Protocol):
 
     def receive(self, peer: str, message: Message) -> None:
         """Handle a message from an authenticated peer."""
+        ...
+
+    def on_partial_message(self, peer: str, term: int) -> None:
+        """Handle more bytes of an incomplete message that `peer` sent as the leader of `term`."""
         ...
 
     def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
@@ -344,6 +350,12 @@ class MTLSTransport:
         if self._receiver is not None and not self.is_isolated:
             self._receiver.receive(peer, message)
 
+    def on_partial_frame(self, peer: str, head: bytes) -> None:
+        """Report that more of a leader's message has arrived. `head` is the start of the frame's body."""
+        term = peek_leader_term(head)
+        if term is not None and self._receiver is not None and not self.is_isolated:
+            self._receiver.on_partial_message(peer, term)
+
 
 class _Link(asyncio.Protocol):
     """One TLS connection to a peer."""
@@ -441,6 +453,8 @@ class _Link(asyncio.Protocol):
             buffer.clear()
             return
         del buffer[:offset]
+        if buffer and self._has_received_greeting and not self.is_closed:
+            self._owner.on_partial_frame(self.peer, bytes(buffer[_LENGTH_BYTES : _LENGTH_BYTES + HEAD_BYTES]))
 
     def _check_frame_size(self, size: int) -> None:
         if size > (FRAME_BYTES_MAX if self._has_received_greeting else _GREETING_BYTES_MAX):

@@ -106,3 +106,17 @@ def test_oversized_frame_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_invalid_entry_sequence_is_rejected(entries) -> None:
     with pytest.raises(wire.MessageInvalid):
         wire.decode(wire.encode(wire.AppendEntries(3, 2, 4, 2, entries, 9)))
+
+
+@pytest.mark.parametrize("message", SAMPLES, ids=lambda message: type(message).__name__)
+def test_only_the_head_of_entries_or_a_chunk_has_a_leader_term(message: wire.Message) -> None:
+    is_bulk = isinstance(message, wire.AppendEntries | wire.SnapshotChunk | wire.StagedSnapshotChunk)
+    body = wire.encode(message)
+    assert wire.peek_leader_term(body) == (message.term if is_bulk else None)
+    assert wire.peek_leader_term(body[:2]) is None
+
+
+@given(st.sampled_from([b"", b"\x97", b"\x97\x00"]), st.binary(max_size=20))
+def test_malformed_head_raises_nothing(prefix: bytes, rest: bytes) -> None:
+    term = wire.peek_leader_term(prefix + rest)
+    assert term is None or type(term) is int

@@ -39,6 +39,7 @@ class EventRecorder:
 
     def __init__(self) -> None:
         self.messages: list[tuple[str, wire.Message]] = []
+        self.partial_messages: list[tuple[str, int]] = []
         self.events: list[str] = []
         self.statuses: dict[str, wire.GenerationStatus] = {}
         self.reads: dict[str, int] = {}
@@ -47,6 +48,9 @@ class EventRecorder:
     def receive(self, peer: str, message: wire.Message) -> None:
         self.messages.append((peer, message))
         self.changed.set()
+
+    def on_partial_message(self, peer: str, term: int) -> None:
+        self.partial_messages.append((peer, term))
 
     def on_peer_generation(self, peer: str, status: wire.GenerationStatus, *, is_dialed: bool) -> None:
         self.statuses[peer] = status
@@ -596,3 +600,21 @@ class LaterVote(WireMessage, frozen=True, tag=77):
     """A message that would make the first release close the connection."""
 
     term: int
+
+
+@pytest.mark.parametrize("state", ["open", "isolated", "closed", "before greeting"])
+async def test_partial_frames_are_reported_only_from_a_link_in_use(server, state: str) -> None:
+    server_transport, recorder = server
+    link = server_transport.create_link()
+    link.peer = "n2"
+    link._transport = SimpleNamespace(abort=lambda: None)
+    if state != "before greeting":
+        link.data_received(build_frame(GREETING))
+    if state == "closed":
+        link.abort()
+    server_transport.is_isolated = state == "isolated"
+    frame = build_frame(wire.encode(wire.SnapshotChunk(1 << 40, 1, 1, 0, bytes(80), False, 1)))
+    for part in (frame[:3], frame[3:30], frame[30:-1]):
+        link.data_received(part)
+    assert recorder.partial_messages == ([("n2", 1 << 40)] * 2 if state == "open" else [])
+    assert not recorder.messages

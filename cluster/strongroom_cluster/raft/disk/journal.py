@@ -7,7 +7,7 @@ entries must not be acknowledged. The camel-case methods are the interface that 
 A `LogEntry` is the tuple (data, index, term). The first byte of its data is the entry's kind.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, Protocol, overload
 
 from strongroom_cluster.errors import ClusterError, JournalFull
@@ -199,12 +199,16 @@ class RaftJournal:
         """Return the index of the latest configuration in the log, or 0 if there is none."""
         return self._configuration_entries[-1][0] if self._configuration_entries else 0
 
-    def trim(self, applied_index: int) -> None:
-        """Evict old applied entries from memory, but retain the trailing entries for lagging followers."""
+    def trim(self, applied_index: int, list_pinned_indexes: Callable[[], list[int]] = list) -> None:
+        """Evict old applied entries from memory, but retain the trailing entries for lagging followers.
+
+        The entries after a pinned index are retained whatever their number, until the log reaches its size limit.
+        """
         if len(self._entries) < 2 * self._trailing_entries and self._bytes < 2 * TRAILING_BYTES:
             return
         position, size = 0, self._bytes
-        end = applied_index - self._entries[0][1]
+        pinned_indexes = list_pinned_indexes() if size < 2 * TRAILING_BYTES else []
+        end = min([applied_index, *(index for index in pinned_indexes if index >= self.base_index)]) - self.base_index
         while position < end and (len(self._entries) - position > self._trailing_entries or size > TRAILING_BYTES):
             size -= len(self._entries[position][0])
             position += 1

@@ -3,9 +3,11 @@
 from msgspec import structs
 
 from strongroom_cluster.raft import messages as wire
+from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import LogDiverged
+from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.log_matching import DeferredAck, match_entries
@@ -36,6 +38,7 @@ class FollowerReplication:
         self._reads = reads
         self._deferred_ack = deferred_ack
         self.last_match = (0, 0)
+        self._next_receipt_at = 0.0
 
     def accept_leader(self, peer: str, term: int, round_number: int) -> bool:
         """Return whether to accept a leader's message, adopting a newer term. Send a stale leader the current term."""
@@ -112,6 +115,21 @@ class FollowerReplication:
         raft.postpone_election()
         self._send_ack(peer, min(message.previous_index, self._context.journal.durable_index) + 1, message.round)
         return True
+
+    def on_leader_data(self, peer: str, term: int, disk_status: DiskStatus) -> None:
+        """Count the leader's data as a heartbeat, because its heartbeats queue behind the data, and send a receipt.
+
+        Only timeouts are affected (ADR 0106). The message may be incomplete, so it replaces no term or leader.
+        """
+        raft = self._raft
+        if term != raft.term or raft.leader not in (None, peer):
+            return
+        self.accept_leader(peer, term, 0)
+        raft.handle_append_entries(peer, term)
+        if now() >= self._next_receipt_at:
+            self._next_receipt_at = now() + self._context.timings.heartbeat_interval_seconds
+            receipt = wire.SnapshotAck(term, last_included_index=0, offset=0, round=0, disk_status=disk_status)
+            self._context.network.send(peer, receipt)
 
     def _acknowledge_append(self, peer: str, match_index: int, message: wire.AppendEntries) -> None:
         """Acknowledge entries once they are durable. Acknowledge a heartbeat immediately, up to the durable index."""

@@ -88,6 +88,8 @@ class LeaderReplication:
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
             self._catchup.send(peer, progress, self._round)
             return
+        if progress.catchup_index and progress.next_index > raft.applied_index:
+            progress.catchup_index = 0
         while True:
             start = progress.next_index
             entries = journal.entries_from(start, BATCH_BYTES, BATCH_ENTRIES) if progress.may_send else ()
@@ -124,7 +126,7 @@ class LeaderReplication:
             return
         self._record_status(peer, progress, message.round, message.disk_status)
         if message.is_success:
-            self._catchup.on_caught_up(peer, progress)
+            self._catchup.finish_if_caught_up(peer, progress, message.next_index)
             self._advance_match_index(peer, progress, message)
             self._send_more_entries(peer, progress)
         elif progress.on_rejected(message.next_index, message.round, self._round):
@@ -153,7 +155,7 @@ class LeaderReplication:
         return True
 
     def on_snapshot_ack(self, peer: str, message: wire.SnapshotAck) -> None:
-        """Handle an InstallSnapshot response."""
+        """Handle an InstallSnapshot response or a receipt."""
         progress = self._configuration.progress.get(peer)
         if self._raft.is_leader and message.term == self._raft.term and progress is not None:
             self._record_status(peer, progress, message.round, message.disk_status)

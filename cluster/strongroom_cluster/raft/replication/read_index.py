@@ -91,22 +91,23 @@ class ReadIndexProtocol:
     def _confirm_leadership(self, current_time: float) -> None:
         """Confirm leadership for pending reads by contacting only as many followers as a quorum needs.
 
-        The followers that responded most recently are chosen. If one does not respond, the next heartbeat reaches all.
+        The followers that acknowledged the latest round are chosen, because no data is queued ahead of a heartbeat to
+        them. If one does not respond, the next heartbeat reaches all.
         """
         contact_cutoff = current_time - 2 * self._context.timings.heartbeat_interval_seconds
         voters, progress = self._configuration.members.voters, self._configuration.progress
         contacts = [
-            (self._raft.get_last_response_time(name, 0.0), name)
+            (progress[name].round, self._raft.get_last_response_time(name, 0.0), name)
             for name in voters
             if name in self._configuration.connected and progress[name].snapshot is None
         ]
         acks_needed = len(voters) // 2
-        targets = sorted(pair for pair in contacts if pair[0] >= contact_cutoff)[-acks_needed:]
+        targets = sorted(contact for contact in contacts if contact[1] >= contact_cutoff)[-acks_needed:]
         if len(targets) < acks_needed:
             self._raft.send_entries()
             return
         self._leader_replication.start_heartbeat_round()
-        for _, name in targets:
+        for _, _, name in targets:
             self._leader_replication.send_entries(name, progress[name])
 
     def _send_read_request(self, current_time: float) -> None:

@@ -18,7 +18,7 @@ class _PendingRead:
     callback: ReadCallback
     deadline: float
     index: int = 0
-    round: int = 0  # 0: not sent yet
+    round: int = 0  # on a follower, the number of its first request; 0: not sent yet
 
 
 @dataclass(slots=True)
@@ -111,6 +111,8 @@ class FollowerReads:
             return 0
         self._in_flight, self._unsent = self._unsent, []
         self._request_number += 1
+        for read in self._in_flight:
+            read.round = read.round or self._request_number
         self._request_deadline = now + timeout_seconds
         return self._request_number
 
@@ -119,9 +121,14 @@ class FollowerReads:
         self._request_deadline = 0.0
 
     def on_read_reply(self, number: int, index: int) -> None:
-        """Record the leader's response, ignoring stale ones. An index of 0 is a failure and is retried later."""
-        if number == self._request_number and index:
-            sent_reads, self._in_flight = self._in_flight, []
+        """Record the leader's response. An index of 0 is a failure and is retried later.
+
+        The response to a request that was retried since still covers the reads that arrived before that request. Behind
+        a backlog of entries, every response is that late.
+        """
+        if number <= self._request_number and index:
+            sent_reads = [read for read in self._in_flight if read.round <= number]
+            self._in_flight = [read for read in self._in_flight if read.round > number]
             for read in sent_reads:
                 read.index = index
                 self._confirmed.append(read)

@@ -91,10 +91,11 @@ class SnapshotCatchup:
         outgoing = progress.snapshot
         if outgoing is None:
             outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
+            progress.catchup_index = outgoing.reader.index
             self._outgoing_timers[peer] = _ProgressTimer(now())
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
-            outgoing.count_heartbeat_round()
+            outgoing.rewind_if_lost(round_number, progress.round, now())
         self._send_chunks(peer, outgoing, round_number)
 
     def _probe_disk_status(self, peer: str, round_number: int) -> None:
@@ -132,9 +133,12 @@ class SnapshotCatchup:
             if outgoing.may_send:
                 self._send_chunks(peer, outgoing, message.round)
 
-    def on_caught_up(self, peer: str, progress: FollowerProgress) -> None:
-        """Finish the transfer: a follower that acknowledges entries has the snapshot or no longer needs it."""
+    def finish_if_caught_up(self, peer: str, progress: FollowerProgress, next_index: int) -> None:
+        """Finish the transfer if a follower with all entries below `next_index` has the snapshot, or needs none."""
+        journal = self._context.journal
         outgoing = progress.snapshot
+        if outgoing is not None and next_index <= outgoing.reader.index and next_index <= journal.base_index:
+            return  # these entries were queued ahead of the snapshot
         progress.close_snapshot()
         timer = self._outgoing_timers.pop(peer, None)
         if outgoing is not None and timer is not None and outgoing.is_all_sent:
@@ -145,6 +149,11 @@ class SnapshotCatchup:
             )
 
     # Follower side
+
+    @property
+    def disk_status(self) -> DiskStatus:
+        """Return the disk status to report to the leader, which is full for a while after a snapshot did not fit."""
+        return self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.FULL
 
     def on_chunk(self, peer: str, chunk: wire.SnapshotChunk) -> None:
         """Store the next chunk from the leader. Respond to an out-of-order chunk with the expected offset."""
@@ -193,9 +202,8 @@ class SnapshotCatchup:
 
     def _request_offset(self, peer: str, chunk: wire.SnapshotChunk, offset: int) -> None:
         """Send the leader the next expected offset and this node's disk status."""
-        disk_status = self._context.space.disk_status if self._disk_full_until <= now() else DiskStatus.FULL
         self._send_response(
-            peer, wire.SnapshotAck(chunk.term, chunk.last_included_index, offset, chunk.round, disk_status)
+            peer, wire.SnapshotAck(chunk.term, chunk.last_included_index, offset, chunk.round, self.disk_status)
         )
 
     def _abandon_snapshot(

@@ -39,9 +39,9 @@ WINDOW_BYTES: Final = 8 * CHUNK_BYTES
 IDLE_TIMEOUT_SECONDS: Final = 60.0
 # A majority is enough, but the leader waits this long for other nodes that are still receiving. Otherwise they would
 # need a full snapshot, and would be unreachable after a restore that changes the keys. It does not wait for a node that
-# has not responded for `ROUNDS_WITHOUT_RESPONSE_MAX` heartbeat rounds.
+# has not responded for `SILENT_HEARTBEATS_MAX` heartbeat intervals.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
-ROUNDS_WITHOUT_RESPONSE_MAX: Final = 20
+SILENT_HEARTBEATS_MAX: Final = 20
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
@@ -83,7 +83,6 @@ class _RestoreRequest(NamedTuple):
 class _OutgoingState:
     stage_id: bytes
     snapshot: OutgoingSnapshot
-    rounds_without_response: int = 0
 
 
 @dataclass(slots=True)
@@ -194,10 +193,11 @@ class RestoreCoordinator:
             self.abort("this node is no longer the leader")
         elif len(staged_voters) >= quorum and self._node.may_propose:
             self._quorum_staged_at = current_time if self._quorum_staged_at is None else self._quorum_staged_at
+            contact_cutoff = current_time - SILENT_HEARTBEATS_MAX * self._context.timings.heartbeat_interval_seconds
             has_stragglers = any(
                 peer in members
                 and outgoing.stage_id == request.stage_id
-                and outgoing.rounds_without_response <= ROUNDS_WITHOUT_RESPONSE_MAX
+                and self._raft.get_last_response_time(peer, 0.0) >= contact_cutoff
                 for peer, outgoing in self._outgoing.items()
             )
             if has_stragglers and current_time - self._quorum_staged_at < STRAGGLER_TIMEOUT_SECONDS:
@@ -271,8 +271,7 @@ class RestoreCoordinator:
                 stage_id, OutgoingSnapshot(self._staged_states.open(stage_id))
             )
         else:
-            outgoing.rounds_without_response += 1
-            outgoing.snapshot.count_heartbeat_round()
+            outgoing.snapshot.rewind_if_lost(round_number, progress.round, now())
         self._send_chunks(peer, outgoing, round_number)
 
     def _find_missing_stage_id(self, peer: str, progress: FollowerProgress) -> bytes | None:
@@ -325,11 +324,13 @@ class RestoreCoordinator:
             self._stage_ids_by_peer[peer].discard(message.stage)
             progress.restart(progress.match_index + 1)
         outgoing = self._outgoing.get(peer)
-        if outgoing is not None and outgoing.stage_id == message.stage:
-            outgoing.rounds_without_response = 0
-            if outgoing.snapshot.acknowledge(message.offset):
-                self._last_progress_at = now()
-                self._send_chunks(peer, outgoing, message.round)
+        if (
+            outgoing is not None
+            and outgoing.stage_id == message.stage
+            and outgoing.snapshot.acknowledge(message.offset)
+        ):
+            self._last_progress_at = now()
+            self._send_chunks(peer, outgoing, message.round)
 
     def _stop_sending(self, peer: str) -> None:
         outgoing = self._outgoing.pop(peer, None)

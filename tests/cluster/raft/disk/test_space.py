@@ -410,7 +410,7 @@ def test_bootstrap_fails_on_a_full_disk() -> None:
     node = world.nodes["n0"]
     node.crash(is_power_cut=True)
     node.disk.__init__(node.crash_point, node._has_room)
-    node.machine.restore(type(node.machine)(None).checkpoint)
+    node.machine.restore(type(node.machine)(None, 0).checkpoint)
     node.start()
     fill(node)
     members = Members({"n0": "n0:1"})

@@ -39,8 +39,8 @@ def test_follower_has_one_read_request_in_flight() -> None:
     reads.on_read_reply(101, 0)  # the contacted node is not the leader
     assert reads.start_request_if_due(0.9, 1) == 0
     assert reads.start_request_if_due(1.0, 1) == 102
-    reads.on_read_reply(101, 4)  # too late
     reads.on_read_reply(102, 6)
+    reads.on_read_reply(101, 4)  # too late
     reads.complete_ready_reads(5)
     assert not results
     reads.complete_ready_reads(6)
@@ -105,8 +105,8 @@ def test_snapshot_transfer_advances_only_on_a_new_acknowledgement() -> None:
     assert not outgoing.acknowledge(400)
     assert outgoing.acknowledge(200)
     outgoing.acknowledge(0)
-    for _ in range(8):
-        outgoing.count_heartbeat_round()
+    for number in range(1, 4):
+        outgoing.rewind_if_lost(number, acked_round=number - 1, current_time=number)
     assert (outgoing.sent_bytes, outgoing.acked_bytes) == (0, 0)
 
 
@@ -133,3 +133,26 @@ def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> 
     reads.on_read_reply(number, 5)
     reads.complete_ready_reads(99)
     assert (early, late) == ([5], [])
+
+
+def test_late_reply_completes_only_the_reads_that_arrived_before_its_request() -> None:
+    reads, early, late = FollowerReads(100), [], []
+    reads.add(early.append, 10)
+    first_number = reads.start_request_if_due(0, 1)
+    reads.add(late.append, 10)
+    reads.start_request_if_due(1, 1)
+    reads.on_read_reply(first_number, 5)
+    reads.complete_ready_reads(99)
+    assert (early, late) == ([5], [])
+
+
+def test_chunks_are_resent_only_after_a_later_round_is_acknowledged_and_with_backoff() -> None:
+    outgoing = OutgoingSnapshot(FakeSnapshotReader())
+    for first_round, delay in ((1000, 0.3), (2000, 0.6)):
+        outgoing.sent_bytes = 300
+        for number in range(first_round, first_round + 100):
+            outgoing.rewind_if_lost(number, acked_round=first_round, current_time=number)
+        outgoing.rewind_if_lost(number + 1, first_round + 1, number + delay - 0.01)
+        assert outgoing.sent_bytes == 300
+        outgoing.rewind_if_lost(number + 2, first_round + 1, number + delay + 0.01)
+        assert outgoing.sent_bytes == 0

@@ -263,7 +263,7 @@ def test_long_transfer_logs_its_progress(catchup_setup, clock) -> None:
         for number in range(1, 22):
             clock[0] += PROGRESS_INTERVAL_SECONDS / 4
             catchup.on_ack("n2", wire.SnapshotAck(3, 50, number * SNAPSHOT_CHUNK_BYTES, 1))
-        catchup.on_caught_up("n2", progress)
+        catchup.finish_if_caught_up("n2", progress, 51)
     events = [entry["event"] for entry in logs]
     assert events == ["snapshot transfer started", *["sending snapshot"] * 5, "snapshot sent"]
     assert logs[-1]["bytes"] == 21 * SNAPSHOT_CHUNK_BYTES
