@@ -16,6 +16,7 @@ from support.harness.clusters.cluster import Cluster, Node
 from support.harness.faults.tiny_disk import TinyDisk
 from support.servers.databases.mysql_server import MySQLServer
 from support.servers.databases.postgres import Postgres
+from support.servers.relay import ShapedRelay
 
 REST_SECONDS = 0.7  # between two faults
 
@@ -59,6 +60,7 @@ class Drill:
     report: Report = field(default_factory=Report)
     log: Callable[[str], None] = lambda _line: None
     network: Network | None = None
+    relays: list[ShapedRelay] = field(default_factory=list)
     disks: dict[str, TinyDisk] = field(default_factory=dict)
     database: Postgres | MySQLServer | None = None  # the shared database storage, if any
     closing: ExitStack = field(default_factory=ExitStack)

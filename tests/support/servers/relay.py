@@ -1,10 +1,14 @@
-"""A TCP relay in front of a server, which can abort connections, refuse new ones or stop forwarding."""
+"""A TCP relay in front of a server, which can abort connections, refuse new ones, stop forwarding or be slow."""
 
 import asyncio
+import time
 from contextlib import suppress
 
 from support.servers.loopback import HOST, LoopbackServer
 from support.servers.server import free_port
+
+_SEGMENT_BYTES = 8 << 10
+_SEGMENTS_IN_FLIGHT_MAX = 128  # then the sender is blocked, as by a TCP window
 
 
 class Relay(LoopbackServer):
@@ -40,3 +44,37 @@ class Relay(LoopbackServer):
                 await self.passes.wait()
                 writer.write(data)
                 await writer.drain()
+
+
+class ShapedRelay(Relay):
+    """Delays each direction of each connection, and limits its bandwidth. Both may be changed at any time."""
+
+    round_trip_seconds = 0.0
+    bytes_per_second = float("inf")
+    received_bytes = 0
+
+    async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        in_flight: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_SEGMENTS_IN_FLIGHT_MAX)
+        async with asyncio.TaskGroup() as tasks:
+            receiving = tasks.create_task(self._schedule_segments(reader, in_flight))
+            with suppress(OSError):
+                while True:
+                    arrival_at, data = await in_flight.get()
+                    await asyncio.sleep(arrival_at - time.monotonic())
+                    await self.passes.wait()
+                    if not data:
+                        break
+                    writer.write(data)
+                    await writer.drain()
+            receiving.cancel()
+
+    async def _schedule_segments(
+        self, reader: asyncio.StreamReader, in_flight: asyncio.Queue[tuple[float, bytes]]
+    ) -> None:
+        busy_until = 0.0
+        with suppress(OSError):
+            while data := await reader.read(_SEGMENT_BYTES):
+                self.received_bytes += len(data)
+                busy_until = max(busy_until, time.monotonic()) + len(data) / self.bytes_per_second
+                await in_flight.put((busy_until + self.round_trip_seconds / 2, data))
+        await in_flight.put((time.monotonic() + self.round_trip_seconds / 2, b""))

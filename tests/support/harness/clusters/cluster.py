@@ -37,7 +37,7 @@ listener "tcp" {{
   tls_disable     = true
 }}
 api_addr      = "http://{host}:{port}"
-cluster_addr  = "https://{host}:{cluster_port}"
+cluster_addr  = "https://{host}:{advertised_port}"
 disable_mlock = true
 {seal}
 """
@@ -83,6 +83,8 @@ class Node:
     prefix: tuple[str, ...] = ()  # a command prefix, such as `ip netns exec`
     extra: str = ""  # configuration that only this node has
     tls: tuple[int, ssl.SSLContext] | None = None  # the port and client context of a TLS listener, for a drill's load
+    relay_port: int = 0  # advertised in place of the cluster port
+    raft_settings: str = ""  # more lines for the storage stanza
 
     @property
     def address(self) -> str:
@@ -190,7 +192,8 @@ class Cluster:
             data=node.folder / "data",
             autopilot=self.autopilot,
             name=node.name,
-            joins=lines,
+            joins=lines + node.raft_settings,
+            advertised_port=node.relay_port or node.cluster_port,
             host=node.host,
             port=node.port,
             cluster_port=node.cluster_port,
