@@ -2,6 +2,7 @@
 
 import base64
 import concurrent.futures
+import json
 import time
 
 import pytest
@@ -592,6 +593,25 @@ def test_manual_join_succeeds_and_invalid_joins_are_rejected(tmp_path) -> None:
         assert first.request("POST", "sys/storage/raft/bootstrap/challenge", {"server_id": "a b"}).status == 400
     finally:
         cluster.close()
+
+
+def test_peers_file_reconnects_members_that_all_have_new_addresses(tmp_path) -> None:
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        cluster.root(cluster.leader(), "POST", "cubbyhole/before", {"value": "1"})
+        for node in cluster:
+            cluster.kill(node)
+            node.port = free_port()
+            node.cluster_port = free_port()
+        addresses = {node.name: f"{node.host}:{node.cluster_port}" for node in cluster}
+        peers = [{"id": name, "address": address} for name, address in addresses.items()]
+        for node in cluster:
+            (node.data / "peers.json").write_text(json.dumps(peers))
+            cluster.start(node)
+        for node in cluster:
+            cluster.unseal(node)
+            cluster.root(node, "POST", "cubbyhole/after", {"value": "2"})
+            assert cluster.root(node, "GET", "cubbyhole/before").data == {"value": "1"}
+        assert {name: server["address"] for name, server in cluster.servers().items()} == addresses
 
 
 def test_member_addresses_have_no_scheme_regardless_of_cluster_addr(tmp_path, monkeypatch) -> None:
