@@ -8,15 +8,14 @@ from drills import (
     disks,
     members,
     moves,
-    partitions,
     processes,
     sites,
     slow_disks,
-    slow_links,
     snapshots,
     stalls,
     upgrades,
 )
+from drills.links import partitions, slow_links
 from drills.overload.pools import overload_pools
 from drills.stage import Plan
 
