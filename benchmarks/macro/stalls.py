@@ -47,6 +47,7 @@ ROUTINE_REQUESTS = {
     "mfa-enforcements": {"list identity/mfa/login-enforcement"},
 }
 """The requests that a large installation sends every day, by kind. They have the lower target."""
+ROUTINE_REQUESTS["members"].add("update identity/group/name/new")  # its body depends on the records
 TENANT = "tenant"
 ANONYMOUS = "anonymous"
 REPORTED_REQUESTS = 3
