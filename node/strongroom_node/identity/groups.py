@@ -150,22 +150,27 @@ def list_ancestors(source: IndexReader, group_ids: Iterable[str]) -> list[str]:
 
 def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Add an entity to a group."""
-    member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
-    if tx.get(member_key) is None:
-        _adjust_member_count(tx, group_id, 1)
-    tx.put(member_key, keys.PRESENT)
-    tx.put(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)
-    tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
+    _write_memberships(tx, group_id, {entity_id: True})
 
 
 def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     """Remove an entity from a group."""
-    member_key = f"{keys.GROUP_MEMBER}{group_id}/{entity_id}"
-    if tx.get(member_key) is not None:
-        _adjust_member_count(tx, group_id, -1)
-    tx.delete(member_key)
-    tx.delete(f"{keys.ENTITY_GROUP}{entity_id}/{group_id}")
-    tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
+    _write_memberships(tx, group_id, {entity_id: False})
+
+
+def _write_memberships(tx: Transaction, group_id: str, is_member_by_id: dict[str, bool]) -> None:
+    """Add and remove members of a group, and update its member count once."""
+    prefix = f"{keys.GROUP_MEMBER}{group_id}/"
+    existing_count = sum(tx.get(prefix + entity_id) is not None for entity_id in is_member_by_id)
+    if difference := sum(is_member_by_id.values()) - existing_count:
+        _adjust_member_count(tx, group_id, difference)
+    for entity_id, is_member in is_member_by_id.items():
+        for key in (prefix + entity_id, f"{keys.ENTITY_GROUP}{entity_id}/{group_id}"):
+            if is_member:
+                tx.put(key, keys.PRESENT)
+            else:
+                tx.delete(key)
+        tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
 
 
 def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
@@ -196,8 +201,7 @@ def _adjust_member_count(tx: Transaction, group_id: str, difference: int) -> Non
 def remove_members_batch(tx: Transaction, group_id: str, limit: int) -> bool:
     """Remove up to `limit` members from a group, to bound the transaction's size. Return True if more may remain."""
     page = tx.list_page(f"{keys.GROUP_MEMBER}{group_id}/", limit=limit)
-    for entity_id in page:
-        remove_member(tx, group_id, entity_id)
+    _write_memberships(tx, group_id, dict.fromkeys(page, False))
     return len(page) == limit
 
 
@@ -236,15 +240,15 @@ def change_members(
     `ancestors` are the identity views of the ancestor namespaces, whose entities may also be added.
     """
     sources = (tx, *ancestors)
-    for entity_id, is_added in changes:
+    is_member_by_id = dict(changes)
+    for entity_id, is_added in is_member_by_id.items():
         if not is_added:
-            remove_member(tx, group_id, entity_id)
             continue
         if not has_entity(sources, entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
         if _has_reached_group_limit(tx, entity_id):
             raise BadRequest(f"entity {entity_id} has reached the limit of {GROUPS_MAX} group memberships")
-        add_member(tx, group_id, entity_id)
+    _write_memberships(tx, group_id, is_member_by_id)
 
 
 def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
