@@ -53,6 +53,7 @@ class DiskMonitor:
         was_full, progress.disk_status = progress.is_disk_full, disk_status
         if progress.is_disk_full:
             progress.close_snapshot()
+            progress.catchup_index = 0
         elif was_full:
             progress.restart(progress.match_index + 1 if progress.match_index else progress.next_index)
         if disk_status is DiskStatus.SUFFICIENT:

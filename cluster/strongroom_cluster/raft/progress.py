@@ -104,7 +104,7 @@ class FollowerProgress:
     disk_report: DiskReport | None = None  # None until it reports its disk's health, which an older node never does
     disk_reported_at: float = 0.0
     snapshot: OutgoingSnapshot | None = None
-    catchup_index: int = 0  # the index of its snapshot, until the entries after that have been sent too; otherwise 0
+    catchup_index: int = 0  # the index of its snapshot, until it has acknowledged all applied entries; otherwise 0
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
     _in_flight_bytes: int = 0
 

@@ -88,7 +88,7 @@ class LeaderReplication:
         if progress.snapshot is not None or progress.next_index <= journal.base_index:
             self._catchup.send(peer, progress, self._round)
             return
-        if progress.catchup_index and progress.next_index > raft.applied_index:
+        if progress.catchup_index and progress.match_index >= raft.applied_index:
             progress.catchup_index = 0
         while True:
             start = progress.next_index

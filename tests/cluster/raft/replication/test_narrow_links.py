@@ -164,12 +164,22 @@ def test_snapshot_is_sent_once_while_writes_continue(bytes_per_second: int) -> N
     assert write_until(world, lambda: follower.raft.applied_index >= core.raft.applied_index - 2, seconds)
     assert world.bytes_sent[follower.name] < 1.05 * STATE_BYTES
     assert follower.stats.snapshots_received == 1
+    world.run_for(0.2)  # the follower acknowledges the last entries
     world.nodes[follower.name].stall(5, is_paused=True)
     write_until(world, lambda: False, 2)
     assert len(core.journal) <= 10, "entries are still pinned"
 
 
-@pytest.mark.parametrize("cause", ["disconnect", "size limit", "step-down"])
+def test_backlog_of_entries_after_a_snapshot_causes_no_second_snapshot() -> None:
+    world, core, follower = start_snapshot(LinkShape(2_000_000))
+    for _ in range(1000):  # 40 % of the bandwidth, in enough messages to fill the window behind the backlog
+        write(core, 2400, "small")
+        world.run_for(0.003)
+    assert world.run_for(4, lambda: follower.raft.applied_index == core.journal.last_index)
+    assert follower.stats.snapshots_received == 1
+
+
+@pytest.mark.parametrize("cause", ["disconnect", "size limit", "full disk", "step-down"])
 def test_entries_after_a_snapshot_are_not_retained_forever(cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
     world, core, follower = start_snapshot(NARROW)
     write_until(world, lambda: False, 2)
@@ -178,6 +188,8 @@ def test_entries_after_a_snapshot_are_not_retained_forever(cause: str, monkeypat
         world.nodes[follower.name].crash(is_power_cut=False)
     elif cause == "size limit":
         monkeypatch.setattr(journal, "TRAILING_BYTES", 20)
+    elif cause == "full disk":
+        follower.catchup._disk_full_until = float("inf")
     else:
         core.elections.step_down("test")
     world.run_for(0.1)
@@ -196,12 +208,15 @@ def test_acks_of_entries_queued_ahead_of_a_snapshot_do_not_restart_it() -> None:
     assert world.bytes_sent[name] < 2 * 150 * 5000
 
 
-def test_restore_on_a_busy_cluster_waits_for_a_follower_on_a_narrow_link() -> None:
+@pytest.mark.parametrize("sends_receipts", [True, False], ids=["current follower", "older follower"])
+def test_restore_on_a_busy_cluster_waits_for_a_follower_on_a_narrow_link(sends_receipts: bool) -> None:
     world, core, (name, _) = start_cluster(FAST)
-    world.link_shapes[name] = NARROW
+    if not sends_receipts:
+        world.nodes[name].core.follower_replication.on_leader_data = lambda *_: None
+    world.link_shapes[name] = NARROW if sends_receipts else LinkShape(300_000)  # a window then takes over a second
     results = restore(world, core)
     assert not write_until(world, lambda: results, 0.5, interval=0.003)
-    assert world.run_for(6, lambda: world.nodes[name].machine.store_generation == 1)
+    assert world.run_for(6 if sends_receipts else 12, lambda: world.nodes[name].machine.store_generation == 1)
     assert world.bytes_sent[name] < 1.02 * STATE_BYTES
 
 
