@@ -344,8 +344,8 @@ class IdentityStore:
 
     def get_group_by_name(self, name: str) -> Group | None:
         """Return the group with this name, or None."""
-        index_entry = self.view.get(keys.GROUP_NAME + keys.encode_name(name))
-        return None if index_entry is None else self.get_group(keys.unpack_pair(index_entry)[0])
+        index_entry = self.view.get_cached(keys.GROUP_NAME + keys.encode_name(name), keys.unpack_pair)
+        return None if index_entry is None else self.get_group(index_entry[0])
 
     def get_group_by_alias(self, accessor: str, name: str) -> Group | None:
         """Return the external group that has this alias name on the mount, or None."""
