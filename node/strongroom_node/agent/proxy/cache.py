@@ -76,6 +76,8 @@ class ResponseCache:
             raise
         if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
             self._invalidate(request, may_have_written=classify_response(response) is not Outcome.RETRYABLE)
+        if self._static_secrets is not None and response.status == 403 and b"invalid token" in response.body:
+            self._static_secrets.invalidate_unwatched(request.token)
         if is_stale(response):
             return response
         # An upstream proxy may report a hit, but the request missed this proxy's cache.

@@ -161,7 +161,7 @@ class StaticSecretCache:
             return response
         if response.status >= 400:
             if response.status != 404 and entry.response is not None:
-                self._invalidate_unwatched(request.token)
+                self.invalidate_unwatched(request.token)
             entry.invalidate()
         entry.fetched_at, entry.response = started_at, None
         if is_watched and entry.generation == generation and _is_static_secret(response):
@@ -169,7 +169,7 @@ class StaticSecretCache:
             self._enforce_limits()
         return response
 
-    def _invalidate_unwatched(self, token: str) -> None:
+    def invalidate_unwatched(self, token: str) -> None:
         """Invalidate the entries of a token that has lost some access, unless an open watch confirms them."""
         for entry_key, entry in self._entries.items():
             if entry_key.token == token and not entry.subscription.is_open:

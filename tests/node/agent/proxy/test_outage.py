@@ -135,6 +135,15 @@ async def test_failed_write_evicts_only_if_it_revokes_or_may_have_been_applied(o
         assert (await proxy.get("kv/a", "t")).status == status
 
 
+@pytest.mark.parametrize(("method", "path"), [("GET", "kv/uncached"), ("PUT", "auth/token/renew-self")])
+async def test_token_that_any_response_reports_as_invalid_gets_no_stale_secret(outage, upstream, method, path):
+    async with outage() as proxy:
+        for message, status in [("permission denied", 200), ("invalid token", 503)]:
+            upstream.script(path, fail(403, message))
+            await proxy.call(method, path, None, "t")
+            assert (await proxy.get("kv/a", "t")).status == status
+
+
 async def test_stale_response_of_an_upstream_proxy_stays_marked_and_is_not_cached(outage, upstream):
     async with outage() as proxy:
         upstream.script("kv/a", respond(body=SECRET, X_Cache="STALE"), fail(503))
