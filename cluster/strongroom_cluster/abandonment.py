@@ -8,6 +8,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, Final
 
+HALF_CLOSE_SECONDS: Final = 0.5
+"""A disconnect this early in a wait is treated as a half-close, whose client still expects the response.
+
+TCP reports both alike. But a client half-closes right after its request, and rarely has a timeout below one second.
+"""
+
 ABANDON_CALLBACKS: Final[dict[asyncio.Task[Any] | None, Callable[[], None]]] = {}
 """The callback of each waiting task. A task adds its own entry, and removes it when the wait is over."""
 

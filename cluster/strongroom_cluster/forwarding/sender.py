@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS
+from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.forwarding.frames import (
     ABANDON_FORMAT,
     VERSION,
@@ -273,7 +273,7 @@ class _SenderLink(ForwardLink):
         timer = loop.call_later(timeout_seconds, _time_out_response, response_future)  # cheaper than `asyncio.timeout`
         self.send(data)
         task = asyncio.current_task(loop)
-        ABANDON_CALLBACKS[task] = partial(self._report_disconnect, number)
+        ABANDON_CALLBACKS[task] = partial(self._report_disconnect, number, loop.time())
         try:
             return await response_future
         finally:
@@ -284,8 +284,9 @@ class _SenderLink(ForwardLink):
             if self._is_retired and not self._in_flight:
                 self.flush_and_close()
 
-    def _report_disconnect(self, number: int) -> None:
-        if self.peer_format >= ABANDON_FORMAT:
+    def _report_disconnect(self, number: int, sent_at: float) -> None:
+        is_half_close = asyncio.get_running_loop().time() - sent_at < HALF_CLOSE_SECONDS
+        if self.peer_format >= ABANDON_FORMAT and not is_half_close:
             self.send_frame(AbandonFrame(number))
 
     # Called by the connection

@@ -67,8 +67,9 @@ class NodeServices:
         create_pool = partial(ThreadPool, record_rejection=metrics.record_overload_rejection, monotonic=monotonic)
         self.engine_pool = create_pool("engine", ENGINE_THREADS)
         self.long_work_pool = create_pool("long", ENGINE_THREADS)
+        # A login needs no token, so a client that does not wait must not be able to queue password checks.
         self.login_pool = create_pool(
-            "login", LOGIN_THREADS, lambda: metrics.handled_request_count, reserves_threads=False
+            "login", LOGIN_THREADS, lambda: metrics.handled_request_count, reserves_threads=False, half_close_seconds=0
         )
         self.policy_pool = create_pool("policy", POLICY_THREADS)
         self.installed_plugins = find_installed_plugins()

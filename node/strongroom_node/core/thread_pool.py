@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS
+from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
 from strongroom_node.sdk.errors import Unavailable
@@ -28,6 +28,9 @@ QUEUED_MAX: Final = 256
 TENANT_QUEUED_MAX: Final = QUEUED_MAX // 2
 ALL_TENANTS_QUEUED_MAX: Final = QUEUED_MAX * 3 // 4
 """The queue limits for one top-level namespace with its descendants, and for all namespaces other than root."""
+
+UNREJECTABLE_QUEUED_MAX: Final = QUEUED_MAX
+"""Maximum waiting jobs of one tenant that are never evicted, such as logins at a plugin. Further requests fail."""
 
 POLICY_THREADS: Final = 3
 """Threads that compile large policies. They need the GIL, so more threads improve fairness, not throughput."""
@@ -83,7 +86,7 @@ class ThreadPool:
 
     `count_handled_requests` returns the number of requests that the node has handled so far. While the request rate
     is high, one thread stays idle, so that the event loop has a CPU. `record_rejection` receives the pool's name and
-    the reason.
+    the reason. A disconnect within `half_close_seconds` of a call does not drop its work.
     """
 
     def __init__(
@@ -93,6 +96,7 @@ class ThreadPool:
         count_handled_requests: Callable[[], int] = int,
         *,
         reserves_threads: bool = True,
+        half_close_seconds: float = HALF_CLOSE_SECONDS,
         record_rejection: Callable[[str, str], None] = lambda _pool, _reason: None,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -103,6 +107,7 @@ class ThreadPool:
         self._count_requests = count_handled_requests
         self._record_rejection = record_rejection
         self._monotonic = monotonic
+        self._half_close_seconds = half_close_seconds
         self._threads_per_tenant_max = max(1, threads // 2) if reserves_threads else threads
         self._all_tenants_threads_max = max(1, threads - 1) if reserves_threads else threads
         self._pending_jobs: set[_Job] = set()
@@ -120,7 +125,7 @@ class ThreadPool:
         return len(self._pending_jobs)
 
     async def run(self, work: Callable[..., T], *args: Any, tenant: str = "", mount: str = "") -> T:
-        """Run blocking work in a thread. Raises Overloaded, but only in a request that has had no effect."""
+        """Run blocking work in a thread. Raises Unavailable, which is Overloaded if the request has had no effect."""
         task = asyncio.current_task()
         future: Future[T] = Future()
         job = _Job(future, partial(work, *args), tenant, CURRENT_WRITES.get())
@@ -131,7 +136,7 @@ class ThreadPool:
             else:
                 self._enqueue_job(job, mount)
         self._pending_jobs.add(job)
-        ABANDON_CALLBACKS[task] = partial(self._abandon_job, job)
+        ABANDON_CALLBACKS[task] = partial(self._abandon_job, job, self._monotonic())
         try:
             result = await asyncio.wrap_future(future)
         except asyncio.CancelledError:
@@ -168,9 +173,15 @@ class ThreadPool:
             return
         # Rejecting a later part of a request, such as a slice of a batch, would waste the earlier parts.
         is_admitted = writes is not None and writes.admitted_by == self._name
+        is_rejectable = job.is_droppable and not is_admitted
+        is_background = writes is None or writes.origin is None
+        is_full = self._queue.count_unrejectable(job.tenant) >= UNREJECTABLE_QUEUED_MAX
+        if is_full and not is_rejectable and not is_background:
+            self._reject_job(job, "full")
+            return
         source = (job.tenant, mount, *_identify_client(None if writes is None else writes.origin))
         now = self._monotonic()
-        job.ticket = self._queue.add(job, source, now, is_rejectable=job.is_droppable and not is_admitted)
+        job.ticket = self._queue.add(job, source, now, is_rejectable=is_rejectable)
         if (tenant := self._find_tenant_to_evict_from(job.tenant)) is not None:
             self._reject_or_requeue(self._queue.evict(now, tenant), "full")
         self._schedule_expiry()
@@ -195,13 +206,14 @@ class ThreadPool:
                 self._reject_or_requeue(ticket, "timeout")
             self._schedule_expiry()
 
-    def _abandon_job(self, job: _Job) -> None:
-        if job.writes is not None:
+    def _abandon_job(self, job: _Job, called_at: float) -> None:
+        is_half_close = self._monotonic() - called_at < self._half_close_seconds
+        if job.writes is not None and not is_half_close:
             job.writes.is_abandoned = True
         if job.ticket is not None:
             with self._lock:
                 self._queue.record_disconnect(job.ticket, self._monotonic())
-                if job.is_droppable and self._queue.remove(job.ticket):
+                if job.is_droppable and not is_half_close and self._queue.remove(job.ticket):
                     self._reject_job(job, "disconnected")
 
     def _reject_or_requeue(self, ticket: Ticket[_Job], reason: str) -> None:
@@ -214,7 +226,8 @@ class ThreadPool:
     def _reject_job(self, job: _Job, reason: str) -> None:
         if job.future.set_running_or_notify_cancel():
             self._record_rejection(self._name, reason)
-            job.future.set_exception(Overloaded(_DISCONNECT_MESSAGE if reason == "disconnected" else _OVERLOAD_MESSAGE))
+            error_type = Overloaded if job.is_droppable else Unavailable  # clients repeat a request after Overloaded
+            job.future.set_exception(error_type(_DISCONNECT_MESSAGE if reason == "disconnected" else _OVERLOAD_MESSAGE))
 
     # --- running, on any thread
 

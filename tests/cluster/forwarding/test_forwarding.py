@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
+from strongroom_cluster.abandonment import abandon_task
 from strongroom_cluster.forwarding import frames, link, receiver, sender
 from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode
 from strongroom_cluster.forwarding.link import PROTOCOLS
@@ -34,7 +35,7 @@ HOST = "127.0.0.1"
 class ActiveNode:
     """An active node whose response is selected by the request's `do` header."""
 
-    def __init__(self, name: str = "n1") -> None:
+    def __init__(self, name: str = "n1", protocols=PROTOCOLS) -> None:
         self.requests: list[ForwardedRequest] = []
         self.members = {"n2", "n3"}
         self.changed = asyncio.Event()
@@ -44,7 +45,7 @@ class ActiveNode:
         self.listener = ClusterListener(
             HOST,
             0,
-            dict.fromkeys(PROTOCOLS, self.receiver.create_link),
+            dict.fromkeys(protocols, self.receiver.create_link),
             issue_node_certificate(CA, name, time.time()),
             self.receiver.rejection_log,
             handshake_timeout_seconds=0.5,
@@ -500,3 +501,24 @@ async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSen
         with capture_logs(), pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
     assert standby.rejection_log.count == 1
+
+
+@pytest.mark.parametrize(
+    ("peer_format", "half_close_seconds", "count"), [(1, 0, 0), (5, 0, 0), (6, 0, 1), (6, 3600, 0)]
+)
+async def test_disconnect_is_passed_on_unless_the_peer_is_older_or_it_is_a_half_close(
+    standby: ForwardSender, monkeypatch, peer_format, half_close_seconds, count
+) -> None:
+    abandoned_tasks = []
+    monkeypatch.setattr(receiver, "abandon_task", abandoned_tasks.append)
+    monkeypatch.setattr(sender, "HALF_CLOSE_SECONDS", half_close_seconds)
+    active = ActiveNode(protocols=[f"strongroom-forward/{peer_format}"])
+    try:
+        request = await start_request(active, standby, do="wait")
+        abandon_task(request)
+        await standby.forward("n1", active.address, {}, b"", 60)  # frames arrive in order
+        active.gate.set()
+        assert (await request).payload == b"cba"
+        assert len(abandoned_tasks) == count
+    finally:
+        await active.close()

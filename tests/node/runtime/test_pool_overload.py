@@ -14,7 +14,7 @@ from support.harness.faults.busy_pools import create_tracker, occupy_threads, st
 from support.harness.node import running_node
 
 from strongroom_client.retry import OUTCOME_HEADER
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS, abandon_task
+from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
 from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
@@ -23,6 +23,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES
 from strongroom_node.core import thread_pool
 from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.web import WebRequestFailed, send_request
 from strongroom_node.workers.pipeline import WorkerMetrics
@@ -96,15 +97,30 @@ async def test_requests_expire_once_their_source_keeps_losing_clients(pool):
 
 
 @pytest.mark.parametrize("effect", EFFECTS, ids=str)
-async def test_work_after_an_effect_and_background_work_are_never_rejected(pool, monkeypatch, effect):
+async def test_work_after_an_effect_and_background_work_are_never_evicted_or_dropped(pool, monkeypatch, effect):
     monkeypatch.setattr(thread_pool, "QUEUED_MAX", 0)
     async with occupy_threads(pool, 1):
         tracker = create_tracker(is_abandoned=True, **effect)
         calls = [start_request(pool.run(int), tracker), asyncio.create_task(pool.run(int))]
         await asyncio.sleep(0)
+        pool.clock[0] += HALF_CLOSE_SECONDS
         for call in calls:
             abandon_task(call)
     assert await asyncio.gather(*calls) == [0, 0]
+
+
+@pytest.mark.parametrize(
+    ("state", "error_type"),
+    [({"index": 7}, Unavailable), ({"has_external_call": True}, Unavailable), ({"admitted_by": "long"}, Overloaded)],
+)
+async def test_requests_that_cannot_be_evicted_are_limited_for_each_tenant(pool, monkeypatch, state, error_type):
+    monkeypatch.setattr(thread_pool, "UNREJECTABLE_QUEUED_MAX", 1)
+    async with occupy_threads(pool, 1):
+        calls = [start_request(pool.run(int, tenant=tenant), create_tracker(**state)) for tenant in "aab"]
+        calls += [start_request(pool.run(int, tenant="a")), asyncio.create_task(pool.run(int, tenant="a"))]
+        await asyncio.sleep(0)
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    assert [type(result) for result in results] == [int, error_type, int, int, int]
 
 
 async def test_request_that_writes_during_its_wait_is_not_evicted(pool, monkeypatch):
@@ -126,6 +142,7 @@ async def test_later_job_of_a_request_is_dropped_only_after_a_disconnect(pool, m
     async with occupy_threads(pool, 1):
         second = start_request(pool.run(int), tracker)
         await asyncio.sleep(0)
+        pool.clock[0] += HALF_CLOSE_SECONDS
         abandon_task(second)
         for call in (second, start_request(pool.run(int), tracker)):
             with pytest.raises(Overloaded, match="disconnected"):
@@ -161,7 +178,9 @@ async def test_possible_external_call_is_recorded(node, tmp_path, call):
     assert await start_request(handle()) == (call != "none")
 
 
-async def test_disconnect_reaches_the_pool_of_the_process_that_handles_a_forwarded_request(pool):
+async def test_disconnect_reaches_the_pool_of_the_process_that_handles_a_forwarded_request(pool, monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.forwarding.sender.HALF_CLOSE_SECONDS", 0)
+
     async def handle(_request):
         CURRENT_WRITES.set(create_tracker())
         with pytest.raises(Overloaded):
@@ -176,6 +195,7 @@ async def test_disconnect_reaches_the_pool_of_the_process_that_handles_a_forward
         async with occupy_threads(pool, 1):
             calls = [asyncio.create_task(sender.forward("", "", {}, b"", 20)) for _ in range(2)]
             await wait_until_pending(pool, 3)
+            pool.clock[0] += HALF_CLOSE_SECONDS
             abandon_task(calls[0])
             assert (await calls[0]).payload == b"dropped"
             assert pool.pending_count == 2
@@ -197,11 +217,28 @@ async def test_rejection_is_a_counted_503_with_retry_after_and_stores_nothing(no
         client.send(message("POST", "/v1/transit/keys/app", "X-Vault-Token: root", body=b'{"type":"rsa-2048"}'))
         if reason == "disconnected":
             await wait_until_pending(pool, ENGINE_THREADS + 1)
+            node.time += 1
             client.writer.write_eof()
         reply = await client.reply()
     assert (reply.status, reply["Retry-After"], reply[OUTCOME_HEADER]) == (503, "1", "rejected")
     assert node.core.components.metrics.counter("overload.rejected", queue="long", reason=reason).value == 1
     await node.expect_error("read", "transit/keys/app")
+
+
+async def test_queued_request_is_served_if_its_client_half_closes_right_after_it(node):
+    await node.request("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "pki/root/generate/internal", common_name="R", key_type="ec", ttl="700h")
+    await node.request("update", "pki/roles/r", allow_any_name=True, ttl="1h")
+    pool = node.core.components.long_work_pool.pool
+    async with edge(node.core) as server, occupy_threads(pool, ENGINE_THREADS) as gate:
+        client = await server.connect()
+        connection = await server.connection()
+        client.send(message("POST", "/v1/pki/issue/r", "X-Vault-Token: root", body=b'{"common_name":"a.test"}'))
+        await wait_until_pending(pool, ENGINE_THREADS + 1)
+        client.writer.write_eof()
+        await server.until(lambda: connection.has_received_eof)
+        gate.release()
+        assert (await client.reply()).status == 200
 
 
 async def test_request_is_not_rejected_after_an_inline_login_that_may_not_be_repeatable(node):
@@ -220,5 +257,6 @@ async def test_request_is_not_rejected_after_an_inline_login_that_may_not_be_rep
     async with occupy_threads(pool, ENGINE_THREADS):
         call = asyncio.create_task(node.request("update", "totp/keys/k", "", fields, headers=CIMultiDict(headers)))
         await wait_until_pending(pool, ENGINE_THREADS + 1)
+        node.time += 1
         abandon_task(call)
     assert (await call).data["barcode"]

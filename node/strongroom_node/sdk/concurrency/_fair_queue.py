@@ -102,6 +102,11 @@ class FairQueue(Generic[T]):
         node = self._root if group is None else self._root.children.get(group)
         return 0 if node is None else node.rejectable_count
 
+    def count_unrejectable(self, group: str) -> int:
+        """Return the number of items in one group that never expire and are never evicted."""
+        node = self._root.children.get(group)
+        return 0 if node is None else len(node.tickets) - node.rejectable_count
+
     def add(self, item: T, source: tuple[str, ...], now: float, *, is_rejectable: bool) -> Ticket[T]:
         """Queue an item behind the others of its source."""
         ticket = Ticket(item, source, now, is_rejectable)
