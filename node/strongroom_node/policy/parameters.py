@@ -4,6 +4,7 @@ The result is Vault's, except that a value is also compared as its handler parse
 differences, and `tests/support/suites/parameter_oracle.py` has Vault's rules.
 """
 
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import filterfalse
 from typing import Any, Final, NamedTuple
@@ -47,6 +48,9 @@ _LIST: Final = StringList()
 _MAP: Final = KeyValue()
 _BOOLEAN: Final = Bool()
 _NUMBERS: Final = (Int(), SignedDuration())
+
+_WORD: Final = re.compile(r"(?!true|false)[A-Za-z*/_-][^,\s]*")
+"""A policy value that is no number, boolean or list."""
 
 _IMPLIED_FIELDS: Final[Fields] = {"policies": _LIST, "token_policies": _LIST}
 """The fields that every plugin reads as a list of case-insensitive names, although its paths declare nothing here."""
@@ -182,13 +186,19 @@ def _is_denied(value: Any, field: Field | None, patterns: Sequence[Any]) -> bool
         return True
     if field is not None and field.schema:
         return _has_denied_item(value, field, patterns)
+    # Most patterns are single words, which need no parsing: they can only match an item of a list.
+    typed_patterns = [pattern for pattern in patterns if not (isinstance(pattern, str) and _WORD.fullmatch(pattern))]
+    if len(typed_patterns) < len(patterns):
+        items = _parse_value(_LIST, _LIST.coerce_null() if value is None else value)
+        if items is not _INVALID and any(map(denied.matches, items)):
+            return True
     patterns_by_field: dict[int, tuple[Field, list[Any]]] = {}
-    for pattern in patterns:
+    for pattern in typed_patterns:
         for possible_field in _infer_fields(pattern):
             patterns_by_field.setdefault(id(possible_field), (possible_field, []))[1].append(pattern)
     return any(
-        _is_denied_as(possible_field, value, typed_patterns, ignore_case=False)
-        for possible_field, typed_patterns in patterns_by_field.values()
+        _is_denied_as(possible_field, value, field_patterns, ignore_case=False)
+        for possible_field, field_patterns in patterns_by_field.values()
     )
 
 
