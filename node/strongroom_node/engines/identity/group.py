@@ -38,6 +38,8 @@ _REMOVAL_BATCH_SIZE: Final = 1000
 
 _MEMBERSHIP_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction changes. Changes up to this size are atomic, so do not lower it."""
+_PARTIAL_BATCH_SIZE: Final = 250
+"""The batch size of a larger change. It is not atomic anyway, so its transactions can be short."""
 _EXTERNAL_MEMBERS_ERROR: Final = "member entities can't be set manually for external groups"
 _ALIAS_RESPONSE_FIELDS: Final = (
     "canonical_id",
@@ -114,6 +116,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     """Update the group that `find` returns, or create one. Only a creation returns a response body."""
     changes, now = _parse_changes(request), engine.store.now()
     member_changes: list[groups.MemberChange] = []
+    first_count = 0
     await _precheck_member_entities(engine, request, find)
     await _precheck_member_groups(engine, request)
     await _remove_excess_members(engine, request, find)
@@ -128,7 +131,8 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
             member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if member_changes and group_type == "external":  # an empty list would remove the members added at login
                 raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
-            groups.change_members(tx, base.id, member_changes[:_MEMBERSHIP_BATCH_SIZE], engine.store.ancestors)
+            first_count = _count_first_batch(member_changes)
+            groups.change_members(tx, base.id, member_changes[:first_count], engine.store.ancestors)
         scim.check_group_change(
             tx, before, after, changes_members=bool(member_changes or request.get("member_group_ids"))
         )
@@ -139,14 +143,21 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
             _require_unmodified(tx, base.id, written_index)
             has_more_groups = _set_member_groups(engine, tx, request, base.id)
         await tx.commit()
-    for start in range(_MEMBERSHIP_BATCH_SIZE, len(member_changes), _MEMBERSHIP_BATCH_SIZE):
+    for start in range(first_count, len(member_changes), _PARTIAL_BATCH_SIZE):
         with engine.store.view.transaction() as tx:
             _require_unmodified(tx, base.id, written_index)
             groups.change_members(
-                tx, base.id, member_changes[start : start + _MEMBERSHIP_BATCH_SIZE], engine.store.ancestors
+                tx, base.id, member_changes[start : start + _PARTIAL_BATCH_SIZE], engine.store.ancestors
             )
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
+
+
+def _count_first_batch(changes: list[groups.MemberChange]) -> int:
+    """Return how many changes are stored with the group's record: all of an atomic change, or else its removals."""
+    if len(changes) <= _MEMBERSHIP_BATCH_SIZE:
+        return len(changes)
+    return sum(not is_added for _, is_added in changes[:_MEMBERSHIP_BATCH_SIZE])
 
 
 async def _remove_excess_members(engine: IdentityEngine, request: Request, find: _FindGroup) -> None:
