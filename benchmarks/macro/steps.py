@@ -10,7 +10,6 @@ _WAITS = re.compile(
 )
 
 FUNCTIONS = {
-    ("server/connection.py", "_send"): "write the response",
     ("server/protocol.py", "start_request"): "parse the request",
     ("core/pipeline.py", "_match_declaration"): "route",
     ("core/pipeline.py", "_authenticate"): "token",

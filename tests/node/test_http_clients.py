@@ -133,7 +133,7 @@ def test_every_module_that_can_follow_a_redirect_is_tested_here():
         r"urlopen\(",
         r"build_opener\(",
         r"= follow_redirect\(",
-        r'== b?"location"',
+        r'== "location"|b"location"',
         r'header(s\.get)?\("[Ll]ocation"',
         r'headers\["[Ll]ocation"\](?! =)',
     )
