@@ -26,7 +26,7 @@ PUBLIC_ID_PREFIXES = (
     # Every request that names one of these objects needs a token, and a policy that allows it.
     *("core/auth/", "core/mounts/", "core/trash/", "lease/", "shares/sender/", "sync/", "webhooks/"),
     *("identity/entity/", "identity/alias/", "identity/group/", "identity/group-alias/", "identity/scim/"),
-    *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/"),
+    *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/", "transit:version/"),
     # The IDs of a method and an entity, which select a factor but do not replace it.
     *("mfa/method/", "mfa/secret/", "mfa/tries/", "mfa/invitation/"),
     # An account's name, which needs its password.
@@ -44,6 +44,7 @@ TEXT_CHARACTERS_MAX = 8192
 """These limits bound the cost in tests with many or large responses."""
 
 _CREDENTIAL_NAME = re.compile(
+    r"(?!borrower_client_token)"  # Vault's name for the hash of a token
     r"(.*_)?(password|secret|token|(private|secret|unlock)_key)|secret_id|invitation|otp|code"
 )
 _CREDENTIAL_TEXT = re.compile(r"PRIVATE KEY-----|^hv[sb]\.")
