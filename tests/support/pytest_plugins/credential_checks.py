@@ -26,7 +26,7 @@ PUBLIC_ID_PREFIXES = (
     # Every request that names one of these objects needs a token, and a policy that allows it.
     *("core/auth/", "core/mounts/", "core/trash/", "lease/", "shares/sender/", "sync/", "webhooks/"),
     *("identity/entity/", "identity/alias/", "identity/group/", "identity/group-alias/", "identity/scim/"),
-    *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/", "transit:version/"),
+    *("approle:accessor/", "pki:issuer/", "pki:key/", "pki:list/", "ssh:issuer/"),
     # The IDs of a method and an entity, which select a factor but do not replace it.
     *("mfa/method/", "mfa/secret/", "mfa/tries/", "mfa/invitation/"),
     # An account's name, which needs its password.
@@ -52,6 +52,8 @@ _WORD = re.compile(r"[\w-]{16,128}", re.ASCII)
 _RANDOM_WORD = re.compile(r"[0-9a-f-]{32,}|.*([a-z0-9][A-Z].*){2}")
 _KEY = re.compile(r"(?:ns/[^/]+/)?((?:logical|auth)/[^/]+/)?(.*)", re.DOTALL)
 _HASHED_FROM_FORMAT_6 = frozenset({"mfa_request_id", "role_id"})
+_KEY_REPORTS = frozenset({"takeover", "replication/dr/lost"})
+"""The routes whose field `path` is a storage key, so that it is always found in one."""
 _CALLERS_DATA_TYPES = frozenset({"kv", "cubbyhole"})
 
 
@@ -104,6 +106,8 @@ class CredentialChecks:
             if is_credential and text not in sent and name != "wrapping_token":
                 credential_names.append(name)
             if name in _HASHED_FROM_FORMAT_6 and not route.engine.view.is_format_readable(6):
+                continue
+            if name == "path" and path.pattern in _KEY_REPORTS and not is_credential:
                 continue
             for word in _find_random_words(text):
                 if word not in self._callers_words or (is_credential and name != "role_id"):
