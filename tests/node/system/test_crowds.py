@@ -39,6 +39,7 @@ BATCH_SIZES = (
     (token_engine, "ACCESSORS_PAGE_SIZE"),
     (key_scan, "PAGE_SIZE"),
     (group, "_MEMBERSHIP_BATCH_SIZE"),
+    (group, "_PARTIAL_BATCH_SIZE"),
     (group, "_REMOVAL_BATCH_SIZE"),
     (entity, "_MEMBERSHIP_BATCH_SIZE"),
     (entity, "_DELETE_BATCH_SIZE"),

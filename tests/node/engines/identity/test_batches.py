@@ -17,6 +17,7 @@ from strongroom_storage.transaction import Transaction
 async def node(monkeypatch):
     monkeypatch.setattr(entity, "_MEMBERSHIP_BATCH_SIZE", 2)
     monkeypatch.setattr(group, "_MEMBERSHIP_BATCH_SIZE", 2)
+    monkeypatch.setattr(group, "_PARTIAL_BATCH_SIZE", 2)
     monkeypatch.setattr(group, "_REMOVAL_BATCH_SIZE", 2)
     async with running_node() as node:
         yield node

@@ -203,6 +203,7 @@ async def test_group_can_be_created_read_updated_listed_and_deleted(identity):
 async def test_large_group_is_written_in_batches_and_detects_concurrent_updates(identity, monkeypatch):
     """A single transaction for 60,000 members would block all other requests."""
     monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
+    monkeypatch.setattr(group_paths, "_PARTIAL_BATCH_SIZE", 3)
     entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(10)]
     group_id = await create(identity, "group", name="all", member_entity_ids=entity_ids)
     assert (await identity.body("read", f"group/id/{group_id}"))["member_entity_ids"] == sorted(entity_ids)
@@ -222,6 +223,7 @@ async def test_large_group_is_written_in_batches_and_detects_concurrent_updates(
 
 async def test_large_group_update_lists_the_current_members_once(identity, monkeypatch):
     monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
+    monkeypatch.setattr(group_paths, "_PARTIAL_BATCH_SIZE", 3)
     entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(6)]
     group_id = await create(identity, "group", name="all", member_entity_ids=entity_ids[:5])
     listed_group_ids = []
@@ -242,6 +244,7 @@ async def test_long_member_list_is_validated_against_the_group_in_the_path_and_n
 ):
     """A member without an entity remains after an ancestor namespace deletes that entity. Only its group accepts it."""
     monkeypatch.setattr(group_paths, "_MEMBERSHIP_BATCH_SIZE", 3)
+    monkeypatch.setattr(group_paths, "_PARTIAL_BATCH_SIZE", 3)
     entity_ids = [await create(identity, "entity", name=f"p{number}") for number in range(8)]
     stale_id = await create(identity, "group", name="stale")
     other_id = await create(identity, "group", name="other", member_entity_ids=entity_ids[4:])
