@@ -7,6 +7,7 @@ from strongroom_node.events.event import is_event_id
 from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import RING_SLOTS, EventsLost
 from strongroom_node.events.selector import EventSelector
+from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
 from strongroom_node.sdk.fields import Bool, Int, StringList, Text
 from strongroom_node.sdk.internal._websocket_stream import build_websocket_stream, require_upgrade
@@ -37,6 +38,8 @@ async def subscribe(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest("requests with inline authentication cannot subscribe to events; log in first")
     components, feed = engine.components, engine.components.event_feed
     require_upgrade(request.headers)
+    if not request.get("json"):
+        await import_in_thread("strongroom_node.sdk.parsing._protobuf_codec")
     selector = EventSelector([request.fields["type"]], _list_namespace_patterns(request), request.get("filter", ""))
     position: str = request.get("after", "")
     if position and not _can_resume(feed, position, selector):
