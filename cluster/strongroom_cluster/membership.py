@@ -129,6 +129,11 @@ def encode_members(members: Members) -> bytes:
     return codec.pack([_VERSION_BASE, *nodes])
 
 
+def decode_stored_members(stored: bytes | None) -> Members:
+    """Decode a node's configuration, which is empty if none is stored yet."""
+    return Members() if stored is None else decode_members(stored)
+
+
 def decode_members(data: bytes) -> Members:
     """Decode the configuration in a log entry. Raises MembersInvalid."""
     try:

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.membership import Members, decode_members, find_common_format
+from strongroom_cluster.membership import Members, decode_stored_members, find_common_format
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import ClusterDiskStatus, assess_cluster_disks
@@ -93,7 +93,7 @@ class ClusterConfiguration:
             return
         self._encoded_members = latest
         self._members_index, stored = (0, self._context.machine.members()) if latest is None else latest
-        members = Members() if stored is None else decode_members(stored)
+        members = decode_stored_members(stored)
         self._logged_members = members
         if self.quorum_recovery is not None and not self.quorum_recovery.is_superseded_by(members):
             self._members_index, members = 0, self.quorum_recovery.members
@@ -175,8 +175,7 @@ class ClusterConfiguration:
         self._context.on_recovery_completed()
 
     def _read_applied_members(self) -> Members:
-        stored = self._context.machine.members()
-        return Members() if stored is None else decode_members(stored)
+        return decode_stored_members(self._context.machine.members())
 
     def _update_fence(self) -> None:
         self.fence.update(

@@ -26,7 +26,7 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory, decode_typed_entry
-from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_members
+from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
@@ -348,7 +348,7 @@ def _open_store(
             stats=stats,
             quorum_recovery=_prepare_recovery(path, settings.node_id, machine, raft_journal, clock()),
             on_recovery_completed=lambda: complete_quorum_recovery(path),
-            fenced_by_generation=load_fence(path, _decode_stored_members(raft_machine.members())),
+            fenced_by_generation=load_fence(path, decode_stored_members(raft_machine.members())),
             save_fence=partial(_try_save_fence, state_thread, path),
         )
         log = RaftLog(context, disk_watch, on_failure=on_failure, free_bytes=lambda: free_bytes(path))
@@ -384,18 +384,14 @@ def _prepare_recovery(
     path: Path, node_id: str, machine: StateMachine, raft_journal: RaftJournal, now: float
 ) -> QuorumRecovery | None:
     """Begin or resume a recovery from `peers.json`, if there is one, and handle missing acknowledged entries."""
-    stored = _decode_stored_members(machine.backend.get(MEMBERS_KEY))
-    members = stored if raft_journal.latest_members is None else _decode_stored_members(raft_journal.latest_members[1])
+    stored = decode_stored_members(machine.backend.get(MEMBERS_KEY))
+    members = stored if raft_journal.latest_members is None else decode_stored_members(raft_journal.latest_members[1])
     start_quorum_recovery(path, node_id, members, raft_journal.last_index, now)
     quorum_recovery = load_quorum_recovery(path, stored)
     _handle_missing_entries(
         raft_journal, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
     )
     return quorum_recovery
-
-
-def _decode_stored_members(stored: bytes | None) -> Members:
-    return Members() if stored is None else decode_members(stored)
 
 
 def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_recovering_quorum: bool) -> None:
