@@ -1,4 +1,6 @@
-"""The errors of the cluster layer."""
+"""The errors of the cluster layer, and the guard that stops a node on any other."""
+
+from collections.abc import Callable
 
 
 class ClusterError(Exception):
@@ -43,3 +45,20 @@ class DiskTimedOut(ClusterError):
 
 class LogTruncated(ClusterError):
     """The requested log entries are unavailable: they were compacted, or the whole store has been replaced since."""
+
+
+class FailStop:
+    """A context manager that passes any `Exception` to `fail`, because the state of the node is then unknown."""
+
+    def __init__(self, fail: Callable[[BaseException], None]) -> None:
+        self._fail = fail
+
+    def __enter__(self) -> None:
+        """Enter the guarded block."""
+
+    def __exit__(self, _error_type: object, error: BaseException | None, _traceback: object) -> bool:
+        """Pass an `Exception` to `fail` and suppress it. Let any other `BaseException` propagate."""
+        if isinstance(error, Exception):
+            self._fail(error)
+            return True
+        return False

@@ -8,7 +8,7 @@ completion without blocking.
 from collections.abc import Callable
 from typing import assert_never
 
-from strongroom_cluster.errors import ProposalDiskFull, ProposalDiskHung, ProposalRejected
+from strongroom_cluster.errors import FailStop, ProposalDiskFull, ProposalDiskHung, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members, encode_members, require_single_change
 from strongroom_cluster.raft import messages as wire
@@ -48,7 +48,7 @@ class RaftCore:
         self.stats = context.stats
         self.wake = wake
         self.failure: BaseException | None = None
-        self._fail_stop = _FailStop(self.fail)
+        self._fail_stop = FailStop(self.fail)
         self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
         self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
@@ -514,20 +514,3 @@ class _CallbackDispatcher:
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership."""
         self._core.elections.on_lost_leadership()
-
-
-class _FailStop:
-    """A context manager that passes any `Exception` to `fail`, because the state of the node is then unknown."""
-
-    def __init__(self, fail: Callable[[BaseException], None]) -> None:
-        self._fail = fail
-
-    def __enter__(self) -> None:
-        """Enter the guarded block."""
-
-    def __exit__(self, _error_type: object, error: BaseException | None, _traceback: object) -> bool:
-        """Pass an `Exception` to `fail` and suppress it. Let any other `BaseException` propagate."""
-        if isinstance(error, Exception):
-            self._fail(error)
-            return True
-        return False
