@@ -27,7 +27,7 @@ full-agent: $(READY) ## The agent through failovers, kills and a full disk, and 
 
 .PHONY: full-archive
 full-archive: $(READY) ## The log archive: killed leaders on Raft and PostgreSQL, and long random histories (two minutes)
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/ha/log_archive
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/backup/log_archive
 
 .PHONY: full-azure
 full-azure: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover

@@ -18,7 +18,7 @@ from support.takeover.recovery import format_seal, open_shared_store
 from benchmarks import results
 from benchmarks.figures import report_figures
 from benchmarks.macro.verify import BODY, LAUNCHER, fill_node
-from strongroom_node.ha.object_stores.store import ObjectStore
+from strongroom_node.backup.object_stores.store import ObjectStore
 
 SECONDS_PER_MILLION_MAX = 120.0
 MEMORY_MIB_MAX = 300.0

@@ -15,10 +15,10 @@ from support.servers.released import ReleaseMissing, unpack
 from strongroom_cluster.autopilot import AutopilotConfig
 from strongroom_node.audit.anchors import Anchor
 from strongroom_node.audit.table import AuditDevice
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule
 from strongroom_node.core.ceremonies.bodies import UnsealBody
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.node_records import NodeRecord
-from strongroom_node.ha.snapshots.schedule import ScheduleStatus, SnapshotSchedule
 from strongroom_storage.errors import FrameInvalid
 
 STORED = json.loads(Path(__file__).parents[1].joinpath("vectors/stored.json").read_text())

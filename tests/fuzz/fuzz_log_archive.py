@@ -12,8 +12,8 @@ from pathlib import Path
 
 from support.harness.clusters.log_archive import Sample, build_sample, check_damaged_copy
 
-from strongroom_node.ha.log_archive.errors import ArchiveError
-from strongroom_node.ha.object_stores.store import is_valid_name
+from strongroom_node.backup.log_archive.errors import ArchiveError
+from strongroom_node.backup.object_stores.store import is_valid_name
 
 OVERWRITE, INSERT, TRUNCATE, COPY = OPERATIONS = range(4)
 

@@ -6,7 +6,7 @@ from support.servers.buckets.azurite import running_azurite
 from support.servers.buckets.seaweedfs import running_s3
 from support.suites.object_store_suite import ObjectStoreSuite
 
-from strongroom_node.ha.object_stores.address import open_object_store
+from strongroom_node.backup.object_stores.address import open_object_store
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -10,8 +10,8 @@ from support.harness.clusters.database_cluster import running_database_cluster
 from support.servers.buckets import seaweedfs
 from support.servers.buckets.azurite import running_azurite
 
-from strongroom_node.ha.object_stores.address import open_object_store
-from strongroom_node.ha.snapshots.layout import list_snapshots
+from strongroom_node.backup.object_stores.address import open_object_store
+from strongroom_node.backup.snapshots.layout import list_snapshots
 from strongroom_node.sdk.errors import SystemRejected
 
 pytestmark = pytest.mark.interop

@@ -21,10 +21,10 @@ from strongroom_client.session import Session
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import follow_redirect
+from strongroom_node.backup.object_stores.buckets import S3Bucket
+from strongroom_node.backup.object_stores.clients import open_bucket
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
 from strongroom_node.ha.join.targets import JoinTarget
-from strongroom_node.ha.object_stores.buckets import S3Bucket
-from strongroom_node.ha.object_stores.clients import open_bucket
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.seals.stanza import SealStanza
@@ -84,7 +84,7 @@ CLIENTS = {
     "strongroom_node/seals/transit/client.py": call_transit,
 }
 BUCKET_CLIENTS = {
-    "strongroom_node/ha/object_stores/clients.py": list_backups,
+    "strongroom_node/backup/object_stores/clients.py": list_backups,
     "strongroom_node/takeover/sources/s3.py": list_old_storage,
 }
 OTHER_REDIRECT_READERS = {
@@ -95,7 +95,7 @@ HTTPS_PREFIX_CHECKS = {
     "strongroom_node/auth/azure/tenant.py",
     "strongroom_node/engines/identity/mfa/settings.py",
     "strongroom_node/engines/pki/acme/accounts.py",
-    "strongroom_node/ha/object_stores/buckets.py",
+    "strongroom_node/backup/object_stores/buckets.py",
 }
 """The modules whose check only rejects input or warns, and selects no TLS settings."""
 

@@ -12,6 +12,7 @@ from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.write_tracker import record_side_effect
+from strongroom_node.backup.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
 from strongroom_node.ha.address_change import (
     ADDRESS_QUERY,
     find_address_conflicts,
@@ -26,7 +27,6 @@ from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.node_status import DISK_STATUSES, NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
-from strongroom_node.ha.snapshots.restorer import RaftRestoreTarget, SnapshotRestorer
 from strongroom_node.ha.wire import ForwardedMessageInvalid, convert_to_legacy_ceremony
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_storage.aligned_timers import sleep_aligned

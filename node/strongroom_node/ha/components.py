@@ -12,22 +12,22 @@ from typing import Final, Protocol
 from strongroom_cluster.port import ClusterLog, ClusterStore
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
+from strongroom_node.backup.log_archive.service import LogArchiveService
+from strongroom_node.backup.seal_info import ClusterSealInfo
+from strongroom_node.backup.snapshots.automated import AutoSnapshots, SnapshotObserver
+from strongroom_node.backup.snapshots.directory import AllowedDirectories
+from strongroom_node.backup.snapshots.opener import DestinationOpener, HoldState
+from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
+from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
+from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, RequestForwarder
-from strongroom_node.ha.join.admission import ClusterSealInfo
 from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import ForwarderLog
-from strongroom_node.ha.log_archive.service import LogArchiveService
 from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
-from strongroom_node.ha.snapshots.automated import AutoSnapshots, SnapshotObserver
-from strongroom_node.ha.snapshots.directory import AllowedDirectories
-from strongroom_node.ha.snapshots.opener import DestinationOpener, HoldState
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
-from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import NoActiveNode
 
 _SILENCE_SECONDS_MAX: Final = 10.0

@@ -10,6 +10,7 @@ from msgspec import DecodeError, msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.port import ClusterStore
+from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.address_change import ADDRESS_QUERY
 from strongroom_node.ha.drill_record import (
     MOUNT_PATH,
@@ -23,7 +24,6 @@ from strongroom_node.ha.drill_record import (
 )
 from strongroom_node.ha.forwarder import KIND_FIELD, RequestForwarder
 from strongroom_node.ha.node_records import NodeRecordStore
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount

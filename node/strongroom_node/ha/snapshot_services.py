@@ -2,11 +2,11 @@
 
 from typing import Protocol
 
-from strongroom_node.ha.log_archive.service import LogArchiveService
-from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
-from strongroom_node.ha.snapshots.stream import SnapshotStreamer
-from strongroom_node.ha.snapshots.verifier import SnapshotVerifier
+from strongroom_node.backup.log_archive.service import LogArchiveService
+from strongroom_node.backup.snapshots.automated import AutoSnapshots
+from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
+from strongroom_node.backup.snapshots.stream import SnapshotStreamer
+from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
 
 
 class SnapshotServices(Protocol):

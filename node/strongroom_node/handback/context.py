@@ -13,12 +13,12 @@ from strongroom_node.handback.target import VaultStore
 from strongroom_node.identity import keys
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.namespaces.store import NamespaceStore
+from strongroom_node.recovery.scratch import JoinIndex, ScratchDirectory
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.records import Outcome
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,13 +3,18 @@
 import asyncio
 from functools import cache
 
+from strongroom_node.backup.snapshots.verifier import translate_seal_errors
 from strongroom_node.core.ceremonies import recovery_key
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.ceremonies.stored_keys import NO_KEY_SHARES, StoredKeys
-from strongroom_node.ha.snapshots.verifier import translate_seal_errors
 from strongroom_node.handback.errors import HandbackFailed
-from strongroom_node.verification.checks import StoredRootKey
-from strongroom_node.verification.offline import ShareReader, collect_shares, unwrap_root_key, unwrap_with_recovery_keys
+from strongroom_node.recovery.verification.checks import StoredRootKey
+from strongroom_node.recovery.verification.offline import (
+    ShareReader,
+    collect_shares,
+    unwrap_root_key,
+    unwrap_with_recovery_keys,
+)
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.seal.protocol import Seal
 

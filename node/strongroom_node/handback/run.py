@@ -12,8 +12,8 @@ import lmdb
 
 from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_node.backup.snapshots.verdict import VerificationFailed
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
-from strongroom_node.ha.snapshots.verdict import VerificationFailed
 from strongroom_node.handback.context import Handback
 from strongroom_node.handback.converters import registry
 from strongroom_node.handback.errors import HandbackFailed
@@ -21,13 +21,13 @@ from strongroom_node.handback.file_storage import require_empty, write_storage
 from strongroom_node.handback.keys import SnapshotKeys
 from strongroom_node.handback.source import SnapshotRecords
 from strongroom_node.handback.target import VaultStore
-from strongroom_node.takeover.destination import DiskSpace, ProgressCallback, measure_free_bytes
+from strongroom_node.recovery.destination import DiskSpace, ProgressCallback, measure_free_bytes
+from strongroom_node.recovery.scratch import FREE_BYTES_MIN, ScratchDirectory
+from strongroom_node.recovery.verification.checks import unseal_snapshot
+from strongroom_node.recovery.verification.offline import ShareReader, create_configured_seals
+from strongroom_node.recovery.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_node.takeover.errors import describe_item_error, is_item_error
 from strongroom_node.takeover.report import Report, SourceInfo
-from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
-from strongroom_node.verification.checks import unseal_snapshot
-from strongroom_node.verification.offline import ShareReader, create_configured_seals
-from strongroom_node.verification.scratch import ScratchStore, open_scratch_store
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.shares import ShareConfig

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 from strongroom_node.handback.errors import HandbackFailed
+from strongroom_node.recovery.scratch import ScratchDirectory
+from strongroom_node.recovery.verification.scratch import ScratchStore
 from strongroom_node.takeover.records import Record, SourceStore
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import ScratchDirectory
-from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.entry import RESERVED_PREFIX
 from strongroom_storage.errors import FrameInvalid
 

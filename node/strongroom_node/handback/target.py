@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH, SEAL_CONFIG_PATH
 from strongroom_node.handback.file_storage import list_conflicting_paths, require_storable_key
 from strongroom_node.handback.go_values import encode_json, format_time, to_nanoseconds
+from strongroom_node.recovery.scratch import ScratchDirectory
 from strongroom_node.sdk.parsing.protobuf_messages import encode_message
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.keyring import KEYRING_KEY
-from strongroom_node.takeover.scratch import ScratchDirectory
 from strongroom_storage.barrier.keyring import RotationConfig
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig

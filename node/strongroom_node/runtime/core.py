@@ -14,6 +14,7 @@ from msgspec import msgpack
 from strongroom_cluster.port import LeadershipState, NodeStore
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.manager import AuditManager
+from strongroom_node.backup.continuity import Consumer, Continuity
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.bootstrap import write_initial_records
 from strongroom_node.core.ceremonies import SealManager
@@ -24,7 +25,6 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
-from strongroom_node.ha.continuity import Consumer, Continuity
 from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets

@@ -4,10 +4,10 @@ from typing import Any
 
 from strongroom_cluster.disks.health import DiskHealth
 from strongroom_node.audit.manager import AuditManager
+from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
-from strongroom_node.ha.snapshots.stream import SnapshotSourceMetadata
 from strongroom_node.sites.admission import CoreSiteGate
 
 

@@ -16,6 +16,8 @@ import msgspec
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.plugins import get_storage_prefix
+from strongroom_node.recovery.scratch import JoinIndex, ScratchDirectory
+from strongroom_node.recovery.target import TargetStore
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID, Namespace
@@ -25,9 +27,7 @@ from strongroom_node.takeover.items import Item, Section
 from strongroom_node.takeover.manifest import TAG_BYTES, ReuseTerms
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
-from strongroom_node.takeover.scratch import JoinIndex, ScratchDirectory
 from strongroom_node.takeover.source_settings import SourceSettings
-from strongroom_node.takeover.target import TargetStore
 from strongroom_node.version import read_build_version
 
 T = TypeVar("T")

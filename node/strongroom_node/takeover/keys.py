@@ -7,6 +7,7 @@ import base64
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
+from strongroom_node.backup.snapshots.verdict import VerificationFailed
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.ceremonies.stored_keys import (
     NO_KEY_SHARES,
@@ -15,14 +16,13 @@ from strongroom_node.core.ceremonies.stored_keys import (
     ROOT_KEY_PATH,
     SEAL_CONFIG_PATH,
 )
-from strongroom_node.ha.snapshots.verdict import VerificationFailed
+from strongroom_node.recovery.verification.offline import ShareReader, collect_shares
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.formats.go_json import decode_json
 from strongroom_node.takeover.keyring import KEYRING_KEY, decrypt_keyring
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.seal_blob import BLOB_BYTES_MAX, SealBlob, decode_seal_blob
-from strongroom_node.verification.offline import ShareReader, collect_shares
 from strongroom_storage.seal.errors import ShareConfigInvalid
 from strongroom_storage.seal.shares import KEY_BYTES, ShareConfig
 

@@ -7,11 +7,11 @@ from enum import IntEnum
 from struct import Struct
 from typing import Final
 
+from strongroom_node.recovery.scratch import ScratchDirectory
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.keyring import SourceKeyring
 from strongroom_node.takeover.manifest import ManifestWriter
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import ScratchDirectory
 
 SOURCE_KEY_BYTES_MAX: Final = 32_768
 """The maximum key size of bbolt, on which Vault's Raft storage is built."""

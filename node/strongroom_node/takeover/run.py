@@ -14,32 +14,32 @@ import lmdb
 import msgspec
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.ha.catch_up.ledger import CatchUpLedger, CatchUpSource
-from strongroom_node.ha.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.process.tuning import GC_THRESHOLDS
+from strongroom_node.recovery.destination import Destination, DiskSpace, ProgressCallback, measure_free_bytes
+from strongroom_node.recovery.scratch import FREE_BYTES_MIN, ScratchDirectory
+from strongroom_node.recovery.target import TargetStore
+from strongroom_node.recovery.verification.checks import check_store
+from strongroom_node.recovery.verification.offline import ShareReader
+from strongroom_node.recovery.verification.scratch import ScratchStore
 from strongroom_node.server.seals import create_seals
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.converters import registry
 from strongroom_node.takeover.converters.core.leftovers import omit_unknown_records
 from strongroom_node.takeover.converters.core.namespaces import convert_namespaces
-from strongroom_node.takeover.destination import Destination, DiskSpace, ProgressCallback, measure_free_bytes
 from strongroom_node.takeover.errors import TakeoverFailed, describe_item_error, is_item_error
 from strongroom_node.takeover.keys import SourceKeys, initialize_target
 from strongroom_node.takeover.manifest import ManifestWriter
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.takeover.source import copy_source
 from strongroom_node.takeover.source_settings import load_source_settings
-from strongroom_node.takeover.target import TargetStore
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.verification.checks import check_store
-from strongroom_node.verification.offline import ShareReader
-from strongroom_node.verification.scratch import ScratchStore
 from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.shares import ShareConfig
 

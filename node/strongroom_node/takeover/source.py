@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.recovery.verification.offline import ShareReader
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.keyring import KEYRING_KEY, decrypt_keyring
@@ -18,7 +19,6 @@ from strongroom_node.takeover.source_config import load_source_config, read_stor
 from strongroom_node.takeover.source_seal import create_source_seal
 from strongroom_node.takeover.sources.raft import RaftDirectoryReader
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
-from strongroom_node.verification.offline import ShareReader
 
 _PROGRESS_INTERVAL_RECORDS: Final = 2048
 _ENTERPRISE_PREFIXES: Final = (

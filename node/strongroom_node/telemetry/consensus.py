@@ -5,9 +5,9 @@ from typing import Final
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
+from strongroom_node.backup.log_archive.service import LogArchiveService
+from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.cluster import RaftCluster
-from strongroom_node.ha.log_archive.service import LogArchiveService
-from strongroom_node.ha.snapshots.automated import AutoSnapshots
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
 

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 import structlog
 
+from strongroom_node.backup.continuity import Consumer, Continuity
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.services import NodeServices
-from strongroom_node.ha.continuity import Consumer, Continuity
 from strongroom_node.telemetry.metrics import MetricReading
 from strongroom_node.webhooks.collector import EventCollector
 from strongroom_node.webhooks.sender import WebhookSender

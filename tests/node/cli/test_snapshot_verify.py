@@ -1,11 +1,11 @@
-"""`operator raft snapshot verify` with a server. `tests/node/verification` tests it without one."""
+"""`operator raft snapshot verify` with a server. `tests/node/recovery/verification` tests it without one."""
 
 import json
 
 import msgspec
 import pytest
 
-from strongroom_node.ha.snapshots.verdict import Verdict
+from strongroom_node.backup.snapshots.verdict import Verdict
 
 VERIFY = ("operator", "raft", "snapshot", "verify")
 

@@ -3,8 +3,8 @@
 import pytest
 from support.fakes.object_store import MemoryObjectStore
 
-from strongroom_node.ha.snapshots import opener
-from strongroom_node.ha.snapshots.layout import list_snapshots
+from strongroom_node.backup.snapshots import opener
+from strongroom_node.backup.snapshots.layout import list_snapshots
 
 pytestmark = pytest.mark.integration
 

@@ -6,8 +6,8 @@ import pytest
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.log_archive import AUTO, SCHEDULE, read_state, recover, use_object_store
 
+from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
-from strongroom_node.ha.log_archive.drill import RecoveryDrillStore
 
 pytestmark = pytest.mark.integration
 

@@ -72,7 +72,7 @@ def list_view_prefixes():
         if name.split(".")[1] in {
             "handback",
             "takeover",
-            "verification",
+            "recovery",
         }:  # they write or read the other packages' records
             continue
         for call in ast.walk(ast.parse(text)):

@@ -8,7 +8,7 @@ import pytest
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces
 
-from strongroom_node.ha.continuity import CONTINUITY_MARKER_PREFIX, Consumer, Continuity
+from strongroom_node.backup.continuity import CONTINUITY_MARKER_PREFIX, Consumer, Continuity
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
 
 pytestmark = pytest.mark.integration

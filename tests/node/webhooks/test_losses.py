@@ -6,7 +6,7 @@ from support.harness.raft_node import Body, running_raft_node
 from support.samples.event_rings import emit_events, shrink_event_log
 from support.servers.webhook_receiver import WebhookReceiver
 
-from strongroom_node.ha.continuity import CONTINUITY_MARKER_PREFIX, Consumer, Continuity
+from strongroom_node.backup.continuity import CONTINUITY_MARKER_PREFIX, Consumer, Continuity
 from strongroom_node.webhooks import collector, store
 
 LOST = store.EVENTS_LOST

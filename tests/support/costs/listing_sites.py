@@ -6,7 +6,7 @@ from pathlib import Path
 import strongroom_node
 
 SOURCE = Path(strongroom_node.__file__).parent
-OTHER_PROGRAMS = {"agent", "cli", "handback", "manual", "takeover", "verification"}
+OTHER_PROGRAMS = {"agent", "cli", "handback", "manual", "recovery", "takeover"}
 """These packages do not run on a server's event loop."""
 
 PAGED_METHODS = {"list_page", "walk", "names"}

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable
 
-from strongroom_node.ha.object_stores.store import (
+from strongroom_node.backup.object_stores.store import (
     ObjectExists,
     ObjectMissing,
     StoredObject,

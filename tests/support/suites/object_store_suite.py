@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.ha.object_stores.store import ObjectExists, ObjectMissing, StoredObject, read_object
+from strongroom_node.backup.object_stores.store import ObjectExists, ObjectMissing, StoredObject, read_object
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 
 LONG_STREAM_CHUNKS = 17

@@ -10,11 +10,11 @@ from tempfile import TemporaryDirectory
 from support.takeover.estates import ESTATES, LEGACY_ESTATES
 from support.takeover.servers import SOURCES, Source
 
+from strongroom_node.recovery.scratch import ScratchDirectory
 from strongroom_node.takeover.errors import FormatInvalid
 from strongroom_node.takeover.formats.compression import decompress
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report
-from strongroom_node.takeover.scratch import ScratchDirectory
 from strongroom_node.takeover.source import copy_source
 
 parser = argparse.ArgumentParser(description=__doc__)

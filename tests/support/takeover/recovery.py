@@ -13,9 +13,9 @@ from support.harness.polling import wait_until
 from support.harness.raft_node import RaftNode
 from support.samples.snapshot import SEAL_KEY, create_static_seal
 
+from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
-from strongroom_node.ha.object_stores.address import open_object_store
 from strongroom_storage import process_memory
 
 SECRET = "s3cret"

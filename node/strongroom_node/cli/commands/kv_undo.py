@@ -52,7 +52,7 @@ def _undo_changes(context: Context) -> int:
 
 def _download_backup(context: Context, time: Any, file: IO[bytes]) -> bool:
     """Download the encrypted objects that lead to an RFC 3339 time. Return whether they include a log."""
-    bundle = import_server_module("strongroom_node.ha.log_archive.bundle")
+    bundle = import_server_module("strongroom_node.backup.log_archive.bundle")
     flags = context.flags
     try:
         with ProgressLine(context.streams.stderr) as progress:

@@ -58,7 +58,7 @@ def _parse_target(context: Context) -> tuple[float | None, int | None]:
 def _recover(context: Context, offline_run: OfflineRun) -> Any:
     flags = context.flags
     time, index = _parse_target(context)
-    run = import_server_module("strongroom_node.takeover.recovery.run")
+    run = import_server_module("strongroom_node.recovery.run")
     options = run.RecoveryOptions(
         source=flags.get_string("from"),
         backup=flags.get_string("backup"),

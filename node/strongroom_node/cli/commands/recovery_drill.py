@@ -53,7 +53,7 @@ class RecoveryDrill:
         self._context = context
         self._client = client
         self._archive = self._choose_archive()
-        self._offline = import_server_module("strongroom_node.takeover.recovery.drill")
+        self._offline = import_server_module("strongroom_node.recovery.drill")
         self._seals, untested_keys = self._choose_keys()
         self.plan: Body = {
             "kind": "recovery",
@@ -105,7 +105,7 @@ class RecoveryDrill:
                 continue
             status = self._read_status(name)
             if status.get("archived_time") and status["last_snapshot_url"]:
-                address, _, *series, _ = status["last_snapshot_url"].rsplit("/", 5)  # see `ha/snapshots/layout.py`
+                address, _, *series, _ = status["last_snapshot_url"].rsplit("/", 5)  # see `backup/snapshots/layout.py`
                 archives.append(_Archive(name, address, "/".join(series)))
         return archives
 

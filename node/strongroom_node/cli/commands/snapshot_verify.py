@@ -67,7 +67,7 @@ def _verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) 
 
 def _verify_locally(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
     try:
-        offline = import_module("strongroom_node.verification.offline")
+        offline = import_module("strongroom_node.recovery.verification.offline")
     except ImportError as error:
         raise CommandFailed(f"The server is not installed here: {error.name} is missing.") from error
     phases: list[str] = []

@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from strongroom_node.backup.snapshots.verifier import TIMEOUT_SECONDS
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
-from strongroom_node.ha.snapshots.verifier import TIMEOUT_SECONDS
 from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS

@@ -7,7 +7,7 @@ credentials and the member list, encrypted.
 import base64
 import binascii
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import structlog
 
@@ -21,41 +21,18 @@ from strongroom_cluster.network.join import (
     require_admissible,
 )
 from strongroom_cluster.raft.log import RaftLog
+from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.seal.shares import ShareConfig
 
 _log = structlog.get_logger("core.ha")
 
 BASE64_CHARACTERS_MAX: Final = 4096
 """Limit on a base64 challenge or response. Both are far smaller."""
-
-
-class ClusterSealInfo(Protocol):
-    """The cluster's seal configuration, used to admit joining nodes and to check that a snapshot can be unsealed."""
-
-    def build_join_seal_info(self) -> tuple[str, ShareConfig, bytes]:
-        """Return the seal type, its key share configuration, and the wrapped join key."""
-        ...
-
-    @property
-    def seal_record_keys(self) -> tuple[bytes, ...]:
-        """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
-        ...
-
-    async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
-        """Return a snapshot's root key, or this node's current root key under a Shamir seal. Raises SealError."""
-        ...
-
-    async def require_restorable(
-        self, get_record: Callable[[bytes], bytes | None], *, is_forced: bool = False
-    ) -> bytes | None:
-        """Return a snapshot's root key, or None if it needs key shares. Raises BadRequest if it cannot be unsealed."""
-        ...
 
 
 class JoinAdmission:

@@ -18,6 +18,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
+from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.address_change import ADDRESS_QUERY, is_address_change_valid
 from strongroom_node.ha.cluster import ECHO_HEADER, ECHO_INTERVAL_SECONDS
@@ -28,7 +29,6 @@ from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
 from strongroom_node.ha.node_status import NodeStatus, encode_echo, measure_free_bytes
 from strongroom_node.ha.readiness import ReadinessProbe
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop

@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING, Any
 
-from strongroom_node.ha.log_archive.status import ArchiveStatus
-from strongroom_node.ha.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.snapshots.opener import PAUSED_MESSAGE
-from strongroom_node.ha.snapshots.schedule import compute_next_start
+from strongroom_node.backup.log_archive.status import ArchiveStatus
+from strongroom_node.backup.snapshots.automated import AutoSnapshots
+from strongroom_node.backup.snapshots.opener import PAUSED_MESSAGE
+from strongroom_node.backup.snapshots.schedule import compute_next_start
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339

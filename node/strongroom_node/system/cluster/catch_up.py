@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.backup.snapshots.restorer import RebuildJob
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings, run_conversion
-from strongroom_node.ha.snapshots.restorer import RebuildJob
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.path import Handler, Path, Where

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import asdict
 
-from strongroom_node.ha.log_archive.drill import RecoveryDrillResult, RecoveryDrillStore
+from strongroom_node.backup.log_archive.drill import RecoveryDrillResult, RecoveryDrillStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Number, StringList, Text
 from strongroom_node.sdk.names._equivalents import Reach

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX
+from strongroom_node.backup.snapshots.schedule import SCHEDULES_MAX
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
-from strongroom_node.ha.snapshots.layout import SCHEDULE_PREFIX
-from strongroom_node.ha.snapshots.schedule import SCHEDULES_MAX
 from strongroom_storage.backend import Backend
 
 if TYPE_CHECKING:

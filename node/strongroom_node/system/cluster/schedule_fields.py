@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from strongroom_node.ha.object_stores.buckets import AZURE_AUTH_MODES
-from strongroom_node.ha.snapshots.schedule import STORAGE_TYPES
+from strongroom_node.backup.object_stores.buckets import AZURE_AUTH_MODES
+from strongroom_node.backup.snapshots.schedule import STORAGE_TYPES
 from strongroom_node.sdk.fields import Bool, ByteSize, Duration, Field, Int, Text, Unsupported
 
 _NODE_IDENTITY: Final = "If empty, the node's own identity is used."

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.backup.snapshots.verdict import GOOD
+from strongroom_node.backup.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest, KeyResponse
 from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.engines.kv.undo import SnapshotRecords
-from strongroom_node.ha.snapshots.verdict import GOOD
-from strongroom_node.ha.snapshots.verifier import ExportMessage, ExportQuery, ExportRequest, KeyResponse
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import coerce_fields
 from strongroom_node.sdk.names._equivalents import Reach

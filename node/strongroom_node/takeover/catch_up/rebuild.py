@@ -18,12 +18,17 @@ import msgspec
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.table import AuditDevice, DeviceTable
+from strongroom_node.backup.snapshots.verdict import Verdict
 from strongroom_node.config.schema import SCALARS, ServerConfig
 from strongroom_node.config.storage import StorageConfig
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings
-from strongroom_node.ha.snapshots.verdict import Verdict
+from strongroom_node.recovery.scratch import FREE_BYTES_MIN, ScratchDirectory
+from strongroom_node.recovery.target import TargetStore
+from strongroom_node.recovery.verification.boot import boot_mounts
+from strongroom_node.recovery.verification.checks import list_namespace_ids, load_mounts
+from strongroom_node.recovery.verification.scratch import RejectingLog, ScratchStore
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.takeover.catch_up.changes import copy_changed_records, iter_batches, select_intact_items
 from strongroom_node.takeover.catch_up.mfa_attempts import Attempts, read_attempts, restore_attempts
@@ -33,16 +38,11 @@ from strongroom_node.takeover.manifest import ManifestWriter, ReusableItem, read
 from strongroom_node.takeover.records import SourceStore
 from strongroom_node.takeover.report import Report, SourceInfo
 from strongroom_node.takeover.run import convert_source
-from strongroom_node.takeover.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.takeover.source import unseal_with_stored_keys
 from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
-from strongroom_node.takeover.target import TargetStore
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import RETAINED_BATCH_PATH
-from strongroom_node.verification.boot import boot_mounts
-from strongroom_node.verification.checks import list_namespace_ids, load_mounts
-from strongroom_node.verification.scratch import RejectingLog, ScratchStore
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier

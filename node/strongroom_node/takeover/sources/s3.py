@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 from obstore import exceptions
 from obstore.store import S3Store
 
-from strongroom_node.ha.object_stores.buckets import HEADER_VALUE
-from strongroom_node.ha.object_stores.cloud import RETRY_CONFIG, build_client_options, classify_error
+from strongroom_node.backup.object_stores.buckets import HEADER_VALUE
+from strongroom_node.backup.object_stores.cloud import RETRY_CONFIG, build_client_options, classify_error
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX

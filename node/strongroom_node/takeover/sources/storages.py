@@ -12,7 +12,7 @@ from typing import Any, Final
 from strongroom_cluster.mysql import connection as mysql
 from strongroom_cluster.postgresql import connection as postgresql
 from strongroom_cluster.postgresql.address import parse_connection_url
-from strongroom_node.ha.object_stores.address import require_cloud_support
+from strongroom_node.backup.object_stores.address import require_cloud_support
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.storages.mysql import build_address
 from strongroom_node.takeover.errors import FormatInvalid, TakeoverFailed

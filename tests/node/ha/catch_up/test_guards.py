@@ -16,8 +16,8 @@ from support.takeover.storage import encode_protobuf, encrypt, pack_snapshot
 from support.takeover.tokens import put_lease, put_token
 
 from strongroom_node.audit.table import DeviceTable, create_device
+from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.catch_up.ledger import CATCH_UP_PREFIX
-from strongroom_node.ha.snapshots.restorer import SnapshotRestorer
 from strongroom_node.sdk.errors import BadRequest, InvalidToken, NotFound, PermissionDenied, Unavailable
 from strongroom_node.sdk.request import Operation, Request
 

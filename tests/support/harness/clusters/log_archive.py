@@ -14,16 +14,16 @@ from support.harness.raft_node import Body, RaftNode
 from strongroom_cluster.archive.layout import is_authenticated_by
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.archive.unpack import read_archive_records
+from strongroom_node.backup.log_archive.backups import choose_backup
+from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap, SnapshotRejected
+from strongroom_node.backup.log_archive.keys import unlock_archive
+from strongroom_node.backup.log_archive.reader import LogReader
+from strongroom_node.backup.log_archive.replay import install_keys, replay_log
+from strongroom_node.backup.log_archive.selection import RecoveryTarget
+from strongroom_node.backup.object_stores.store import read_object
+from strongroom_node.backup.snapshots.destination import Destination
+from strongroom_node.backup.snapshots.verdict import Verdict
 from strongroom_node.core.ceremonies.root_key_store import ROOT_KEY_PATH
-from strongroom_node.ha.log_archive.backups import choose_backup
-from strongroom_node.ha.log_archive.errors import ArchiveError, ArchiveGap, SnapshotRejected
-from strongroom_node.ha.log_archive.keys import unlock_archive
-from strongroom_node.ha.log_archive.reader import LogReader
-from strongroom_node.ha.log_archive.replay import install_keys, replay_log
-from strongroom_node.ha.log_archive.selection import RecoveryTarget
-from strongroom_node.ha.object_stores.store import read_object
-from strongroom_node.ha.snapshots.destination import Destination
-from strongroom_node.ha.snapshots.verdict import Verdict
 from strongroom_storage.backends.inmem import InmemBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import BODY_OFFSET, FLAGS_OFFSET, is_bootstrap_key

@@ -1,0 +1,1 @@
+"""Backups on a running node: snapshots, their schedules and restores, object stores, and the log archive."""

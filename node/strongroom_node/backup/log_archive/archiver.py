@@ -1,0 +1,161 @@
+"""Archive the log for one schedule, during one period in which this node is active."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from strongroom_cluster.errors import ClusterError, LogTruncated
+from strongroom_node.backup.log_archive.backlog import Backlog
+from strongroom_node.backup.log_archive.progress import ArchiveProgress, ProgressStore
+from strongroom_node.backup.log_archive.status import ArchiveStatus
+from strongroom_node.backup.log_archive.writer import LogSource, SavedSnapshot, SegmentWriter
+from strongroom_node.sdk.errors import ClusterOnHold, RequestError, Unavailable
+from strongroom_node.sdk.parsing.timestamps import format_micros
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("core.snapshot")
+
+_ERROR_CHARACTERS_MAX: Final = 500
+
+
+class LogArchiver:
+    """Continues the stored timeline if this node's log does. Otherwise it requests a snapshot, which starts a new one.
+
+    `open_writer` returns the writer for the schedule's current destination, or raises RequestError.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        source: LogSource,
+        open_writer: Callable[[], Awaitable[SegmentWriter]],
+        request_snapshot: Callable[[], None],
+    ) -> None:
+        self._name = name
+        self._source = source
+        self._open_writer = open_writer
+        self._request_snapshot = request_snapshot
+        self._progress_store = ProgressStore(source.barrier)
+        self._lock = asyncio.Lock()
+        self._progress = self._progress_store.get(name)
+        self._is_loaded = False
+        self._backlog: Backlog | None = None  # None while no timeline can be continued
+        self._interrupted_at = source.now()
+        self._is_on_hold = False
+        self._gap_message = ""
+        self._error = ""
+
+    @property
+    def status(self) -> ArchiveStatus:
+        """Return the status as of the last attempt."""
+        since = self._interrupted_at if self._backlog is None else self._backlog.oldest_write_time or 0.0
+        since = 0.0 if self._is_on_hold else since
+        error = "; ".join(filter(None, (self._gap_message, self._error)))
+        progress = self._progress
+        if progress is None:
+            return ArchiveStatus(unarchived_since=since, error=error)
+        segment = progress.segment
+        return ArchiveStatus(
+            segment.last_index, segment.time, progress.recoverable_from, progress.gap_time, since, error
+        )
+
+    async def archive(self) -> None:
+        """Upload the entries that are due. A failure is recorded in the status, and the next call retries."""
+        async with self._lock:
+            try:
+                await self._catch_up()
+                if self._backlog is None:
+                    self._request_snapshot()
+            except (RequestError, StorageError, ClusterError) as error:
+                self._record_error(error)
+
+    async def add_snapshot(self, snapshot: SavedSnapshot) -> None:
+        """Authenticate a saved snapshot in the log, or start a timeline with it. Raises Unavailable."""
+        async with self._lock:
+            try:
+                writer = await self._catch_up(snapshot.index) or await self._open_writer()
+                continued = None if self._backlog is None else self._progress
+                progress = continued or writer.start_timeline(snapshot, self._progress)
+                await self._record_progress(await writer.upload(progress, snapshot))
+            except (RequestError, StorageError, ClusterError) as error:
+                self._record_error(error)
+                raise Unavailable(f"the snapshot cannot be added to the log archive: {self._error}") from error
+            if continued is None:
+                _log.info("log archive timeline started", schedule=self._name, timeline=progress.segment.timeline)
+
+    async def record_oldest_snapshot(self, started_at: int) -> None:
+        """Advance `recoverable_from` after snapshots were deleted. `started_at` is rounded down to a second."""
+        async with self._lock:
+            progress = self._progress
+            if self._backlog is not None and progress is not None and started_at > progress.recoverable_from:
+                self._progress = replace(progress, recoverable_from=started_at + 1.0)
+                await self._progress_store.put(self._name, self._progress)
+
+    async def wait_until_idle(self) -> None:
+        """Wait until no upload is in flight."""
+        async with self._lock:
+            return
+
+    async def _catch_up(self, required_index: int = 0) -> SegmentWriter | None:
+        """Upload what is due now, and at least up to `required_index`. Return the writer if it was needed."""
+        end_index = self._source.history.last_entry.log_index
+        try:
+            await self._load()
+            is_due = self._backlog is not None and await self._backlog.scan()
+            writer = await self._open_writer()
+            self._is_on_hold = False
+            if self._backlog is not None and self._progress is not None and self._progress.location != writer.location:
+                self._interrupt()
+            while self._backlog is not None and (progress := self._progress) is not None:
+                if progress.segment.last_index >= (end_index if is_due else required_index):
+                    break
+                await self._record_progress(await writer.upload(progress))
+                is_due = await self._backlog.scan()
+        except LogTruncated as error:
+            self._record_gap(str(error))
+            return None
+        self._error = ""
+        return writer
+
+    async def _load(self) -> None:
+        """Continue from the stored progress. Raises LogTruncated."""
+        if self._is_loaded:
+            return
+        source = self._source
+        if self._progress is not None:
+            keyring = source.barrier.keys.require_keyring()
+            await self._progress_store.require_own_log(self._name, source.history, keyring)
+            self._backlog = Backlog(source.history, source.apply_times, self._progress.segment.last_index)
+        self._is_loaded = True
+
+    async def _record_progress(self, progress: ArchiveProgress) -> None:
+        """Store the progress. If that fails, as on a full disk, this node still continues from it."""
+        self._progress = progress
+        self._backlog = Backlog(self._source.history, self._source.apply_times, progress.segment.last_index)
+        self._is_loaded = True
+        self._gap_message = self._error = ""
+        await self._progress_store.put(self._name, progress)
+
+    def _interrupt(self) -> None:
+        if self._backlog is not None:
+            self._interrupted_at = self._backlog.oldest_write_time or self._source.now()
+        self._backlog = None
+        self._is_loaded = True
+
+    def _record_gap(self, reason: str) -> None:
+        self._interrupt()
+        if self._progress is not None:
+            self._progress = replace(self._progress, gap_time=self._source.now())
+            end = format_micros(self._progress.segment.time_micros)
+            self._gap_message = f"the archive has a gap from {end} until the next snapshot: {reason}"
+            _log.error("log archive has a gap", schedule=self._name, archived_time=end, reason=reason)
+
+    def _record_error(self, error: RequestError | StorageError | ClusterError) -> None:
+        self._is_on_hold = isinstance(error, ClusterOnHold)
+        reason = ("; ".join(error.messages) if isinstance(error, RequestError) else str(error)) or type(error).__name__
+        if not self._error and not self._is_on_hold:  # each attempt has another object's name in its error
+            _log.error("log not archived", schedule=self._name, reason=reason)
+        self._error = reason[:_ERROR_CHARACTERS_MAX]

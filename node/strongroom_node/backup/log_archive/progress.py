@@ -1,0 +1,72 @@
+"""The stored progress of a schedule's log archive, from which the next active node continues."""
+
+import hmac
+from typing import Final
+
+import msgspec
+
+from strongroom_cluster.errors import LogTruncated
+from strongroom_cluster.history import LogHistory
+from strongroom_node.backup.log_archive.names import SegmentName
+from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.barrier.keyring import Keyring, KeyTerm
+from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
+
+_KEY_CHECK_MESSAGE: Final = b"strongroom log archive key check"
+
+
+class ArchiveProgress(msgspec.Struct, frozen=True):
+    """The last segment of a timeline, and the digest of its object. Times are Unix seconds; 0 means never.
+
+    `location` is the URL of the log prefix. `key_check` identifies the key that encrypted the segment. `gap_time` is
+    when an earlier timeline last ended without having archived all its writes.
+    """
+
+    location: str
+    segment: SegmentName
+    digest: bytes
+    key_check: bytes
+    recoverable_from: float
+    gap_time: float = 0.0
+
+
+_decode_progress: Final = msgspec.msgpack.Decoder(ArchiveProgress).decode
+
+
+def compute_key_check(key_term: KeyTerm) -> bytes:
+    """Return a value that identifies a key without revealing it."""
+    return hmac.digest(key_term.key.reveal(), _KEY_CHECK_MESSAGE, "sha256")
+
+
+class ProgressStore:
+    """The progress records of all schedules."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self._barrier = barrier
+        self._view = barrier.view(PROGRESS_PREFIX)
+
+    def get(self, name: str) -> ArchiveProgress | None:
+        """Return a schedule's record."""
+        return self._view.get_cached(name, _decode_progress)
+
+    async def put(self, name: str, progress: ArchiveProgress) -> None:
+        """Store a schedule's record."""
+        with self._view.transaction() as tx:
+            tx.put(name, msgspec.msgpack.encode(progress))
+        await tx.commit()
+
+    async def require_own_log(self, name: str, history: LogHistory, keyring: Keyring) -> None:
+        """Raise LogTruncated unless a record was written through this log, and under keys that this cluster has.
+
+        A copy of the cluster has the record too, but the indexes in it refer to another log.
+        """
+        record = self._barrier.backend.get((PROGRESS_PREFIX + name).encode())
+        progress = self.get(name)
+        if record is None or progress is None:
+            raise LogTruncated("the archive's progress is not stored")
+        entries = await history.read_after(read_record_index(record) - 1, 0)
+        if not entries or record[FLAGS_OFFSET:] not in (entries[0].command or b""):
+            raise LogTruncated("the archive's progress refers to another log")
+        if progress.key_check not in map(compute_key_check, reversed(keyring.terms)):
+            raise LogTruncated("the keyring was replaced")

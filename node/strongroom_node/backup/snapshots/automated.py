@@ -1,0 +1,395 @@
+"""Automated snapshots: the active node saves them on a schedule, verifies them, and deletes the oldest ones."""
+
+import asyncio
+import hashlib
+import re
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+import structlog
+from msgspec import msgpack
+from msgspec.structs import replace
+
+from strongroom_node.backup.snapshots.destination import Destination
+from strongroom_node.backup.snapshots.directory import DirectoryNotAllowed
+from strongroom_node.backup.snapshots.flat_files import FlatFiles
+from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, STATUS_PREFIX, Series
+from strongroom_node.backup.snapshots.opener import DestinationOpener
+from strongroom_node.backup.snapshots.schedule import (
+    SCHEDULES_MAX,
+    ScheduleStatus,
+    SnapshotSchedule,
+    append_saved_name,
+    apply_changes,
+    compute_next_start,
+    compute_next_verification,
+    decode_schedule,
+    list_inapplicable_fields,
+)
+from strongroom_node.backup.snapshots.stream import ArchiveStream, SnapshotStreamer
+from strongroom_node.backup.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
+from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.entry import FLAGS_OFFSET
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("core.snapshot")
+
+POLL_INTERVAL_SECONDS_MAX: Final = 60.0
+_SEAL_POLL_INTERVAL_SECONDS: Final = 5.0
+_HOLD_POLL_INTERVAL_SECONDS: Final = 1.0
+_SERIES_FORMAT: Final = 5
+_ERROR_CHARACTERS_MAX: Final = 500
+_NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
+_TIMING_FIELDS: Final = frozenset({"interval", "retain", "archive_log", "archive_interval"})
+"""The fields that can be changed while the bucket is down."""
+_FAILURES: Final = (OSError, DirectoryNotAllowed, RequestError, StorageError)
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotAttempt:
+    """A snapshot in progress."""
+
+    started_at: float
+    url: str
+
+
+class SnapshotObserver(Protocol):
+    """The metrics sink for automated snapshots."""
+
+    def record_snapshot_saved(self, name: str, duration_seconds: float, size: int) -> None:
+        """Record a saved snapshot."""
+        ...
+
+    def record_snapshot_failed(self, name: str) -> None:
+        """Record a failed snapshot."""
+        ...
+
+    def record_snapshot_verified(self, name: str, result: str) -> None:
+        """Record the result of a verification."""
+        ...
+
+    def record_snapshots_rotated(self, name: str, duration_seconds: float) -> None:
+        """Record the deletion of a schedule's old snapshots."""
+        ...
+
+
+class AutoSnapshots:
+    """Stores the schedules and runs them on the active node. `now` returns Unix seconds."""
+
+    def __init__(
+        self,
+        barrier: Barrier,
+        snapshots: SnapshotStreamer,
+        verifier: SnapshotVerifier,
+        destinations: DestinationOpener,
+        observer: Callable[[], SnapshotObserver],
+        list_seal_record_keys: Callable[[], Sequence[bytes]],
+        now: Callable[[], float],
+    ) -> None:
+        self._barrier = barrier
+        self._list_seal_record_keys = list_seal_record_keys
+        self._schedules = barrier.view(SCHEDULE_PREFIX)
+        self._statuses = barrier.view(STATUS_PREFIX)
+        self._snapshots = snapshots
+        self._verifier = verifier
+        self.destinations = destinations
+        self._observer = observer
+        self._now = now
+        self._attempts: dict[str, SnapshotAttempt] = {}
+        self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, e.g. because the disk is full
+        self._requested_names: set[str] = set()
+        self._listeners: list[Callable[[str], None]] = []
+        self._changed = asyncio.Event()
+        self.add_to_archive: list[Callable[[str, str, ArchiveStream], Awaitable[None]]] = []
+        """Receive the schedule, object name and stream of a snapshot with `archive_log`, and may fail the attempt."""
+        self.usage: dict[str, tuple[int, int]] = {}
+        """Each schedule's snapshot count and total bytes, as of this node's last snapshot."""
+
+    # Configuration and status
+
+    def list_names(self) -> list[str]:
+        """Return the names of all schedules."""
+        return self._schedules.list_page("", limit=SCHEDULES_MAX)
+
+    def get_schedule(self, name: str) -> SnapshotSchedule | None:
+        """Return the named schedule, or None if it does not exist."""
+        return self._schedules.get_cached(name, decode_schedule) if _NAME.fullmatch(name) else None
+
+    def get_status(self, name: str) -> ScheduleStatus:
+        """Return the status of a schedule's latest attempts."""
+        stored_status = self._statuses.get_cached(name, _decode_status) or ScheduleStatus()
+        unwritten_status = self._unwritten_statuses.get(name)
+        return (
+            unwritten_status
+            if unwritten_status is not None
+            and (unwritten_status.attempted_at, unwritten_status.verified_at)
+            > (stored_status.attempted_at, stored_status.verified_at)
+            else stored_status
+        )
+
+    def get_attempt(self, name: str) -> SnapshotAttempt | None:
+        """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
+        return self._attempts.get(name)
+
+    def iter_schedules(self) -> Iterator[tuple[str, SnapshotSchedule]]:
+        """Yield each schedule with its name."""
+        for name in self.list_names():
+            schedule = self.get_schedule(name)
+            if schedule is not None:
+                yield name, schedule
+
+    async def configure(self, name: str, changes: dict[str, Any]) -> list[str]:
+        """Create a schedule or update the given fields, test its bucket, and return warnings. Raises BadRequest."""
+        if not _NAME.fullmatch(name):
+            raise BadRequest(
+                "name must consist of 1 to 128 letters, digits, dots, dashes and underscores, and not start with a dot"
+            )
+        tested = apply_changes(self.get_schedule(name) or SnapshotSchedule(), changes)
+        if tested.has_series and not self._schedules.is_format_readable(_SERIES_FORMAT):
+            feature = "archive_log" if tested.bucket is None else f"storage_type {tested.storage_type}"
+            raise BadRequest(self._schedules.explain_format_wait(feature, _SERIES_FORMAT))
+        warnings = []
+        if tested.bucket is None or not _TIMING_FIELDS.issuperset(changes):
+            warnings = await self.destinations.check(tested)
+        with self._schedules.transaction() as tx:
+            stored = tx.get_cached(name, decode_schedule)
+            if stored is None and len(tx.list_page("", limit=SCHEDULES_MAX)) >= SCHEDULES_MAX:
+                raise BadRequest(f"the limit of {SCHEDULES_MAX} snapshot schedules has been reached")
+            schedule = apply_changes(stored or SnapshotSchedule(), changes)
+            if (schedule.location, schedule.bucket) != (tested.location, tested.bucket):
+                raise BadRequest(f'the schedule "{name}" was modified concurrently; check it and retry')
+            tx.put(name, msgpack.encode(schedule))
+            if stored is not None and _has_moved(stored, schedule):  # the new location needs its first snapshot
+                tx.for_view(self._statuses).delete(name)
+                self._unwritten_statuses.pop(name, None)
+        await tx.commit()
+        self._changed.set()
+        self._notify(name)
+        if ignored := list_inapplicable_fields(schedule.storage_type, changes):
+            warnings.append(f"ignored for storage_type {schedule.storage_type}: {', '.join(ignored)}")
+        return warnings
+
+    async def delete(self, name: str) -> None:
+        """Delete a schedule, but not its snapshots."""
+        if not _NAME.fullmatch(name):
+            return
+        with self._schedules.transaction() as tx:
+            tx.delete(name)
+            tx.for_view(self._statuses).delete(name)
+        self._unwritten_statuses.pop(name, None)
+        await tx.commit()
+        self.usage.pop(name, None)
+        self._notify(name)
+
+    # For the log archive
+
+    def get_series(self, name: str) -> Series | None:
+        """Return a schedule's current series, or None if the cluster has not started one."""
+        return self.destinations.get_series(name)
+
+    async def open_destination(self, name: str) -> Destination:
+        """Open the store of a schedule that has a series. Raises RequestError or StorageError."""
+        schedule = self.get_schedule(name)
+        if schedule is None or not schedule.has_series:
+            raise BadRequest(f'the schedule "{name}" was deleted or changed')
+        return await self.destinations.open_series(name, schedule)
+
+    def request_snapshot(self, name: str) -> None:
+        """Take a schedule's next snapshot now, or after the retry delay if its last one failed."""
+        self._requested_names.add(name)
+        self._changed.set()
+
+    def watch(self, listener: Callable[[str], None]) -> None:
+        """Call `listener` with a schedule's name when this node has changed it, or saved or deleted its snapshots."""
+        self._listeners.append(listener)
+
+    def _notify(self, name: str) -> None:
+        for listener in self._listeners:
+            listener(name)
+
+    # Background task on the active node
+
+    async def run(self) -> None:
+        """Save and verify snapshots one at a time until cancelled."""
+        while True:
+            self._changed.clear()
+            if delay := await self.run_next_step():
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(delay, _SEAL_POLL_INTERVAL_SECONDS) if self.list_names() else delay):
+                        await self._changed.wait()
+            else:
+                await asyncio.sleep(0)  # a step is repeated until a deletion in flight commits, and may not yield
+
+    async def run_next_step(self) -> float:
+        """Save or verify one snapshot and return 0, or return the seconds until there may be work.
+
+        Saving comes first, then verifying, then retrying. So a bucket that times out cannot starve the other schedules.
+        """
+        now = self._now()
+        delay = POLL_INTERVAL_SECONDS_MAX
+        next_starts: list[tuple[float, str]] = []
+        for name, schedule in self.iter_schedules():
+            if self.destinations.is_paused(schedule):
+                delay = _HOLD_POLL_INTERVAL_SECONDS
+                continue
+            status = self.get_status(name)
+            is_needed = name in self._requested_names or self._needs_current_seals(schedule, status)
+            is_immediate = is_needed and not status.consecutive_errors
+            next_starts.append((now if is_immediate else compute_next_start(schedule, status, now), name))
+        due = [name for start, name in sorted(next_starts) if start <= now]
+        healthy = [name for name in due if not self.get_status(name).consecutive_errors]
+        unverified = [name for _, name in next_starts if compute_next_verification(self.get_status(name)) <= now]
+        if unverified and not healthy:
+            await self.verify_snapshot(unverified[0])
+        elif due:
+            await self.take_snapshot((healthy or due)[0])
+        else:
+            return min([delay, *(start - now for start, _ in next_starts)])
+        return 0.0
+
+    def _needs_current_seals(self, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
+        """Return whether only an earlier seal or key, which may soon be deleted, opens a schedule's backups."""
+        return not schedule.archive_log and status.seal_digest not in {b"", self._compute_seal_digest()}
+
+    def _compute_seal_digest(self) -> bytes:
+        records = map(self._barrier.backend.get, self._list_seal_record_keys())
+        return hashlib.sha256(msgpack.encode([record and record[FLAGS_OFFSET:] for record in records])).digest()
+
+    async def take_snapshot(self, name: str) -> None:
+        """Save a schedule's snapshot now and record the outcome."""
+        schedule, previous_status = self.get_schedule(name), self.get_status(name)
+        if schedule is None:
+            return
+        self._requested_names.discard(name)
+        started_at = self._now()
+        seal_digest = self._compute_seal_digest()
+        try:
+            with closing(await self.destinations.open(name, schedule)) as target:
+                url = await self._save(name, target, started_at)
+                status = ScheduleStatus(
+                    attempted_at=started_at,
+                    started_at=started_at,
+                    url=url,
+                    finished_at=self._now(),
+                    verification_passed_at=previous_status.verification_passed_at,
+                    passed_url=previous_status.passed_url,
+                    seal_digest=seal_digest,
+                    saved_names=append_saved_name(schedule, previous_status, url),
+                )
+                if not schedule.has_series:  # first, because the status needs space on the same disk
+                    await self._rotate(name, target, status)
+                if await self._store_status(name, schedule, status) and schedule.has_series:
+                    await self._rotate(name, target, status)
+        except _FAILURES as error:
+            errors = previous_status.consecutive_errors + 1
+            reason = _describe_failure(error)
+            _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=errors)
+            self._observer().record_snapshot_failed(name)
+            failed = replace(previous_status, consecutive_errors=errors, attempted_at=started_at, error=reason)
+            await self._store_status(name, schedule, failed)
+
+    async def verify_snapshot(self, name: str) -> None:
+        """Verify a schedule's latest snapshot as it is stored, and record the result."""
+        schedule, status = self.get_schedule(name), self.get_status(name)
+        if schedule is None:
+            return
+        try:
+            with closing(await self.destinations.open(name, schedule)) as target:
+                verdict = await target.verify(status.url, self._verifier)
+                verified = await self._record_verdict(name, schedule, status, verdict)
+                if verified is not None and schedule.has_series:  # the previous verified one is no longer needed
+                    await self._rotate(name, target, verified)
+        except _FAILURES as error:
+            failure = VerificationFailed(FailureReason.IO_ERROR, _describe_failure(error))
+            await self._record_verdict(name, schedule, status, Verdict().with_failure(failure))
+
+    async def _record_verdict(
+        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, verdict: Verdict
+    ) -> ScheduleStatus | None:
+        """Report a verdict, and return the new status if it was committed."""
+        now = self._now()
+        verified = replace(
+            status,
+            verified_at=now,
+            verified_result=verdict.result,
+            verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
+        )
+        if verdict.result == GOOD:
+            _log.info("automatic snapshot verified", schedule=name, records=verdict.records)
+            verified = replace(verified, verification_passed_at=now, passed_url=status.url)
+        else:
+            _log.error(
+                "automatic snapshot failed verification", schedule=name, result=verdict.result, reason=verdict.error
+            )
+        self._observer().record_snapshot_verified(name, verdict.result)
+        if self.get_status(name) != status:  # the schedule was deleted and created again
+            return None
+        return verified if await self._store_status(name, schedule, verified) else None
+
+    async def _store_status(self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
+        """Store a status, and return whether it was committed, which a deposed leader cannot achieve."""
+        with self._statuses.transaction() as tx:
+            current_schedule = tx.for_view(self._schedules).get_cached(name, decode_schedule)
+            if current_schedule is None or _has_moved(schedule, current_schedule):
+                return False
+            tx.put(name, msgpack.encode(status))
+        self._unwritten_statuses[name] = status
+        try:
+            await tx.commit()
+        except StorageError as error:  # keep the status in memory, so that the snapshot is not due again at once
+            _log.warning("cannot store the result of an automatic snapshot", schedule=name, reason=str(error))
+            return False
+        self._unwritten_statuses.pop(name, None)
+        return True
+
+    async def _save(self, name: str, target: Destination | FlatFiles, started_at: float) -> str:
+        def record_attempt(url: str) -> None:
+            self._attempts[name] = SnapshotAttempt(started_at, url)
+
+        timer_start = time.monotonic()
+        try:
+            with closing(self._snapshots.open_stream()) as chunks:
+                url = await target.save(chunks, started_at, record_attempt)
+            if isinstance(target, Destination) and target.schedule.archive_log:
+                for add_to_archive in self.add_to_archive:
+                    await add_to_archive(name, url.removeprefix(f"{target.store.url}/"), chunks)
+                self._requested_names.discard(name)  # the archive has the snapshot that it was waiting for
+        finally:
+            self._attempts.pop(name, None)
+        _log.info("automatic snapshot saved", schedule=name, path=url.removeprefix("file://"), bytes=chunks.size)
+        self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, chunks.size)
+        return url
+
+    async def _rotate(self, name: str, target: Destination | FlatFiles, status: ScheduleStatus) -> None:
+        deleted_paths = []
+
+        def record_deletion(path: str) -> None:
+            deleted_paths.append(path)
+            _log.info("old automatic snapshot deleted", schedule=name, path=path)
+
+        timer_start = time.monotonic()
+        try:
+            sizes = await target.rotate(status, record_deletion)
+            self.usage[name] = (len(sizes), sum(sizes))
+        except _FAILURES as error:
+            _log.error("old automatic snapshots not deleted", schedule=name, reason=_describe_failure(error))
+        if deleted_paths:
+            self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
+        self._notify(name)
+
+
+def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:
+    return (before.has_series or after.has_series) and before.location != after.location
+
+
+def _describe_failure(error: Exception) -> str:
+    return ("; ".join(error.messages) if isinstance(error, RequestError) else str(error))[:_ERROR_CHARACTERS_MAX]
+
+
+def _decode_status(packed: bytes) -> ScheduleStatus:
+    return msgpack.decode(packed, type=ScheduleStatus)

@@ -1,0 +1,98 @@
+"""The snapshots of a local schedule without a log archive: files with the schedule's name, in one directory."""
+
+import re
+from collections.abc import Callable
+from typing import Final
+
+from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
+from strongroom_node.backup.io_thread import IOThread
+from strongroom_node.backup.snapshots.directory import (
+    INCOMPLETE_SUFFIX,
+    SUFFIX,
+    ConfinedPath,
+    DirectoryNotAllowed,
+    SnapshotDirectory,
+    SnapshotFile,
+)
+from strongroom_node.backup.snapshots.layout import format_timestamp
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule
+from strongroom_node.backup.snapshots.stream import ArchiveStream
+from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, VerificationFailed
+from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
+
+_TIME_AND_INDEX: Final = r"-\d{8}T\d{6}Z-\d+"
+
+
+class FlatFiles:
+    """Saves, verifies and deletes one schedule's files. Its methods raise OSError or DirectoryNotAllowed."""
+
+    def __init__(self, location: ConfinedPath, name: str, schedule: SnapshotSchedule) -> None:
+        self._location = location
+        self._stem = f"{schedule.file_prefix}-{name}"
+        self._schedule = schedule
+        self._io_thread = IOThread("auto-snapshot")
+
+    async def save(self, chunks: ArchiveStream, started_at: float, on_start: Callable[[str], None]) -> str:
+        """Write one snapshot file atomically and return its URL, which `on_start` receives first."""
+        with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
+            for leftover in await self._list_files(directory, SUFFIX + INCOMPLETE_SUFFIX):
+                await self._io_thread.run(directory.delete, leftover.name)  # left by an interrupted save
+            existing_bytes = sum(stored.size for stored in await self._list_files(directory, SUFFIX))
+            first_chunk = await anext(chunks)
+            final_name = f"{self._stem}-{format_timestamp(started_at)}-{chunks.index}{SUFFIX}"
+            url = f"file://{directory.path / final_name}"
+            on_start(url)
+            temporary_name = final_name + INCOMPLETE_SUFFIX
+            try:
+                await self._io_thread.run(directory.create, temporary_name)
+                await self._write(first_chunk, directory, existing_bytes)
+                async for chunk in chunks:
+                    await self._write(chunk, directory, existing_bytes + chunks.size)
+                await self._io_thread.run(directory.finish, temporary_name, final_name)
+            except FileExistsError:
+                raise  # not our file, so do not delete it
+            except BaseException:
+                directory.delete(temporary_name)
+                raise
+            return url
+
+    async def verify(self, url: str, verifier: SnapshotVerifier) -> Verdict:
+        """Verify a snapshot as it is on disk."""
+        try:
+            with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
+                file = await self._io_thread.run(directory.open_snapshot, url.rpartition("/")[2])
+        except (OSError, DirectoryNotAllowed) as error:
+            message = f"the file cannot be opened on the active node; another node may have saved it: {error}"
+            return Verdict().with_failure(VerificationFailed(FailureReason.IO_ERROR, message))
+        with file:
+            return await verifier.verify_file(file.fileno())
+
+    async def rotate(self, status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
+        """Delete the oldest snapshots in excess of `retain`, and return the sizes of the others.
+
+        Files that are dated after the latest snapshot do not count, or they would displace it.
+        """
+        with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
+            stored = await self._list_files(directory, SUFFIX)
+            latest = status.url.rpartition("/")[2]
+            counted = [snapshot for snapshot in stored if snapshot.name <= latest]
+            expired = counted[: -self._schedule.retain]
+            for snapshot in expired:
+                await self._io_thread.run(directory.delete, snapshot.name)
+                on_delete(str(directory.path / snapshot.name))
+        return [snapshot.size for snapshot in stored[len(expired) :]]
+
+    def close(self) -> None:
+        """Stop the I/O thread."""
+        self._io_thread.close()
+
+    async def _list_files(self, directory: SnapshotDirectory, suffix: str) -> list[SnapshotFile]:
+        pattern = re.compile(re.escape(self._stem) + _TIME_AND_INDEX + re.escape(suffix))
+        return await self._io_thread.run(directory.list_snapshots, pattern)
+
+    async def _write(self, data: bytes, directory: SnapshotDirectory, total_bytes: int) -> None:
+        if total_bytes > self._schedule.local_max_space:
+            raise OSError(f"the snapshots would exceed local_max_space, {self._schedule.local_max_space} bytes")
+        if directory.free_bytes() < FREE_BYTES_MIN:
+            raise OSError(f"less than {FREE_BYTES_MIN >> 20} MiB would be left in {directory.path}")
+        await self._io_thread.run(directory.write, data)

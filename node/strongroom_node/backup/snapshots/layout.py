@@ -1,0 +1,101 @@
+"""The names of a backup's objects, relative to a schedule's `path_prefix`.
+
+    snapshots/CLUSTER_ID/SCHEDULE/SERIES/FILE_PREFIX-20260301T091400Z-INDEX-NONCE.snap
+    log/CLUSTER_ID/SCHEDULE/SERIES/...
+
+A series is what one running cluster writes. A copy of a cluster has the same cluster ID but starts its own series, and
+a schedule writes and deletes only in its own. The nonce separates a deposed leader's snapshot from its successor's.
+
+A local schedule without a log archive has no series. Its files are `FILE_PREFIX-SCHEDULE-20260301T091400Z-INDEX.snap`.
+"""
+
+import re
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from strongroom_node.backup.object_stores.store import ObjectStore, StoredObject
+
+SERIES_KEY: Final = "core/raft/snapshot-series"
+"""The record with the ID of this cluster's series. Whatever creates a copy of the cluster must omit it."""
+
+SCHEDULE_PREFIX: Final = "core/raft/snapshot-auto/"
+STATUS_PREFIX: Final = "core/raft/snapshot-status/"
+
+PROGRESS_PREFIX: Final = "core/raft/log-archive/"
+"""The records with the progress of each schedule's log archive."""
+
+_SNAPSHOTS: Final = "snapshots/"
+_TIME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
+_TIME_AND_INDEX: Final = r"[^/]+-(?P<time>\d{8}T\d{6}Z)-(?P<index>\d{1,20})"
+_SERIES_NAME: Final = re.compile(rf"{_SNAPSHOTS}([^/]+)/([^/]+)/([^/]+)/{_TIME_AND_INDEX}-[0-9a-f]{{8}}\.snap")
+_FLAT_NAME: Final = re.compile(rf"{_TIME_AND_INDEX}\.snap")
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Series:
+    """The objects of one schedule of one running cluster. IDs start with their creation time, so they sort by age."""
+
+    cluster_id: str
+    schedule: str
+    series_id: str
+
+    @property
+    def snapshot_prefix(self) -> str:
+        """Return the prefix of the snapshots."""
+        return f"{_SNAPSHOTS}{self.cluster_id}/{self.schedule}/{self.series_id}/"
+
+    @property
+    def log_prefix(self) -> str:
+        """Return the prefix of the log archive."""
+        return f"log/{self.cluster_id}/{self.schedule}/{self.series_id}/"
+
+    def build_snapshot_name(self, file_prefix: str, started_at: float, index: int, nonce: bytes) -> str:
+        """Return the name of a new snapshot. `nonce` is four random bytes."""
+        return f"{self.snapshot_prefix}{file_prefix}-{format_timestamp(started_at)}-{index}-{nonce.hex()}.snap"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """A snapshot as its name describes it, which is not authenticated. `started_at` is in Unix seconds."""
+
+    name: str
+    size: int
+    started_at: int
+    index: int
+    series: Series | None
+
+
+def format_timestamp(seconds: float) -> str:
+    """Format Unix seconds for a name."""
+    return time.strftime(_TIME_FORMAT, time.gmtime(seconds))
+
+
+def build_series_id(now: float, nonce: bytes) -> str:
+    """Return the ID of a new series."""
+    return f"{format_timestamp(now)}-{nonce.hex()}"
+
+
+def parse_snapshot(stored: StoredObject) -> StoredSnapshot | None:
+    """Parse an object's name, or return None if the object is not a schedule's snapshot."""
+    match = _SERIES_NAME.fullmatch(stored.name) or _FLAT_NAME.fullmatch(stored.name)
+    if match is None:
+        return None
+    try:
+        started_at = datetime.strptime(match["time"], _TIME_FORMAT).replace(tzinfo=UTC)
+    except ValueError:
+        return None
+    series = Series(match[1], match[2], match[3]) if match.re is _SERIES_NAME else None
+    return StoredSnapshot(stored.name, stored.size, int(started_at.timestamp()), int(match["index"]), series)
+
+
+async def list_snapshots(store: ObjectStore, series: Series | None = None) -> list[StoredSnapshot]:
+    """List one series' snapshots by index, or all snapshots in the store by time, oldest first."""
+    objects = [stored async for stored in store.list(series.snapshot_prefix if series else _SNAPSHOTS)]
+    if series is None:
+        objects += [stored async for stored in store.list(is_recursive=False)]
+    snapshots = [snapshot for stored in objects if (snapshot := parse_snapshot(stored))]
+    if series is None:
+        return sorted(snapshots, key=lambda snapshot: (snapshot.started_at, snapshot.index))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.index, snapshot.started_at))

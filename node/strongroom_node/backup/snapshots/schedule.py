@@ -1,0 +1,205 @@
+"""A snapshot schedule and its status, and the rules for changing it, for its next start and for retention."""
+
+import math
+import re
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final
+
+from msgspec import Struct, field, msgpack
+from msgspec.structs import replace
+
+from strongroom_node.backup.object_stores.buckets import BUCKET_TYPES, SECRET_FIELDS, Bucket
+from strongroom_node.backup.snapshots.layout import StoredSnapshot
+from strongroom_node.backup.snapshots.verdict import NOT_VERIFIED
+from strongroom_node.sdk.errors import BadRequest
+
+LOCAL: Final = "local"
+STORAGE_TYPES: Final = (LOCAL, *BUCKET_TYPES)
+SCHEDULES_MAX: Final = 64
+INTERVAL_SECONDS_MIN: Final = 60
+RETAINED_MAX: Final = 1000
+RETRY_DELAY_SECONDS: Final = 300.0
+"""Retry delay after a failure, unless the schedule's interval is shorter."""
+
+_PREFIX_CHARACTERS_MAX: Final = 100
+_FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
+_BUCKET_PREFIX_CHARACTERS_MAX: Final = 512  # half of the longest object name
+_BUCKET_PREFIX_SEGMENT: Final = re.compile(r"(?!\.\.?$)[A-Za-z0-9_.=+@,:-]+")
+"""A segment of `path_prefix` in a bucket, with the characters that no cloud or client escapes."""
+_COMMON_FIELDS: Final = ("interval", "retain", "path_prefix", "file_prefix", "storage_type")
+_ARCHIVE_FIELDS: Final = ("archive_log", "archive_interval")
+
+
+class SnapshotSchedule(Struct, frozen=True, kw_only=True):
+    """A snapshot schedule, with Vault's field names. Intervals are in seconds and `local_max_space` in bytes."""
+
+    interval: int = 0
+    retain: int = 1
+    path_prefix: str = ""
+    file_prefix: str = "vault-snapshot"
+    storage_type: str = ""
+    local_max_space: int = 0
+    bucket: Bucket | None = None
+    archive_log: bool = False
+    archive_interval: int = 5
+
+    @property
+    def has_series(self) -> bool:
+        """Return whether the objects belong to a series, which needs storage format 5; see `layout.py`."""
+        return self.bucket is not None or self.archive_log
+
+    @property
+    def location(self) -> tuple[object, ...]:
+        """Return the settings that decide where the snapshots are."""
+        return (self.storage_type, self.has_series, self.path_prefix, self.bucket and self.bucket.address)
+
+    def describe(self) -> dict[str, Any]:
+        """Return the API's fields, without credentials."""
+        values = {name: getattr(self, name) for name in (*_COMMON_FIELDS, *_ARCHIVE_FIELDS)}
+        source = self.bucket or self
+        names = (name for name in list_storage_fields(self.storage_type) if name not in SECRET_FIELDS)
+        return values | {name: getattr(source, name) for name in names}
+
+    def validate(self) -> None:
+        """Raise BadRequest, naming the field, unless the schedule is valid."""
+        if self.storage_type not in STORAGE_TYPES:
+            raise BadRequest(f'storage_type "{self.storage_type[:40]}" is not one of {", ".join(STORAGE_TYPES)}')
+        if self.interval < INTERVAL_SECONDS_MIN:
+            raise BadRequest(f"interval is required and must be at least {INTERVAL_SECONDS_MIN} seconds")
+        if not 1 <= self.retain <= RETAINED_MAX:
+            raise BadRequest(f"retain must be between 1 and {RETAINED_MAX}")
+        if self.bucket is None and self.local_max_space <= 0:
+            raise BadRequest("local_max_space is required: the maximum total size of the snapshots in bytes")
+        if not _FILE_PREFIX.fullmatch(self.file_prefix) or len(self.file_prefix) > _PREFIX_CHARACTERS_MAX:
+            raise BadRequest(
+                "file_prefix must consist of letters, digits, dots, dashes and underscores, and not start with a dot"
+            )
+        if self.archive_interval < 1:
+            raise BadRequest("archive_interval must be at least 1 second")
+        if self.bucket is not None:
+            self.bucket.validate()
+            _validate_bucket_prefix(self.path_prefix.strip("/"))
+
+
+class ScheduleStatus(Struct, frozen=True, kw_only=True):
+    """The status of a schedule's latest attempts. Times are Unix seconds; 0 means never.
+
+    The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
+    `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
+    the seals and key holders that can open the snapshot at `url`. `saved_names` has the file names of the latest
+    `retain` snapshots in a bucket, where others may be able to add objects.
+    """
+
+    consecutive_errors: int = field(name="errors", default=0)
+    attempted_at: float = field(name="tried", default=0.0)
+    started_at: float = field(name="started", default=0.0)
+    finished_at: float = field(name="ended", default=0.0)
+    error: str = ""
+    url: str = ""
+    verified_at: float = field(name="verified", default=0.0)
+    verified_result: str = ""
+    verified_error: str = ""
+    verification_passed_at: float = field(name="passed", default=0.0)
+    passed_url: str = ""
+    seal_digest: bytes = b""
+    saved_names: tuple[str, ...] = ()
+
+
+def decode_schedule(packed: bytes) -> SnapshotSchedule:
+    """Decode a stored schedule."""
+    return msgpack.decode(packed, type=SnapshotSchedule)
+
+
+def list_storage_fields(storage_type: str) -> tuple[str, ...]:
+    """Return the API's fields that apply only to a storage type."""
+    return BUCKET_TYPES[storage_type].__struct_fields__ if storage_type in BUCKET_TYPES else ("local_max_space",)
+
+
+def list_inapplicable_fields(storage_type: str, changes: Mapping[str, Any]) -> list[str]:
+    """Return the fields of other storage types that have a value in `changes`."""
+    applicable = {*_COMMON_FIELDS, *_ARCHIVE_FIELDS, *list_storage_fields(storage_type)}
+    return sorted(name for name, value in changes.items() if value and name not in applicable)
+
+
+def apply_changes(stored: SnapshotSchedule, changes: Mapping[str, Any]) -> SnapshotSchedule:
+    """Return a validated schedule with the API's fields changed. Raises BadRequest."""
+    schedule = replace(
+        stored, **{name: changes[name] for name in (*_COMMON_FIELDS, *_ARCHIVE_FIELDS) if name in changes}
+    )
+    storage_changes = {name: changes[name] for name in list_storage_fields(schedule.storage_type) if name in changes}
+    if schedule.storage_type not in BUCKET_TYPES:
+        schedule = replace(schedule, bucket=None, **storage_changes)
+    elif stored.bucket is None or stored.storage_type != schedule.storage_type:
+        schedule = replace(schedule, bucket=BUCKET_TYPES[schedule.storage_type](**storage_changes), local_max_space=0)
+    else:
+        schedule = replace(schedule, bucket=_change_bucket(stored.bucket, storage_changes))
+    schedule.validate()
+    return schedule
+
+
+def _change_bucket(stored: Bucket, changes: dict[str, Any]) -> Bucket:
+    if "aws_secret_access_key" in changes:
+        changes.setdefault("aws_session_token", "")  # a session token belongs to its key
+    bucket = replace(stored, **changes)
+    omitted = [name for name in SECRET_FIELDS if getattr(stored, name, "") and name not in changes]
+    if omitted and bucket.address != stored.address:  # the caller cannot read them, so it may not redirect them
+        raise BadRequest(
+            f"credentials must be provided again when the endpoint or bucket changes: {', '.join(omitted)}"
+        )
+    return bucket
+
+
+def _validate_bucket_prefix(prefix: str) -> None:
+    if len(prefix) > _BUCKET_PREFIX_CHARACTERS_MAX:
+        raise BadRequest(f"path_prefix must not exceed {_BUCKET_PREFIX_CHARACTERS_MAX} characters")
+    if prefix and not all(_BUCKET_PREFIX_SEGMENT.fullmatch(segment) for segment in prefix.split("/")):
+        raise BadRequest(
+            "path_prefix must be a path in the bucket, such as vault/prod, of letters, digits and _.-=+@,:"
+        )
+
+
+def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: float) -> float:
+    """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
+    if not status.attempted_at:
+        return now
+    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.consecutive_errors else schedule.interval
+    return status.attempted_at + delay
+
+
+def compute_next_verification(status: ScheduleStatus) -> float:
+    """Return when the latest snapshot is to be verified, or infinity if it has a result.
+
+    An attempt without a result, as in an outage, is repeated after a delay that doubles: each one reads the snapshot.
+    """
+    if status.url and not status.verified_result:
+        return 0.0
+    if status.verified_result != NOT_VERIFIED:
+        return math.inf
+    return status.verified_at + max(RETRY_DELAY_SECONDS, status.verified_at - status.finished_at)
+
+
+def append_saved_name(schedule: SnapshotSchedule, status: ScheduleStatus, url: str) -> tuple[str, ...]:
+    """Return a status's `saved_names` after a snapshot was saved at `url`."""
+    if schedule.storage_type not in BUCKET_TYPES:
+        return ()  # each node may have its own directory, so the cluster's latest names say little about this one
+    return (*status.saved_names, url.rpartition("/")[2])[-schedule.retain :]
+
+
+def select_expired(
+    snapshots: Sequence[StoredSnapshot], retain: int, latest: str, passed: str, saved: Collection[str] = ()
+) -> list[StoredSnapshot]:
+    """Return the snapshots of a series, oldest first, that may be deleted.
+
+    `latest` names this node's latest snapshot. Later ones are a successor's, and do not count. `passed` names the last
+    one that passed verification. It is retained, and if it is missing, then so are all others.
+
+    If `saved` has names, only those count toward `retain`. Otherwise the right to add objects with such names would be
+    enough to have real snapshots deleted. The others expire once they are older than all retained snapshots.
+    """
+    names = [snapshot.name for snapshot in snapshots]
+    if latest not in names or passed not in names:
+        return []
+    counted = [name for name in names[: names.index(latest) + 1] if not saved or name in saved]
+    if len(counted) < retain:
+        return []
+    return [snapshot for snapshot in snapshots[: names.index(counted[-retain])] if snapshot.name != passed]

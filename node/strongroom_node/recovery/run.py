@@ -1,0 +1,234 @@
+"""The steps of a recovery: rebuild the state, repeat later revocations, put it on hold, verify it and write it."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import lmdb
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_node.backup.log_archive.errors import ArchiveError
+from strongroom_node.backup.log_archive.selection import RecoveryTarget
+from strongroom_node.backup.object_stores.address import open_object_store
+from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
+from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.core.hold import TakeoverHold
+from strongroom_node.recovery.destination import Destination, DiskSpace, measure_free_bytes
+from strongroom_node.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
+from strongroom_node.recovery.errors import RecoveryFailed
+from strongroom_node.recovery.later import LaterLog, read_later_log, repeat_rekey, repeat_revocations
+from strongroom_node.recovery.options import RecoveryOptions
+from strongroom_node.recovery.rebuild import STORE_NAME, RebuiltState, StateBuilder
+from strongroom_node.recovery.scratch import FREE_BYTES_MIN, ScratchDirectory
+from strongroom_node.recovery.target import TargetStore
+from strongroom_node.recovery.unlock import RootKeyUnlocker
+from strongroom_node.recovery.verification.checks import check_store
+from strongroom_node.recovery.verification.scratch import ScratchStore
+from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
+from strongroom_node.server.seals import create_offline_seals
+from strongroom_storage.backends.lmdb import DATA_FILE
+from strongroom_storage.backends.lmdb_copy import copy_file
+from strongroom_storage.errors import StorageError
+from strongroom_storage.seal.errors import SealError
+from strongroom_storage.seal.protocol import Seal
+
+__all__ = ["RecoveryFailed", "RecoveryOptions", "RecoveryTarget", "open_recovered_state", "recover"]
+
+_LATER_STORE_NAME: Final = "later"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveredState:
+    """An unsealed, read-only store that is on hold, with its report. `verdict` is the result of booting it.
+
+    `log_index` is above every index that the old cluster is known to have used.
+    """
+
+    store: ScratchStore
+    report: dict[str, Any]
+    verdict: Verdict
+    log_index: int
+    term: int
+    scratch_space: DiskSpace
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveryResult:
+    """The report and the disk space of a run. `unseal_threshold` is 0 if the recovered cluster auto-unseals."""
+
+    report: dict[str, Any]
+    scratch_space: DiskSpace
+    storage_space: DiskSpace
+    unseal_threshold: int
+    has_used_recovery_keys: bool
+
+
+def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_target: bool) -> RecoveryResult:
+    """Recover into the configured storage, or without `write_target` discard the result. Raises RecoveryFailed."""
+    with _translate_errors():
+        destination = Destination(config_paths, options.environ)
+        asyncio.run(destination.require_empty(is_plan=not write_target))
+        seal, old_seal = create_offline_seals(destination.config.seals)
+        with open_recovered_state(options, seal, old_seal) as state:
+            stored_keys = StoredKeys(state.store.barrier.get_plain)
+            result = RecoveryResult(
+                report=state.report,
+                scratch_space=state.scratch_space,
+                storage_space=destination.estimate_space(state.store),
+                unseal_threshold=stored_keys.share_config.threshold if stored_keys.is_shamir else 0,
+                has_used_recovery_keys=options.use_recovery_keys,
+            )
+            if write_target:
+                asyncio.run(
+                    destination.write(state.store, options.on_progress, log_index=state.log_index, term=state.term)
+                )
+            return result
+
+
+@contextmanager
+def open_recovered_state(
+    options: RecoveryOptions, seal: Seal, old_seal: Seal | None = None
+) -> Iterator[RecoveredState]:
+    """Recover into a temporary directory, which is deleted afterwards. Raises RecoveryFailed.
+
+    This blocks, and must not run on an event loop. It contacts only the source and the seals. `old_seal` is a
+    disabled seal, which may decrypt the backup but gets no key.
+    """
+    with ExitStack() as stack:
+        with _translate_errors():
+            parent = options.environ.get("TMPDIR") or None
+            path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-recovery-", dir=parent)))
+            free_bytes = measure_free_bytes(str(path))
+            with closing(ScratchDirectory(path)) as scratch, asyncio.Runner() as runner:
+                rebuilt, report, log_index = _Recovery(options, seal, old_seal, scratch, runner).run()
+            store = stack.enter_context(closing(ScratchStore(path / STORE_NAME, FREE_BYTES_MIN)))
+            store.barrier.unseal(rebuilt.root_key)
+            verdict = _verify_state(store, options, report)
+        yield RecoveredState(
+            store=store,
+            report=report,
+            verdict=verdict,
+            log_index=log_index,
+            term=max(rebuilt.contents.term, 1),
+            scratch_space=DiskSpace(str(path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, free_bytes),
+        )
+
+
+class _Recovery:
+    """The steps that write to the scratch stores."""
+
+    def __init__(
+        self,
+        options: RecoveryOptions,
+        seal: Seal,
+        old_seal: Seal | None,
+        scratch: ScratchDirectory,
+        runner: asyncio.Runner,
+    ) -> None:
+        self._options = options
+        self._seal = seal
+        self._scratch = scratch
+        self._runner = runner
+        self._unlocker = RootKeyUnlocker(seal, old_seal, options)
+
+    def run(self) -> tuple[RebuiltState, dict[str, Any], int]:
+        """Return the origin of the recovered store, the report, and the store's log index."""
+        run = self._runner.run
+        rebuilt, later_log = self._read_source()
+        report = _build_report(rebuilt, later_log)
+        with self._open_store(STORE_NAME, rebuilt, later_log) as state:
+            combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
+            seal_warnings = run(wrap_for_new_seal(state, self._seal, self._unlocker.seal, combined_key))
+            if not self._options.is_drill:  # a drill omits the other seals on purpose
+                report["warnings"] += seal_warnings
+            run(detach_from_old_cluster(state))
+            if rebuilt.is_rekeyed:
+                report["warnings"].append(run(repeat_rekey(state)))
+            if later_log is not None:
+                with self._open_store(_LATER_STORE_NAME, rebuilt, later_log) as later_state:
+                    report |= run(repeat_revocations(state, later_state, later_log.changed))
+            run(TakeoverHold(state.barrier).start(report, self._options.now(), is_recovery=True))
+            state.finish()
+            return rebuilt, report, state.index
+
+    def _read_source(self) -> tuple[RebuiltState, LaterLog | None]:
+        options = self._options
+        path = self._scratch.path
+        builder = StateBuilder(self._scratch, options, self._unlocker, self._runner)
+        is_latest = options.target == RecoveryTarget()
+        if Path(options.source).is_file():
+            if options.backup or not is_latest:
+                raise RecoveryFailed("-backup, -to-time and -to-index need a directory or a bucket, not a file")
+            return builder.build_from_file(Path(options.source)), None
+        with closing(open_object_store(options.source)) as source:
+            rebuilt = builder.build_from_backup(source)
+            if is_latest:
+                return rebuilt, None
+            (path / _LATER_STORE_NAME).mkdir(mode=0o700)
+            copy_file(path / STORE_NAME / DATA_FILE, path / _LATER_STORE_NAME / DATA_FILE)
+            with closing(self._scratch.create_store(_LATER_STORE_NAME)) as store:
+                return rebuilt, self._runner.run(read_later_log(rebuilt, store))
+
+    @contextmanager
+    def _open_store(self, name: str, rebuilt: RebuiltState, later_log: LaterLog | None) -> Iterator[TargetStore]:
+        index = rebuilt.index if later_log is None else later_log.index
+        store = self._scratch.create_store(name)
+        with closing(TargetStore(store, CoreConfig(), self._options.now, self._runner, index)) as state:
+            state.barrier.unseal(rebuilt.root_key)
+            yield state
+
+
+def _build_report(rebuilt: RebuiltState, later_log: LaterLog | None) -> dict[str, Any]:
+    meta = rebuilt.contents.meta
+    report: dict[str, Any] = {
+        "origin": "recovery",
+        "source": {
+            "cluster_id": meta.get("cluster_id", ""),
+            "cluster_name": meta.get("cluster_name", ""),
+            "snapshot": rebuilt.snapshot_url,
+            "segments": 0 if rebuilt.reader is None else rebuilt.reader.segments_read,
+        },
+        "recovered": {"time": format_rfc3339(rebuilt.time), "index": rebuilt.index},
+        "later": None,
+        "warnings": list(rebuilt.warnings),
+    }
+    if later_log is not None:
+        report["later"] = {"time": format_rfc3339(later_log.time), "index": later_log.index, "exact": not later_log.gap}
+        if later_log.gap:
+            time = report["later"]["time"]
+            report["warnings"].append(f"changes and revocations after {time} are not known: {later_log.gap}")
+    return report
+
+
+def _verify_state(store: ScratchStore, options: RecoveryOptions, report: dict[str, Any]) -> Verdict:
+    """Boot the state, and add its counts to the report.
+
+    A failure is only a warning. The state is authentic, so the old cluster had the same defect, or this machine lacks
+    a plugin; neither is a reason to withhold all other secrets.
+    """
+    store.record_count = total = store.backend.count_records()
+    verdict = Verdict()
+    try:
+        check_store(store, verdict, lambda phase, part: options.on_progress(phase, int(part * total), total), boot=True)
+    except VerificationFailed as failure:
+        verdict = verdict.with_failure(failure)
+        report["warnings"].append(f"the recovered state fails verification: {failure}")
+    report["recovered"] |= {"records": verdict.records, "secrets": verdict.secrets, "mounts": verdict.mounts}
+    return verdict
+
+
+@contextmanager
+def _translate_errors() -> Iterator[None]:
+    try:
+        yield
+    except (ArchiveError, ClusterError, ConfigInvalid, RequestError, SealError, StorageError, lmdb.Error) as error:
+        raise RecoveryFailed(str(error)) from error
+    except OSError as error:
+        raise RecoveryFailed(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from error

@@ -1,1 +1,0 @@
-"""`operator recover`: rebuild a cluster from its snapshots and its log archive, into an empty storage."""
