@@ -118,13 +118,16 @@ async def _revoke_issuers_and_certificates(components: Components, revocations: 
             if lost.mount_uuid == mount.uuid
         ]
         issuers = {lost.issuer_id: lost.revoked_at for lost in revocations.issuers if lost.mount_uuid == mount.uuid}
-        if (exported or issuers) and mount.type == "pki" and not (mount.tainted or mount.is_external):
+        crls = [lost for lost in revocations.crls if lost.mount_uuid == mount.uuid]
+        if (exported or issuers or crls) and mount.type == "pki" and not (mount.tainted or mount.is_external):
             # Imported here, because a server loads an engine on first use.
-            from strongroom_node.engines.pki.revocation import repeat_issuer_revocations, repeat_revocations  # noqa: PLC0415
+            from strongroom_node.engines.pki import revocation  # noqa: PLC0415
 
             engine = cast("PKIEngine", components.router.get_route(mount).engine)
-            await repeat_issuer_revocations(engine, issuers)
-            await repeat_revocations(engine, exported)
+            await revocation.repeat_issuer_revocations(engine, issuers)
+            await revocation.repeat_revocations(engine, exported)
+            for crl in crls:
+                await revocation.supersede_crl(engine, crl.ca_id, crl.number)
 
 
 async def _revoke_leases(components: Components, revocations: LostRevocations) -> list[UnrevokedLease]:

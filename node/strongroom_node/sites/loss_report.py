@@ -45,6 +45,14 @@ class LostIssuerRevocation(msgspec.Struct, frozen=True, array_like=True):
     revoked_at: int
 
 
+class LostCRL(msgspec.Struct, frozen=True, array_like=True):
+    """The number of a complete or delta CRL that a CA has published, and that clients may have."""
+
+    mount_uuid: str
+    ca_id: str
+    number: int
+
+
 class LostRevocations(msgspec.Struct, array_like=True):
     """What the new primary must revoke in one namespace. Tokens are identified by their salted IDs."""
 
@@ -72,6 +80,7 @@ class LostRevocations(msgspec.Struct, array_like=True):
     issuers: list[LostIssuerRevocation] = []
     offboardings: list[tuple[str, Offboarding]] = []
     """The ID and the record of each entity that was offboarded. Its batch tokens are in no other list."""
+    crls: list[LostCRL] = []
 
 
 class UnrevokedLease(msgspec.Struct, frozen=True, array_like=True):

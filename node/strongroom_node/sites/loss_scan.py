@@ -29,6 +29,7 @@ from strongroom_node.sites.loss_report import (
     LossReport,
     LostCertificateRevocation,
     LostChange,
+    LostCRL,
     LostIssuerRevocation,
     LostRevocations,
 )
@@ -43,7 +44,9 @@ T = TypeVar("T")
 _READ_BYTES_MAX: Final = 256 << 10
 _CERTIFICATE_REVOCATION_KEY: Final = re.compile(r"logical/([^/]+)/revoked/([^/]+)")
 _ISSUER_KEY: Final = re.compile(r"logical/([^/]+)/issuer/([^/]+)")
-_OFFBOARDING_PREFIX: Final = "identity/" + ENTITY_OFFBOARDED
+_CRL_KEY: Final = re.compile(r"logical/([^/]+)/list/([^/]+)/(?:head|delta)")
+_OFFBOARDING_KEY: Final = re.compile(f"identity/{ENTITY_OFFBOARDED}(.+)")
+_RETAINED_KEYS: Final = (_CERTIFICATE_REVOCATION_KEY, _ISSUER_KEY, _CRL_KEY, _OFFBOARDING_KEY)
 _SLICE_KEYS: Final = 500
 """Keys processed between yields to the event loop. Like one read of the log, a slice takes a few milliseconds."""
 
@@ -60,8 +63,8 @@ async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
 class ChangedKeys:
     """The replicated storage keys that a part of the log changed.
 
-    `payloads` has the last encrypted value of each request that needs approval, certificate revocation and issuer,
-    because these matter even if a later entry deleted them.
+    `payloads` has the last encrypted value of each request that needs approval, certificate revocation, issuer, CRL
+    and offboarding, because these matter even if a later entry deleted them.
     """
 
     def __init__(self) -> None:
@@ -74,8 +77,7 @@ class ChangedKeys:
             self.keys[key] = None
             if payload is not None:
                 relative_key = split_namespace(key.decode())[1]
-                is_pki = _CERTIFICATE_REVOCATION_KEY.fullmatch(relative_key) or _ISSUER_KEY.fullmatch(relative_key)
-                if is_pki or parse_record_key(relative_key):
+                if parse_record_key(relative_key) or any(pattern.fullmatch(relative_key) for pattern in _RETAINED_KEYS):
                     self.payloads[key] = payload
 
     def read_last_value(self, barrier: Barrier, key: bytes) -> bytes | None:
@@ -214,9 +216,9 @@ class _RevocationCollector:
 
     def _add_offboarding(self, full_key: bytes) -> None:
         namespace_id, key = split_namespace(full_key.decode())
-        if key.startswith(_OFFBOARDING_PREFIX) and (stored := self._barrier.read(full_key)) is not None:
-            entity_id = key.removeprefix(_OFFBOARDING_PREFIX)
-            self._revocations[namespace_id].offboardings.append((entity_id, decode_offboarding(stored)))
+        match = _OFFBOARDING_KEY.fullmatch(key)
+        if match and (stored := self._changed.read_last_value(self._barrier, full_key)) is not None:
+            self._revocations[namespace_id].offboardings.append((match[1], decode_offboarding(stored)))
 
     def _add_engine_record(self, full_key: bytes, *, is_deleted: bool) -> None:
         if not is_deleted:
@@ -226,6 +228,15 @@ class _RevocationCollector:
             self._add_certificate(namespace_id, full_key, *match.groups())
         elif match := _ISSUER_KEY.fullmatch(key):
             self._add_issuer(namespace_id, full_key, *match.groups())
+        elif match := _CRL_KEY.fullmatch(key):
+            self._add_crl(namespace_id, full_key, *match.groups())
+
+    def _add_crl(self, namespace_id: str, full_key: bytes, mount_uuid: str, ca_id: str) -> None:
+        # Imported here, because a server loads an engine on first use.
+        from strongroom_node.engines.pki.revocation import export_crl_number  # noqa: PLC0415
+
+        if number := export_crl_number(self._changed.read_last_value(self._barrier, full_key) or b""):
+            self._revocations[namespace_id].crls.append(LostCRL(mount_uuid, ca_id, number))
 
     def _add_issuer(self, namespace_id: str, full_key: bytes, mount_uuid: str, issuer_id: str) -> None:
         # Imported here, because a server loads an engine on first use.

@@ -8,6 +8,7 @@ from support.harness.namespaces import Accounts, create_namespaces, create_token
 from support.harness.polling import wait_until
 from support.takeover.recovery import SECRET
 
+from strongroom_node.namespaces.deletion import advance_deletion
 from strongroom_node.sdk.errors import PermissionDenied
 
 pytestmark = pytest.mark.integration
@@ -136,3 +137,47 @@ async def test_issuer_that_was_revoked_later_cannot_issue(rig):
         assert (await new.request("read", "pki/issuer/leaked")).data["revoked"]
         assert await new.expect_error("update", "pki/issuer/leaked/issue/r", common_name="a")
         assert await new.request("update", "pki/issuer/renamed/issue/r", common_name="a")
+
+
+async def finish_deletion(tree, namespace_id):
+    while (record := tree.store.get(namespace_id)) is not None and record.tainted:
+        await advance_deletion(tree, tree.open(namespace_id), record)
+
+
+@pytest.mark.parametrize("deleted", ["sys/namespaces/team", "team/identity/entity/name/ann"])
+async def test_later_offboarding_is_repeated_although_its_subject_was_deleted_afterwards(rig, deleted):
+    async with rig.run_source() as old:
+        await create_namespaces(old, "team")
+        team_id = (await old.request("read", "sys/namespaces/team")).data["id"]
+        entity_id = (await old.request("update", "team/identity/entity", name="ann")).data["id"]
+        index = await old.put("a")
+        await old.request("update", f"team/sys/offboard/{entity_id}")
+        await old.request("delete", deleted)
+        await finish_deletion(old.core.namespaces, team_id)
+        await old.archive()
+    await rig.recover(f"-to-index={index}")
+    async with rig.run_recovered(old) as new:
+        assert (await new.request("read", "team/identity/entity/name/ann")).data["disabled"]
+
+
+async def read_crl_number(node, name):
+    crl = x509.load_pem_x509_crl((await node.request("read", f"pki/cert/{name}")).data["certificate"].encode())
+    return crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+
+
+@pytest.mark.parametrize(("rotation", "is_deleted"), [("rotate", True), ("rotate-delta", False)])
+async def test_crl_number_exceeds_every_number_that_was_published_later(rig, rotation, is_deleted):
+    async with rig.run_source() as old:
+        await old.request("update", "sys/mounts/pki", type="pki")
+        await old.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="24h")
+        await old.request("update", "pki/config/crl", auto_rebuild=True, enable_delta=True)
+        index = await old.put("a")
+        for _ in range(4):
+            await old.request("read", f"pki/crl/{rotation}")
+        published = await read_crl_number(old, "delta-crl")
+        if is_deleted:
+            await old.request("delete", "sys/mounts/pki")
+        await old.archive()
+    await rig.recover(f"-to-index={index}")
+    async with rig.run_recovered(old) as new:
+        assert await read_crl_number(new, "crl") > published > 4

@@ -8,10 +8,12 @@ import msgspec
 
 from strongroom_node.engines.pki import records
 from strongroom_node.engines.pki.crl_publisher import (
+    CRL_PREFIX,
     REVOKED_PREFIX,
     build_pending_key,
     catch_external_key_error,
     find_revocation_signer,
+    publish_crl,
     publish_if_pending,
     put_pending_entry,
 )
@@ -193,6 +195,35 @@ async def repeat_revocations(engine: PKIEngine, exported: Iterable[tuple[str, by
                 signer = find_revocation_signer(engine, ca_id)
                 if signer is not None and not signer.signer.is_external:
                     await publish_if_pending(engine, ca_id, key)
+
+
+def export_crl_number(packed: bytes) -> int:
+    """Return the number of a stored complete or delta CRL, or 0 if the record is of a mount of another type."""
+    for decode in (records.decode_crl_manifest, records.decode_delta_crl):
+        with suppress(msgspec.DecodeError):
+            return decode(packed).number
+    return 0
+
+
+async def supersede_crl(engine: PKIEngine, ca_id: str, number: int) -> None:
+    """Publish a CRL with a number above one that another copy of this mount has used. Idempotent.
+
+    A client may ignore a CRL whose number does not increase (RFC 5280, section 5.2.3). The current CRL is marked as
+    due, so that `refresh_crls` rebuilds it if its key is external or cannot sign now.
+    """
+    key = f"{CRL_PREFIX}{ca_id}/head"
+    async with engine.crl_publish_locks[ca_id]:
+        with engine.view.transaction() as tx:
+            manifest = tx.get_cached(key, records.decode_crl_manifest)
+            if manifest is None or manifest.number > number:
+                return
+            due_manifest = msgspec.structs.replace(manifest, number=number, next_update=manifest.this_update)
+            tx.put(key, records.encode(due_manifest))
+        await tx.commit()
+        with suppress(RequestError):
+            signer = find_revocation_signer(engine, ca_id)
+            if signer is not None and not signer.signer.is_external:
+                await publish_crl(engine, ca_id)
 
 
 async def ensure_on_crl(engine: PKIEngine, ca_id: str, not_after: int, serial: str) -> list[str]:
