@@ -276,7 +276,7 @@ def test_restore_replaces_a_barrier_key_that_has_the_same_term_as_the_key_in_the
     leader.request("PUT", "sys/rotate")
     leader.put("term", value="first")
     first = save(leader)
-    assert leader.request("PUT", SNAPSHOT, base).status == 204
+    assert leader.request("PUT", SNAPSHOT + "-force", base).status == 204
     leader = cluster.leader()
     leader.request("PUT", "sys/rotate")
     leader.put("term", value="second")

@@ -5,7 +5,7 @@ An *archive* is a saved snapshot file. A *draft* is the temporary store into whi
 
 import hmac
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -22,7 +22,8 @@ from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN, StageDraft, Sta
 from strongroom_cluster.snapshots.stream import SnapshotForeign, SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.keyring import Keyring
-from strongroom_storage.crypto.aead import AEAD
+from strongroom_storage.crypto.aead import AEAD, KEY_BYTES
+from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.frame import seal_frame
 from strongroom_storage.entry import (
     BODY_OFFSET,
@@ -44,7 +45,30 @@ _RECORD_BYTES_MAX: Final = 2 * VALUE_BYTES_MAX
 
 
 class ArchiveKeysMismatch(ArchiveInvalid):
-    """The archive was created under keys other than the cluster's current ones."""
+    """The archive was created under keys other than the cluster's current ones.
+
+    `is_unwrapped` means that the cluster's seal opens it nevertheless.
+    """
+
+    def __init__(self, *, is_unwrapped: bool) -> None:
+        super().__init__("the snapshot was created with different keys")
+        self.is_unwrapped = is_unwrapped
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class ClusterKeys:
+    """The cluster's keys at the Unix time `time`, which a restore keeps unless it is forced.
+
+    The archive's records under `prefixes` are replaced by `payloads`, which are stored as they are, and by `values`,
+    which are encrypted. `rekeyed_values` apply only to an archive from before a rekey; None deletes a record.
+    """
+
+    keyring: Keyring
+    time: float
+    prefixes: tuple[bytes, ...] = ()
+    payloads: Mapping[bytes, bytes] = field(default_factory=dict)
+    values: Mapping[str, bytes] = field(default_factory=dict)
+    rekeyed_values: Mapping[str, bytes | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +78,8 @@ class RestoreContext:
     `index` is a log index at which no record changed. The indexes of restored records are clamped to it, because later
     writes get the higher indexes, and caches and clients identify record versions by index. Records under
     `local_prefixes` belong to this cluster and are not taken from the archive. `overrides` maps paths to plaintext
-    values that replace the archive's, if the archive uses the current keys. `format` is the latest storage format
-    version that all members can read. `term_keys` are the keys of the current keyring, by term. `backup_overrides`
-    apply like `overrides`, and also to the cluster's own archive from before a rekey.
+    values that replace the archive's, if the result uses the current keys. `format` is the latest storage format
+    version that all members can read.
     """
 
     root_key: bytes = field(repr=False)
@@ -64,8 +87,7 @@ class RestoreContext:
     local_prefixes: tuple[bytes, ...] = ()
     overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     format: int = LATEST_FORMAT
-    term_keys: Mapping[int, bytes] = field(default_factory=dict, repr=False)
-    backup_overrides: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    keys: ClusterKeys | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,10 +110,10 @@ def unpack_archive(
 ) -> UnpackedArchive:
     """Stage the contents of an archive and finish the draft. Runs on a worker thread.
 
-    `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts archives created under
-    other keys. Without it, such an archive must be this cluster's own, from before a rekey; `unwrap_root_key` finds
-    its root key. Raises ArchiveInvalid, ArchiveKeysMismatch, or StagingRejected if disk space is short or the node is
-    stopping.
+    `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts any archive, with
+    its own keys. Without it, the archive must be this cluster's, and gets the cluster's current keys; if it is from
+    before a rekey, `unwrap_root_key` finds its root key. Raises ArchiveInvalid, ArchiveKeysMismatch, or
+    StagingRejected if disk space is short or the node is stopping.
     """
     require_space(draft.directory, file.stat().st_size)
 
@@ -105,22 +127,23 @@ def unpack_archive(
     if contents.format > context.format:
         raise ArchiveInvalid("some nodes run a version that is too old for this snapshot: upgrade all of them first")
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
-    has_same_keys = keyring is not None
     if not is_forced:
-        root_key = context.root_key if has_same_keys else unwrap_root_key(draft.store.get)
+        is_rekeyed = keyring is None
+        root_key = unwrap_root_key(draft.store.get) if is_rekeyed else context.root_key
         keyring = None if root_key is None else _decrypt_keyring(draft.store.get, root_key)
-        if root_key is None or keyring is None or not (has_same_keys or _shares_key_term(keyring, context)):
-            raise ArchiveKeysMismatch("the snapshot was created with different keys")
+        if root_key is None or keyring is None or (is_rekeyed and not _shares_key_term(keyring, context.keys)):
+            raise ArchiveKeysMismatch(is_unwrapped=keyring is not None)
         if not layout.is_authenticated_by(root_key, contents.sums, contents.sealed_sums):
             raise ArchiveInvalid(
                 "the snapshot failed authentication and may have been modified: the MAC of its checksums is invalid"
             )
+        if context.keys is not None:
+            keyring = _install_cluster_keys(draft, keyring, context, context.keys, is_rekeyed=is_rekeyed)
     validate(draft.store.get)
     if keyring is not None:
-        overrides = {**context.backup_overrides, **(context.overrides if has_same_keys else {})}
-        _add_overrides(draft, keyring, overrides, context.index)
+        _add_overrides(draft, keyring, context.overrides, context.index)
     draft.finish()
-    return UnpackedArchive(contents, has_same_keys)
+    return UnpackedArchive(contents, has_same_keys=keyring is not None)
 
 
 # The generation counters (change counts per class of records) that an archive may contain, and their maximum value.
@@ -204,20 +227,41 @@ def _decrypt_keyring(get: Get, root_key: bytes) -> Keyring | None:
         raise ArchiveInvalid(f"the keyring in the snapshot cannot be used: {error}") from error
 
 
-def _shares_key_term(keyring: Keyring, context: RestoreContext) -> bool:
+def _shares_key_term(keyring: Keyring, keys: ClusterKeys | None) -> bool:
     """Return whether the archive's keyring has one of the cluster's keys, which proves that the cluster wrote it.
 
     That the seal unwraps the root key proves nothing: the public half of an RSA seal is enough to wrap any key.
     """
-    return any(hmac.compare_digest(term.key.reveal(), context.term_keys.get(term.term, b"")) for term in keyring.terms)
+    term_keys = {} if keys is None else {term.term: term.key.reveal() for term in keys.keyring.terms}
+    return any(hmac.compare_digest(term.key.reveal(), term_keys.get(term.term, b"")) for term in keyring.terms)
 
 
-def _add_overrides(draft: StageDraft, keyring: Keyring, overrides: Mapping[str, bytes], index: int) -> None:
-    """Add the overriding records to the draft, encrypted with the archive's active key."""
+def _install_cluster_keys(
+    draft: StageDraft, archived: Keyring, context: RestoreContext, keys: ClusterKeys, *, is_rekeyed: bool
+) -> Keyring:
+    """Replace the archive's keys, so that no former seal or key holder decrypts later writes. Return the keyring."""
+    if keys.keyring.extends(archived):
+        keyring = replace(keys.keyring, rotation=archived.rotation)
+    else:  # the histories have different keys for one term, and the restored records need the archive's
+        keyring = archived.with_new_term(random_bytes(KEY_BYTES), keys.time)
+    for prefix in keys.prefixes:
+        while (batch := draft.store.scan_records(prefix)(1)) and batch[0][0].startswith(prefix):
+            draft.put([(batch[0][0], None)])
+    payloads = {**keys.payloads, KEYRING_KEY: bytes([FLAGS_ROOT_KEY]) + keyring.encrypt(context.root_key, KEYRING_KEY)}
+    draft.put((key, INDEX.pack(context.index) + payload) for key, payload in payloads.items())
+    _add_overrides(draft, keyring, {**keys.values, **(keys.rekeyed_values if is_rekeyed else {})}, context.index)
+    return keyring
+
+
+def _add_overrides(draft: StageDraft, keyring: Keyring, overrides: Mapping[str, bytes | None], index: int) -> None:
+    """Add the overriding records to the draft, encrypted with the keyring's active key."""
     active_key = keyring.active
     cipher = AEAD(active_key.key.reveal(), active_key.encryptions)
     record_header = INDEX.pack(index) + bytes([FLAGS_BARRIER])
     draft.put(
-        (path.encode(), record_header + seal_frame(cipher, active_key.term, path.encode(), value))
+        (
+            path.encode(),
+            None if value is None else record_header + seal_frame(cipher, active_key.term, path.encode(), value),
+        )
         for path, value in overrides.items()
     )

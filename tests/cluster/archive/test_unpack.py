@@ -12,7 +12,7 @@ from strongroom_cluster.archive import layout
 from strongroom_cluster.archive import unpack as unpacking
 from strongroom_cluster.archive.layout import ArchiveOrigin
 from strongroom_cluster.archive.tar import ArchiveInvalid
-from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, RestoreContext, unpack_archive
+from strongroom_cluster.archive.unpack import ArchiveKeysMismatch, ClusterKeys, RestoreContext, unpack_archive
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_KEY, Members
@@ -22,6 +22,7 @@ from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_cluster.store import open_store
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.entry import APPLIED_KEY
 
 ROOT, OTHER_ROOT = bytes(range(32)), bytes(range(32))[::-1]
@@ -122,12 +123,29 @@ async def test_archive_with_another_root_key_needs_force(stage):
 
 async def test_archive_with_another_root_key_needs_a_key_term_of_the_cluster_and_a_valid_mac(stage):
     store = await create_store(root=OTHER_ROOT)
-    term_keys = {term.term: term.key.reveal() for term in store.barrier.keys.keyring.terms}
+    keys = ClusterKeys(store.barrier.keys.keyring, 0)
     with pytest.raises(ArchiveKeysMismatch):  # anyone who can encrypt with the seal can build this archive
-        stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, term_keys=dict.fromkeys(term_keys, ROOT))
+        stage.unpack(
+            build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, keys=ClusterKeys(Keyring.create(ROOT, 0), 0)
+        )
     with pytest.raises(ArchiveInvalid, match="failed authentication"):
-        stage.unpack(build_archive(store), seal_key=OTHER_ROOT, term_keys=term_keys)
-    assert not stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, term_keys=term_keys).has_same_keys
+        stage.unpack(build_archive(store), seal_key=OTHER_ROOT, keys=keys)
+    assert stage.unpack(build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, keys=keys).has_same_keys
+
+
+@pytest.mark.parametrize("is_diverged", [False, True])
+async def test_restored_state_encrypts_with_a_key_that_the_archive_lacks(stage, is_diverged):
+    store = await create_store()
+    current = store.barrier.keys.keyring.with_new_term(OTHER_ROOT, 0)
+    if is_diverged:
+        await store.barrier.keyring.rotate()
+    await put(store, "logical/last", b"saved")
+    stage.unpack(build_archive(store), keys=ClusterKeys(current, 0))
+    barrier = stage.barrier()
+    assert barrier.root_view.get("logical/last") == b"saved"
+    assert barrier.keys.keyring.active.key not in [term.key for term in store.barrier.keys.keyring.terms]
+    assert barrier.keys.keyring.extends(current) != is_diverged
+    barrier.backend.close()
 
 
 async def test_archive_from_before_a_rekey_needs_force(stage):

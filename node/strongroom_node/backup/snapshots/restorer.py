@@ -1,6 +1,7 @@
 """Snapshot restore on the active node: receive the archive, verify it, and install its state on the whole cluster."""
 
 import asyncio
+import dataclasses
 import os
 import shutil
 from collections.abc import Awaitable, Callable
@@ -30,7 +31,9 @@ from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY
 from strongroom_node.backup.io_thread import IOThread
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, SCHEDULE_PREFIX, SERIES_KEY, STATUS_PREFIX
+from strongroom_node.backup.snapshots.restore_keys import explain_mismatch, read_cluster_keys, require_unchanged_keys
 from strongroom_node.backup.snapshots.schedule import decode_schedule
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -301,12 +304,6 @@ class SnapshotRestorer:
         except ProposalOutcomeUnknown as error:
             _log.error("outcome of the snapshot restore is unknown", reason=str(error))
             raise Unavailable(f"it is unknown whether the snapshot was restored: {error}") from error
-        except ArchiveKeysMismatch as error:
-            raise BadRequest(
-                "the snapshot was created with different unseal keys; use snapshot-force (operator raft"
-                " snapshot restore -force) to restore it anyway. Every node then stays sealed until it is unsealed with"
-                " those keys"
-            ) from error
         except ArchiveInvalid as error:
             _log.warning("snapshot rejected", reason=str(error))
             raise BadRequest(str(error)) from error
@@ -384,21 +381,30 @@ class SnapshotRestorer:
             return asyncio.run_coroutine_threadsafe(self._seal_info.require_restorable(seal_records.get), loop).result()
 
         loop = asyncio.get_running_loop()
-        restore_context = self._collect_preserved_state(await self._reserve_index())
-        unpacked = await self._io_thread.run(
-            lambda: unpack_archive(
-                file,
-                draft,
-                restore_context,
-                collect_seal_records,
-                is_forced=is_forced,
-                is_stopping=lambda: self._is_stopping,
-                unwrap_root_key=unwrap_root_key,
+        barrier = self._store.barrier
+        context = self._collect_preserved_state(await self._reserve_index())
+        keys = read_cluster_keys(barrier)
+        try:
+            unpacked = await self._io_thread.run(
+                lambda: unpack_archive(
+                    file,
+                    draft,
+                    dataclasses.replace(context, keys=keys),
+                    collect_seal_records,
+                    is_forced=is_forced,
+                    is_stopping=lambda: self._is_stopping,
+                    unwrap_root_key=unwrap_root_key,
+                )
             )
-        )
-        await self._seal_info.require_restorable(seal_records.get, is_forced=is_forced)
+        except ArchiveKeysMismatch as error:
+            snapshot_keys = StoredKeys.from_backend(seal_records.get)
+            raise BadRequest(explain_mismatch(error, snapshot_keys, StoredKeys(barrier.get_plain))) from error
+        if is_forced:
+            await self._seal_info.require_restorable(seal_records.get, is_forced=True)
         if self._is_stopping:
             raise StagingRejected("the node is stopping")
+        if not is_forced:
+            require_unchanged_keys(barrier, keys)
         return unpacked
 
     async def _reserve_index(self) -> int:
@@ -428,16 +434,8 @@ class SnapshotRestorer:
         # The missing markers tell webhooks and secret sync that history was discarded.
         local_prefixes += (CONTINUITY_MARKER_PREFIX.encode(),)
         overrides[CONTINUITY_ENABLED_KEY] = b"1"
-        term_keys = {term.term: term.key.reveal() for term in barrier.keys.require_keyring().terms}
-        return RestoreContext(
-            barrier.keys.root_key(),
-            index,
-            local_prefixes,
-            overrides,
-            self._store.log.members.format,
-            term_keys,
-            _read_backup_records(barrier),
-        )
+        overrides |= _read_backup_records(barrier)
+        return RestoreContext(barrier.keys.root_key(), index, local_prefixes, overrides, self._store.log.members.format)
 
 
 def _read_backup_records(barrier: Barrier) -> dict[str, bytes]:

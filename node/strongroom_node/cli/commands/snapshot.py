@@ -222,7 +222,10 @@ RESTORE: Final = Command(
     flags=(
         FORMAT,
         Flag(
-            "force", "Restore even if the snapshot was taken under different unseal keys.", kind="bool", aliases=("f",)
+            "force",
+            "Restore a snapshot of any cluster, with its own seals and key holders instead of the current ones.",
+            kind="bool",
+            aliases=("f",),
         ),
     ),
     arguments_max=UNLIMITED,

@@ -283,8 +283,9 @@ class RootKeyStore:
         """Raise BadRequest if a snapshot's seal records, read with `get_record`, show that no seal here can unseal it.
 
         Restoring a snapshot that no node can unseal would destroy the cluster. A forced restore may rely on the
-        snapshot's recovery keys instead. Return the snapshot's root key, or None if key shares must unseal it. Raises
-        Unavailable if the seal is unreachable.
+        snapshot's recovery keys instead. A Shamir seal and a disabled seal will do, because `unseal -migrate` accepts
+        them. Return the snapshot's root key, or None if key shares must unseal it. Raises Unavailable
+        if the seal is unreachable.
         """
         snapshot = StoredKeys.from_backend(get_record)
         try:
@@ -294,19 +295,23 @@ class RootKeyStore:
             is_valid = False
         if not is_valid:
             raise BadRequest("the snapshot has no valid seal configuration, so the restored data could not be unsealed")
-        if is_forced and snapshot.has_recovery_unseal and self.seal.stores_keys:
+        accepts_recovery_keys = snapshot.has_recovery_unseal and self.seal.stores_keys
+        if snapshot.is_shamir or (is_forced and accepts_recovery_keys):
             return None
-        if not snapshot.matches_type(self.seal):
-            raise BadRequest(
-                f'the snapshot is sealed with "{snapshot.seal_type}", but this node is configured with'
-                f' "{self.seal.kind}": configure that seal first'
-            )
-        try:
-            return await snapshot.unwrap_with_seal(self.seal) if self.seal.stores_keys else None
-        except UnwrapFailed as error:
-            raise BadRequest(f"this node's seal cannot unwrap the snapshot's root key: {error}") from error
-        except SealError as error:
-            raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
+        problem = (
+            f'the snapshot is sealed with "{snapshot.seal_type}", but this node is configured with'
+            f' "{self.seal.kind}": configure that seal first'
+        )
+        for seal in (self.seal, self.old_seal):
+            if seal is not None and snapshot.matches_type(seal):
+                try:
+                    return await snapshot.unwrap_with_seal(seal)
+                except UnwrapFailed as error:
+                    problem = f"this node's seal cannot unwrap the snapshot's root key: {error}"
+                except SealError as error:
+                    raise Unavailable(f"the seal is unreachable, and nothing was changed: {error}") from error
+        hint = "; after a forced restore, the snapshot's recovery keys can unseal it" if accepts_recovery_keys else ""
+        raise BadRequest(problem + hint)
 
     async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
         """Return the root key of a snapshot. Raises UnwrapFailed, SealUnavailable or SealRefused.

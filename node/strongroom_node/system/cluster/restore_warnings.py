@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX
 from strongroom_node.backup.snapshots.schedule import SCHEDULES_MAX
+from strongroom_node.core.ceremonies.stored_keys import RECOVERY_PATHS, ROOT_KEY_PATH, StoredKeys
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_storage.backend import Backend
 
@@ -74,6 +75,28 @@ def describe_schedule_changes(before: set[str], after: set[str]) -> Iterator[str
     return _describe_names(
         ("Snapshot schedules that were removed", before - after), ("Snapshot schedules that run again", after - before)
     )
+
+
+def describe_key_changes(before: StoredKeys, after: StoredKeys) -> Iterator[str]:
+    """Yield a sentence for each kind of key that a forced restore has replaced. This works while sealed."""
+    if before.get(ROOT_KEY_PATH) != after.get(ROOT_KEY_PATH):
+        yield (
+            "The snapshot's seals and key holders have replaced the cluster's, and can decrypt new writes and backups."
+            " Repeat any rekey or seal change since the snapshot."
+        )
+    elif any(before.get(path) != after.get(path) for path in RECOVERY_PATHS):
+        yield "The snapshot's recovery keys have replaced the cluster's. Replace them again if they were retired."
+    seals_before = _list_seals(before)
+    seals_after = _list_seals(after)
+    if seals_before != seals_after:
+        yield f"The cluster now unseals with {', '.join(seals_after)} instead of {', '.join(seals_before)}."
+    if after.is_shamir and not before.is_shamir:
+        yield "Run operator unseal -migrate with the snapshot's unseal keys."
+
+
+def _list_seals(keys: StoredKeys) -> list[str]:
+    names = sorted(copy.name or f"one {copy.kind} seal" for copy in keys.list_copies())
+    return [*names, "the recovery keys"] if keys.has_recovery_unseal else names
 
 
 def _describe_names(*groups: tuple[str, set[str]]) -> Iterator[str]:

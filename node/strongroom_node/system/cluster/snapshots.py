@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.names._equivalents import Reach
@@ -15,6 +16,7 @@ from strongroom_node.sdk.response import Response, Stream, build_warning_respons
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.cluster.restore_warnings import (
     describe_changes,
+    describe_key_changes,
     describe_schedule_changes,
     list_schedule_names,
     read_modes,
@@ -43,7 +45,7 @@ async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
-    """Restore a snapshot, which must have been taken under the cluster's current keys."""
+    """Restore one of this cluster's snapshots, and keep the current keys."""
     return await _restore_snapshot(engine, request, is_forced=False)
 
 
@@ -59,11 +61,14 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     modes_before = await read_modes(engine.core)
     barrier = engine.components.barrier
     schedules_before = list_schedule_names(barrier.backend)
+    keys_before = StoredKeys.from_backend(barrier.backend.get)
     await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)
     sentences: list[str] = []
     with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
         sentences += describe_changes(modes_before, await read_modes(engine.core))
     sentences += describe_schedule_changes(schedules_before, list_schedule_names(barrier.backend))
+    if is_forced:
+        sentences += describe_key_changes(keys_before, StoredKeys.from_backend(barrier.backend.get))
     if not (warning := " ".join(sentences)):
         return None
     _log.warning("the restore changed the cluster's mode", changes=warning)

@@ -96,7 +96,7 @@ async def test_restore_that_reuses_a_key_term_leaves_both_timelines_readable(nod
         await node.request("update", "sys/rotate")
         indexes.append(await node.put(name))
         await node.archive()
-        await node.restore(snapshot)
+        await node.restore(snapshot, is_forced=True)
         await node.take_snapshot()
     for index in indexes:
         recovery = await node.recover(index=index)

@@ -36,12 +36,18 @@ def read_seal_records(harness):
     return {key: harness.store.barrier.backend.get(key) for key in harness.seal_manager.key_store.seal_record_keys}
 
 
-async def test_snapshot_with_another_seal_type_is_not_restorable(unsealed, unsealed_static):
-    for harness, other in ((unsealed, unsealed_static), (unsealed_static, unsealed)):
-        key_store = harness.seal_manager.key_store
-        await key_store.require_restorable(read_seal_records(harness).get)
-        with pytest.raises(BadRequest, match="configure that seal first"):
-            await key_store.require_restorable(read_seal_records(other).get)
+async def test_snapshot_with_another_seal_type_is_restorable_only_if_it_can_be_migrated(unsealed, unsealed_static):
+    shamir = unsealed.seal_manager.key_store
+    static = unsealed_static.seal_manager.key_store
+    for key_store in (shamir, static):
+        assert await key_store.require_restorable(read_seal_records(unsealed).get) is None
+    with pytest.raises(BadRequest, match="configure that seal first"):
+        await shamir.require_restorable(read_seal_records(unsealed_static).get)
+    shamir.old_seal = static.seal
+    for key_store in (shamir, static):
+        assert static.barrier.keys.is_root_key(
+            await key_store.require_restorable(read_seal_records(unsealed_static).get)
+        )
 
 
 @pytest.mark.parametrize("path", [SEAL_CONFIG_PATH, ROOT_KEY_PATH])
