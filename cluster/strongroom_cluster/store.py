@@ -175,7 +175,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
         FileJournal(directory.journal, create=True).close()
     with ExitStack() as cleanup:
-        backend = LMDBBackend(directory.live)
+        backend = LMDBBackend(directory.live, has_digest=True)
         cleanup.callback(backend.close)
         applied_index = StateMachine(backend).applied_index
         trusted_index = applied_index if source is StoreSource.LIVE else 0

@@ -143,7 +143,7 @@ def _write_files(path: Path, state: ExportedState, local_records: Sequence[Chang
 
 
 def _write_store(directory: Path, state: ExportedState, local_records: Sequence[Change]) -> None:
-    store = LMDBBackend(directory)
+    store = LMDBBackend(directory, has_digest=True)
     try:
         for batch in _split_into_batches(state.records()):
             store.append(batch)

@@ -84,6 +84,10 @@ class StoreCorrupt(StorageError):
     """The data on disk is corrupt. The message names the file and the remedy."""
 
 
+class DigestMismatch(StoreCorrupt):
+    """The records of a store differ from those that were written to it."""
+
+
 class StoreFull(StorageError):
     """The disk is full. No part of the change was applied, and it may be retried."""
 

@@ -34,7 +34,7 @@ def open_backend(directory: StoreDirectory) -> LMDBBackend:
         shutil.rmtree(lmdb_path, ignore_errors=True)
     lmdb_path.mkdir(mode=0o700, exist_ok=True)
     directory.write_state_marker(is_clean=False)
-    return LMDBBackend(lmdb_path)
+    return LMDBBackend(lmdb_path, has_digest=True)
 
 
 class LocalCopy:

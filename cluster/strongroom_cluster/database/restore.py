@@ -48,7 +48,7 @@ class DatabaseRestorer:
         """
         self._is_aborted = False
         write_restore_metadata(draft.finished_directory, self._backend, index=0, term=0)
-        store = LMDBBackend(draft.finished_directory)
+        store = LMDBBackend(draft.finished_directory, has_digest=True)
         try:
             read_view = store.open_read_view()
             session = await self._database.open()

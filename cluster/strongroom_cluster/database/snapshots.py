@@ -136,7 +136,7 @@ class DatabaseSnapshots:
 def _create_temporary_store(directory: Path) -> LMDBBackend:
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(mode=0o700)
-    return LMDBBackend(directory)
+    return LMDBBackend(directory, has_digest=True)
 
 
 def _append_records(parser: SnapshotParser, temporary_store: LMDBBackend, data: bytes) -> None:

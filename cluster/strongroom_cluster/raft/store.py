@@ -427,7 +427,7 @@ def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal
     elif source is not StoreSource.LIVE:
         _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
     with ExitStack() as cleanup:
-        backend = LMDBBackend(directory.live)
+        backend = LMDBBackend(directory.live, has_digest=True)
         cleanup.callback(backend.close)
         applied_index = StateMachine(backend).applied_index
         trusted_index = applied_index if source is StoreSource.LIVE else 0

@@ -109,7 +109,7 @@ class StageDraft:
         shutil.rmtree(self.directory, ignore_errors=True)
         (self.directory / _LIVE_DIRECTORY).mkdir(mode=0o700, parents=True)
         (self.directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700)
-        self.store = LMDBBackend(self.directory / _CHECKPOINT_DIRECTORY)
+        self.store = LMDBBackend(self.directory / _CHECKPOINT_DIRECTORY, has_digest=True)
         self._bytes_since_check = _SYNC_INTERVAL_BYTES
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
@@ -130,7 +130,7 @@ class StageDraft:
         self.store.close()
         (self.finished_directory / "lock.mdb").unlink(missing_ok=True)
         (directory / DATA_FILE).replace(self.finished_directory / DATA_FILE)
-        self.store = LMDBBackend(self.finished_directory)
+        self.store = LMDBBackend(self.finished_directory, has_digest=True)
 
     def _check_space_if_due(self) -> None:
         if self._bytes_since_check >= _SYNC_INTERVAL_BYTES:
@@ -244,7 +244,7 @@ class _SharedStore:
     """A staged store shared by several readers, because LMDB opens a file once per process. `on_close` runs once."""
 
     def __init__(self, directory: Path, on_close: Callable[[], None]) -> None:
-        self._store = LMDBBackend(directory, read_only=True)
+        self._store = LMDBBackend(directory, read_only=True, has_digest=True)
         self._on_close = on_close
         self._readers = 0
         self._is_open = True
@@ -341,7 +341,7 @@ def _notify_when_done(future: Future[None], on_stored: StoredCallback) -> None:
 def write_restore_metadata(directory: Path, current_store: Backend, index: int, term: int) -> None:
     """Write the applied index, the Raft membership and new generation counters to a staged store. Idempotent."""
     # Sync each transaction, so that a store that has the applied index after a power failure also has all other writes.
-    store = LMDBBackend(directory, is_durable=True)
+    store = LMDBBackend(directory, is_durable=True, has_digest=True)
     try:
         applied = _APPLIED_POSITION.pack(index, term)
         if store.get(APPLIED_KEY) != applied:

@@ -12,6 +12,8 @@ from typing import Final, Protocol
 import msgpack
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_storage.digest import DIGEST_KEY
+from strongroom_storage.errors import DigestMismatch
 
 MAGIC: Final = b"STRGSNAP"
 VERSION: Final = 1
@@ -181,6 +183,8 @@ class SnapshotParser:
             if key <= self._last_key:
                 raise SnapshotInvalid("keys are not in order")
             self._last_key = key
+        if records and records[0][0] == DIGEST_KEY:
+            del records[0]  # a node that was rolled back to 0.5.0 sends its stale digest as a record
         return records
 
 
@@ -207,7 +211,10 @@ class SnapshotStreamReader:
         if offset < self._buffer_offset:
             self._restart_stream()
         while not self._is_done and self._buffer_offset + len(self._buffer) <= offset + size:
-            chunk = next(self._chunks, None)
+            try:
+                chunk = next(self._chunks, None)
+            except DigestMismatch:
+                chunk = None  # the stream ends without its checksum, so the receiver rejects it
             if chunk is None:
                 self._is_done = True
             else:

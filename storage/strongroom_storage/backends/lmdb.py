@@ -13,19 +13,24 @@ from itertools import islice
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final
+from weakref import WeakSet
+from zlib import crc32
 
 import lmdb
 
 from strongroom_storage.backend import Change, Get, Seek
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
-from strongroom_storage.backends.lmdb_pages import require_all_pages
+from strongroom_storage.backends.lmdb_pages import META_PAGES, PageReader, require_all_pages
 from strongroom_storage.backends.resident import ResidentLimit
-from strongroom_storage.errors import StoreCorrupt, StoreFull
+from strongroom_storage.digest import DIGEST_KEY, compute_digest, decode_digest, encode_digest
+from strongroom_storage.entry import APPLIED_KEY
+from strongroom_storage.errors import DigestMismatch, StoreCorrupt, StoreFull
 from strongroom_storage.files import has_space_for, sync_directory
 
 DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
 _REPLACED_FILE_PREFIX: Final = "retired-"
+_FIRST_VISIBLE_KEY: Final = DIGEST_KEY + b"\x00"
 
 # How much a `LMDBReadView` reads before it releases its lock: well under a millisecond of work.
 _READ_BATCH_RECORDS: Final = 64
@@ -57,11 +62,15 @@ class LMDBBackend:
         read_only: bool = False,
         map_bytes_min: int = MAP_BYTES_MIN,
         is_durable: bool = False,
+        has_digest: bool = False,
     ) -> None:
         """Open or create the store.
 
-        With `is_durable`, each commit is synced in LMDB's order: the tree first, then the meta page. Raises
-        StoreCorrupt, or StoreFull if there is no space for a new store.
+        With `is_durable`, each commit is synced in LMDB's order: the tree first, then the meta page. With
+        `has_digest`, each commit updates the store's digest, and read views verify it. A store without a current digest
+        gets one for its present records, so the caller must have verified them.
+
+        Raises StoreCorrupt, or StoreFull if there is no space for a new store.
         """
         self.file = directory / DATA_FILE
         if not (read_only or (directory / LOCK_FILE).exists()):
@@ -73,7 +82,7 @@ class LMDBBackend:
             self.clear_stale_readers()
             for old_file in directory.glob(_REPLACED_FILE_PREFIX + "*"):
                 old_file.unlink()
-        self._snapshot: LMDBSnapshot | None = None
+        self._snapshots: WeakSet[LMDBSnapshot] = WeakSet()
         self._resident_limit = ResidentLimit(self.file)
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
@@ -83,6 +92,24 @@ class LMDBBackend:
         info = self._env.info()
         if info["last_txnid"]:
             require_all_pages(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
+        self.on_mismatch: Callable[[], object] = bool
+        """Called on the reader's thread when a read view does not match the digest."""
+        self.digest: int | None = None
+        """The digest of the records that were written, or None if this store has none."""
+        if has_digest:
+            self._load_digest(can_write=not read_only)
+
+    def _load_digest(self, *, can_write: bool = True) -> None:
+        stored = decode_digest(self.get(DIGEST_KEY))
+        if stored is not None and stored.position == (self.get(APPLIED_KEY) or b""):
+            self.digest = stored.value
+        elif can_write:
+            with self.file.open("rb") as stream:
+                records = PageReader(self.file, stream.fileno()).read_records()
+                self.digest = compute_digest(item for item in records if item[0] != DIGEST_KEY)
+            if self.digest:
+                with suppress(StoreFull):  # the next write stores it
+                    self.apply([])
 
     def _renew_reader(self) -> None:
         self._reader: Any = self._env.begin()
@@ -127,6 +154,7 @@ class LMDBBackend:
     def _scan(self, key: bytes, *, values: bool) -> Callable[[int], list[Any]]:
         cursor = self._reader.cursor()
         iterator: Iterator[Any] | None = None
+        key = max(key, _FIRST_VISIBLE_KEY)
 
         def read_next(count: int) -> list[Any]:
             nonlocal iterator
@@ -146,19 +174,26 @@ class LMDBBackend:
         """
         self._run_write_transaction(partial(_apply_changes, changes))
 
-    def _run_write_transaction(self, write: Callable[[Any], None]) -> None:
-        """Call `write` in one transaction, and retry with a larger map if the map is full. Raises StoreFull."""
+    def _run_write_transaction(self, write: Callable[[Any], int]) -> None:
+        """Call `write` in one transaction, and retry with a larger map if the map is full. Raises StoreFull.
+
+        `write` returns the change of the digest.
+        """
         while True:
             self._reader.abort()  # an open reader would prevent reuse of its pages
             try:
                 with self._env.begin(write=True) as writer:
-                    write(writer)
+                    change = write(writer)
+                    if self.digest is not None:
+                        writer.put(DIGEST_KEY, encode_digest(self.digest + change, writer.get(APPLIED_KEY, b"")))
             except lmdb.MapFullError:
                 self._grow()
             except lmdb.Error as error:
                 self._raise_if_disk_full(error)
                 raise
             else:
+                if self.digest is not None:
+                    self.digest += change
                 return
             finally:
                 self._renew_reader()
@@ -178,8 +213,8 @@ class LMDBBackend:
         self._run_write_transaction(partial(_append, records))
 
     def _grow(self) -> None:
-        if self._snapshot is not None:
-            self._snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
+        for snapshot in self._snapshots:
+            snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
         self._close_read_views()
         self._resident_limit.invalidate_mapping()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
@@ -209,18 +244,24 @@ class LMDBBackend:
         """Return the size of the pages that are or have been in use."""
         return (int(self._env.info()["last_pgno"]) + 1) * self._page_bytes
 
+    def used_bytes(self) -> int:
+        """Return the size of the pages that hold the current records."""
+        stat = self._env.stat()
+        return int(META_PAGES + stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]) * self._page_bytes
+
     def count_records(self) -> int:
         """Return the number of records."""
-        return int(self._env.stat()["entries"])
+        return int(self._env.stat()["entries"]) - (self.get(DIGEST_KEY) is not None)
 
     def snapshot(self) -> LMDBSnapshot:
         """Pin the current state so that another thread can copy it.
 
-        Only one snapshot may exist at a time. No page is reused until it is released.
+        No page is reused until it is released.
         """
         pages = int(self._env.info()["last_pgno"]) + 1
-        self._snapshot = LMDBSnapshot(self.file, self._env.begin(), self._page_bytes, pages)
-        return self._snapshot
+        snapshot = LMDBSnapshot(self.file, self._env.begin(), self._page_bytes, pages)
+        self._snapshots.add(snapshot)
+        return snapshot
 
     def trim(self) -> float:
         """Release some mapped pages if too many are resident, and return the seconds until the next call."""
@@ -228,9 +269,14 @@ class LMDBBackend:
 
     def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
-        read_view = LMDBReadView(self._env.begin(), self._read_views.discard)
+        read_view = LMDBReadView(self._env.begin(), self._read_views.discard, partial(self._verify_digest, self.digest))
         self._read_views.add(read_view)
         return read_view
+
+    def _verify_digest(self, expected: int | None, actual: int) -> None:
+        if expected not in {None, actual}:
+            self.on_mismatch()
+            raise DigestMismatch(f"{self.file} is corrupt: its records do not match their digest")
 
     def _close_read_views(self) -> None:
         for read_view in list(self._read_views):
@@ -246,8 +292,8 @@ class LMDBBackend:
         with suppress(OSError):
             os.link(self.file, old_file)
         self._close_read_views()
-        if self._snapshot is not None:
-            self._snapshot.invalidate()
+        for snapshot in self._snapshots:
+            snapshot.invalidate()
         self._epoch_offset = self.epoch + 1
         self.close()
         # Readers of the old file keep the old lock file. The new store must not inherit the last transaction ID
@@ -257,6 +303,8 @@ class LMDBBackend:
         sync_directory(self.file.parent)
         self._env = _open_environment(self.file.parent, False, self._map_bytes_min)
         self._renew_reader()
+        if self.digest is not None:
+            self._load_digest()
         return old_file
 
     def sync(self) -> None:
@@ -271,23 +319,33 @@ class LMDBBackend:
         self._env.close()
 
 
-def _apply_changes(changes: Sequence[Change], writer: Any) -> None:
-    put, delete = writer.put, writer.delete
+def _apply_changes(changes: Sequence[Change], writer: Any) -> int:
+    """Apply changes and return the change of the digest. `compute_digest` is inlined, because every write runs this."""
+    cursor = writer.cursor()
+    replace, pop = cursor.replace, cursor.pop
+    change = 0
     for key, record in changes:
         if record is None:
-            delete(key)
+            old_record = pop(key)
         else:
-            put(key, record)
+            old_record = replace(key, record)
+            checksum = crc32(record, crc32(key))
+            change += checksum * checksum
+        if old_record is not None:
+            checksum = crc32(old_record, crc32(key))
+            change -= checksum * checksum
+    return change
 
 
-def _append(records: Sequence[tuple[bytes, bytes]], writer: Any) -> None:
-    """Append records. Raises ValueError if they are not in key order."""
+def _append(records: Sequence[tuple[bytes, bytes]], writer: Any) -> int:
+    """Append records and return their digest. Raises ValueError if they are not in key order."""
     try:
         _, added = writer.cursor().putmulti(records, append=True)
     except lmdb.KeyExistsError as error:
         raise ValueError("records are not in order") from error
     if added != len(records):
         raise ValueError("records are not in order")
+    return compute_digest(records)
 
 
 class LMDBReadView:
@@ -297,17 +355,24 @@ class LMDBReadView:
     thread and waits for the batch that is being read.
     """
 
-    def __init__(self, transaction: Any, on_close: Callable[["LMDBReadView"], None]) -> None:
+    def __init__(
+        self, transaction: Any, on_close: Callable[["LMDBReadView"], None], verify_digest: Callable[[int], None]
+    ) -> None:
         self._transaction: Any = transaction
+        self._verify_digest = verify_digest
         self._on_close = on_close
         # If the transaction were aborted during a cursor operation, the cursor would follow freed pages.
         self._read_lock = Lock()
 
-    def items(self) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt if the view has been closed."""
+    def items(self, *, verify: bool = True) -> Iterator[tuple[bytes, bytes]]:
+        """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt if the view has been closed.
+
+        With `verify`, raises DigestMismatch after the last record, so that no copy of a corrupt store is completed.
+        """
+        digest = 0
         with self._read_lock:
             cursor = self._require_transaction().cursor()
-            has_record = cursor.first()
+            has_record = cursor.set_range(_FIRST_VISIBLE_KEY)
         while has_record:
             with self._read_lock:
                 self._require_transaction()
@@ -318,7 +383,11 @@ class LMDBReadView:
                     items.append(item)
                     size += len(key) + len(record)
                     has_record = cursor.next()
+            if verify:
+                digest += compute_digest(items)
             yield from items
+        if verify:
+            self._verify_digest(digest)
 
     def _require_transaction(self) -> Any:
         if self._transaction is None:

@@ -11,7 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
-META_PAGES: Final = 2
+from strongroom_storage.backends.lmdb_pages import META_PAGES, PageReader
+
 # Journal syncs wait for the chunk that is being written. Their median latency was 12 ms with 8 MiB chunks, 2 ms with 1
 # MiB chunks, and 0.2 ms without a copy. The smaller chunks make the copy take 50 % longer.
 _CHUNK_BYTES: Final = 1 << 20
@@ -22,11 +23,21 @@ class LMDBSnapshot:
     """A pinned state of a store. Create and `release` it on the store's thread; `copy_to` may run on any thread."""
 
     def __init__(self, file: Path, transaction: Any, page_bytes: int, pages: int) -> None:
+        self._file = file
         self._transaction = transaction
         self._source_descriptor = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
         self._size = page_bytes * pages
         self._meta_pages = os.pread(self._source_descriptor, META_PAGES * page_bytes, 0)
         self._is_invalidated = False
+
+    @property
+    def is_invalidated(self) -> bool:
+        """Return whether the pages may have been reused, so that what was read from them proves nothing."""
+        return self._is_invalidated
+
+    def open_pages(self) -> PageReader:
+        """Return a reader of the pinned state, for any thread. Raises StoreCorrupt."""
+        return PageReader(self._file, self._source_descriptor, self._meta_pages)
 
     def copy_to(self, target: Path, is_stopping: Callable[[], bool] = bool) -> bool:
         """Write the store to a new file and sync it. Return False if the snapshot was invalidated or stopped.

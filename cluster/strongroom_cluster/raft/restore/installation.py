@@ -217,7 +217,7 @@ class FileSnapshotWriter:
         try:
             shutil.rmtree(self._incoming_directory, ignore_errors=True)
             (self._incoming_directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700, parents=True)
-            self._store = LMDBBackend(self._incoming_directory / _CHECKPOINT_DIRECTORY)
+            self._store = LMDBBackend(self._incoming_directory / _CHECKPOINT_DIRECTORY, has_digest=True)
         except (OSError, StorageError) as error:
             self.failure = error
 
