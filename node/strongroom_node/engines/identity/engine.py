@@ -1,5 +1,6 @@
 """The identity engine, and the validation and formatting that its paths share."""
 
+import re
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import Any, Final, Protocol
 
@@ -24,6 +25,7 @@ METADATA_KEYS_MAX: Final = 64
 METADATA_KEY_BYTES_MAX: Final = 128
 METADATA_VALUE_BYTES_MAX: Final = 512
 NAME_BYTES_MAX: Final = 1024
+_SPACES_AND_JOINERS: Final = re.compile(r"[\u00a0\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")
 
 FindVaultGrant = Callable[[str], tuple[str, str, str, tuple[str, ...]] | None]
 """Returns the provider, client ID, entity ID and scopes of a valid access token that Vault issued, or None."""
@@ -121,9 +123,14 @@ class IdentityEngine(Engine):
         return "" if mount is None else mount.path
 
 
+def is_printable_name(name: str) -> bool:
+    """Return whether a name has only printable characters, and the spaces and joiners that some scripts need."""
+    return name.isprintable() or _SPACES_AND_JOINERS.sub("", name).isprintable()
+
+
 def validate_name(name: str) -> str:
     """Return the name unchanged. Raise BadRequest if it is too long or not printable."""
-    if len(name.encode("utf-8", "surrogatepass")) > NAME_BYTES_MAX or not name.isprintable():
+    if len(name.encode("utf-8", "surrogatepass")) > NAME_BYTES_MAX or not is_printable_name(name):
         raise BadRequest("the name is too long or contains unprintable characters")
     return name
 

@@ -29,6 +29,8 @@ DEPTH_MAX: Final = 6
 PAGE_SIZE_MAX: Final = 200
 """The default and maximum number of resources in a response. Okta requests 100."""
 
+_ACTIVE_PATHS: Final = frozenset({"active", "urn:ietf:params:scim:schemas:core:2.0:user:active"})
+
 
 @dataclass(frozen=True, slots=True)
 class Change:
@@ -77,3 +79,19 @@ def check_values(values: list[Any]) -> None:
 def get_attribute(document: Document, name: str) -> Any:
     """Return the value of the attribute with this lowercase name, or None. SCIM's names are case-insensitive."""
     return next((value for key, value in document.items() if key.lower() == name), None)
+
+
+def is_deactivation(body: Document, *, is_patch: bool) -> bool:
+    """Return whether the last value that a request assigns to `active` is false, even if the rest is invalid."""
+    assignments = [] if is_patch else list(body.items())
+    operations = get_attribute(body, "operations") if is_patch else None
+    for operation in operations if isinstance(operations, list) else ():
+        if not isinstance(operation, dict) or str(get_attribute(operation, "op")).lower() not in {"add", "replace"}:
+            continue
+        value = get_attribute(operation, "value")
+        if path := get_attribute(operation, "path"):
+            assignments.append((str(path), value))
+        elif isinstance(value, dict):
+            assignments += value.items()
+    values = [value for path, value in assignments if path.strip().lower() in _ACTIVE_PATHS]
+    return bool(values) and str(values[-1]).lower() == "false"

@@ -4,7 +4,7 @@ Import this module on first use, and call it in a thread: the import takes half 
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from scim2_models import Context, Error, PatchOp, ResponseParameters, SCIMException, ScimFilter
 from scim2_models.path import CompareOperator, Comparison, FilterNode, LogicalExpr, LogicalOperator, Not, Path
 
-from strongroom_node.engines.identity.engine import NAME_BYTES_MAX
+from strongroom_node.engines.identity.engine import NAME_BYTES_MAX, is_printable_name
 from strongroom_node.engines.identity.scim import messages
 from strongroom_node.engines.identity.scim.messages import Change, Document, get_attribute
 from strongroom_node.engines.identity.scim.schemas import MODELS, POLICY, EnterpriseUser, build_discovery_documents
@@ -26,6 +26,12 @@ __all__ = ["build_discovery_documents"]
 _NAME_ATTRIBUTES: Final = {"user": "userName", "group": "displayName"}
 _DISCARDED_ATTRIBUTES: Final = frozenset({"schemas", "id", "meta", "groups", "password"})
 """Read-only attributes, which clients send back, and the password. The library's errors could quote a password."""
+_ACCESS_ATTRIBUTES: Final = {"user": {"username", "externalid", "active"}, "group": {"displayname", "externalid"}}
+"""The attributes on which access depends, besides a group's members. All others are only stored."""
+_CORE_ATTRIBUTES: Final = {
+    kind: {name.replace("_", "") for name in model.model_fields} for kind, model in MODELS.items()
+}
+_VAULT_EXTENSION: Final = "urn:ietf:params:scim:schemas:extension:vault:"
 _DETAIL_CHARACTERS_MAX: Final = 300
 _MANAGER: Final = f"{EnterpriseUser.__schema__}:manager"
 _STRING_OR_MANAGER: Final = re.compile(
@@ -70,10 +76,50 @@ def parse_resource(kind: Kind, body: Document) -> Change:
             attributes[key] = value
     messages.check_values([attributes])
     with _translate_errors(f"invalid {kind}"):
-        payload = {**attributes, "schemas": _list_schemas(kind)}
-        resource = MODELS[kind].model_validate(payload, scim_ctx=Context.RESOURCE_CREATION_REQUEST)
-        change = _build_change(kind, resource)
+        change = _build_change(kind, _validate_resource(kind, attributes))
     return replace(change, members=dict.fromkeys(member_ids, True), replaces_members=kind == "group")
+
+
+def _validate_resource(kind: Kind, attributes: Document) -> Any:
+    """Return the model of a resource, without the invalid values of attributes that are only stored."""
+
+    def validate(values: Document) -> Any:
+        payload = {**values, "schemas": _list_schemas(kind)}
+        return MODELS[kind].model_validate(payload, scim_ctx=Context.RESOURCE_CREATION_REQUEST)
+
+    required = {key: value for key, value in attributes.items() if _decides_access(kind, key)}
+    optional = {key: value for key, value in attributes.items() if key not in required}
+    # The library would ignore an attribute whose name has the URN of the core schema.
+    required = {_normalize_path(kind, key): value for key, value in required.items()}
+    try:
+        return validate(required | optional)
+    except (ValidationError, SCIMException):
+        valid = {key: value for key, value in optional.items() if _succeeds(validate, {**required, key: value})}
+        return validate(required | valid)
+
+
+def _succeeds(call: Callable[[Any], object], argument: object) -> bool:
+    try:
+        call(argument)
+    except (ValidationError, SCIMException):
+        return False
+    return True
+
+
+def _decides_access(kind: Kind, path: str) -> bool:
+    """Return whether access depends on an attribute.
+
+    Raises SCIMInvalid for an unknown core attribute, which may be a misspelled `active`, and for Vault's extensions,
+    whose sender expects metadata or aliases.
+    """
+    path = _normalize_path(kind, path)
+    name = path.partition("[")[0].partition(".")[0]
+    if path in _ACCESS_ATTRIBUTES[kind]:
+        return True
+    is_extension = ":" in name and not name.startswith((_VAULT_EXTENSION, "urn:ietf:params:scim:schemas:core:"))
+    if not is_extension and (name not in _CORE_ATTRIBUTES[kind] or name in _ACCESS_ATTRIBUTES[kind]):
+        raise SCIMInvalid("invalidPath", "unknown attribute", path[:_DETAIL_CHARACTERS_MAX])
+    return False
 
 
 def _list_schemas(kind: Kind) -> list[str]:
@@ -84,7 +130,7 @@ def _build_change(kind: Kind, resource: Any) -> Change:
     attributes = resource.model_dump(scim_ctx=Context.RESOURCE_CREATION_REQUEST)
     attributes = {name: value for name, value in attributes.items() if name not in _DISCARDED_ATTRIBUTES}
     name = attributes.pop(_NAME_ATTRIBUTES[kind], "")
-    if not name.strip() or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
+    if not name.strip() or not is_printable_name(name) or len(name.encode()) > NAME_BYTES_MAX:
         raise SCIMInvalid("invalidValue", f"{_NAME_ATTRIBUTES[kind]} must be 1 to {NAME_BYTES_MAX} printable bytes")
     messages.check_values([attributes])
     if len(msgspec.json.encode(attributes)) > messages.USER_BODY_BYTES_MAX:
@@ -188,12 +234,28 @@ def _patch_attributes(kind: Kind, name: str, attributes: Document, operations: l
         payload = {**attributes, "schemas": _list_schemas(kind), _NAME_ATTRIBUTES[kind]: name}
         payload.pop("active", None)
         resource = model.model_validate(payload)
-        message = {"schemas": [str(PatchOp.__schema__)], "Operations": operations}
-        _bind(PatchOp, kind).model_validate(message, scim_ctx=Context.RESOURCE_PATCH_REQUEST).patch(resource)
+        _apply_operations(kind, resource, operations)
         change = _build_change(kind, resource)
     if "active" in attributes and all(_normalize_path(kind, each["path"]) != "active" for each in operations):
         change.attributes.setdefault("active", attributes["active"])
     return change
+
+
+def _apply_operations(kind: Kind, resource: Any, operations: list[Document]) -> None:
+    """Patch a model, and skip the invalid operations on attributes that are only stored."""
+
+    def apply(selected: list[Document]) -> None:
+        message = {"schemas": [str(PatchOp.__schema__)], "Operations": selected}
+        _bind(PatchOp, kind).model_validate(message, scim_ctx=Context.RESOURCE_PATCH_REQUEST).patch(resource)
+
+    required = [each for each in operations if _decides_access(kind, each["path"])]
+    if _succeeds(apply, operations):  # a patch that fails changes nothing
+        return
+    for operation in operations:
+        if operation in required:
+            apply([operation])
+        else:
+            _succeeds(apply, [operation])
 
 
 @dataclass(frozen=True, slots=True)

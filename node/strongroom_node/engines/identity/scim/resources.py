@@ -2,23 +2,25 @@
 
 import asyncio
 import importlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
+import structlog
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.scim import access, groups, users
 from strongroom_node.engines.identity.scim.documents import Directory, build_location
-from strongroom_node.engines.identity.scim.messages import PAGE_SIZE_MAX, Change, Document
+from strongroom_node.engines.identity.scim.messages import PAGE_SIZE_MAX, Change, Document, is_deactivation
 from strongroom_node.identity import entities, scim
 from strongroom_node.identity import groups as identity_groups
 from strongroom_node.identity.groups import RecordReader
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import NotFound, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMWrite
+from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMInvalid, SCIMWrite
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
@@ -27,6 +29,10 @@ if TYPE_CHECKING:
     from strongroom_node.engines.identity.scim.parser import Projection
 
 T = TypeVar("T")
+_BuildChange = Callable[[Change | None], Awaitable[Change]]
+"""Returns the new state of a resource from its current state, which is None for a creation."""
+
+_log = structlog.get_logger("identity")
 
 _WRITE_ATTEMPTS_MAX: Final = 10
 """How often a patch is applied again because another request changed the resource in the meantime."""
@@ -127,12 +133,15 @@ async def write_resource(kind: Kind, engine: IdentityEngine, request: Request) -
     """
     directory = Directory(engine, require_client(engine.store.view, request), kind)
     projection = await _parse_projection(engine, request, kind)
-    for _ in range(_WRITE_ATTEMPTS_MAX):
-        write = await _try_write(directory, request)
-        if write is not None:
-            break
-    else:
-        raise Unavailable(f"other requests keep changing this {kind}; try again")
+    try:
+        write = await _write(directory, request, partial(_parse_change, engine, request, kind))
+    except (SCIMInvalid, SCIMConflict) as error:
+        # A provider repeats a rejected request unchanged, so the person would keep their access.
+        is_user_update = kind == "user" and request.fields.get("id")
+        if not is_user_update or not is_deactivation(request.data, is_patch=request.operation is Operation.PATCH):
+            raise
+        write = await _write(directory, request, _build_deactivation)
+        _log.warning("scim deactivation applied without its other changes", entity=write.id, reason=error.messages[0])
     if kind == "group" and request.operation is Operation.PATCH and projection is None:
         return None
     document = await _render(directory, write.id, projection)
@@ -142,13 +151,26 @@ async def write_resource(kind: Kind, engine: IdentityEngine, request: Request) -
     return response
 
 
-async def _try_write(directory: Directory, request: Request) -> SCIMWrite | None:
+async def _write(directory: Directory, request: Request, build_change: _BuildChange) -> SCIMWrite:
+    for _ in range(_WRITE_ATTEMPTS_MAX):
+        if (write := await _try_write(directory, request, build_change)) is not None:
+            return write
+    raise Unavailable(f"other requests keep changing this {directory.kind}; try again")
+
+
+async def _build_deactivation(state: Change | None) -> Change:
+    if state is None:
+        raise _build_not_found_error("user")
+    return Change(state.name, {**state.attributes, "active": False}, active=False)
+
+
+async def _try_write(directory: Directory, request: Request, build_change: _BuildChange) -> SCIMWrite | None:
     """Write a resource. Return None if it changed while the request was parsed in a thread."""
     engine, client, kind = directory.engine, directory.client, directory.kind
     resource_id = request.fields.get("id", "")
     with engine.store.view.transaction() as tx:
         state = _require_state(tx, client, kind, resource_id) if resource_id else None
-    change = await _parse_change(engine, request, kind, state)
+    change = await build_change(state)
     await access.authorize_write(engine, request, client, kind, change)
     request.stores_input = change.active is False  # a namespace that is at its `max_bytes` must still offboard
     if kind == "group":

@@ -3,11 +3,12 @@
 Importing `scim2_models` takes half a second, so only `parser.py` imports this module.
 """
 
+from collections.abc import Callable
 from functools import cache
 from typing import Annotated, Any, Final
 
 import scim2_models as models
-from pydantic import Field, model_validator
+from pydantic import Field, ValidationError, field_validator, model_validator
 from scim2_models import CaseExact, ComplexAttribute, Context, Mutability, Reference
 from scim2_models.attributes import ExtensibleStringEnum
 
@@ -52,6 +53,15 @@ class Manager(ComplexAttribute):
             value = value[0]
         return {"value": value} if isinstance(value, str) else value
 
+    @field_validator("ref", mode="wrap")
+    @classmethod
+    def _drop_invalid_url(cls, value: Any, validate: Callable[[Any], Any]) -> Any:
+        """Keep the manager's ID if its URL is relative, as in Entra ID's example."""
+        try:
+            return validate(value)
+        except ValidationError:
+            return None
+
 
 class EnterpriseUser(models.EnterpriseUser):
     """The attributes of an employee."""
@@ -86,10 +96,11 @@ MODELS: Final[dict[str, Any]] = {"user": User[EnterpriseUser], "group": Group}
 """The model of each kind of resource."""
 
 POLICY: Final = models.ScimPolicy(
+    unknown=models.ScimPolicy.Unknown.ignore,
     remove_value_as_filter=models.ScimPolicy.RemoveValue.apply,
     unmatched_path_filter=models.ScimPolicy.UnmatchedPathFilter.create,
 )
-"""Accepts Entra ID's patches. An unknown attribute is rejected: a misspelled `active` must not look like a success."""
+"""Accepts Entra ID's patches. The parser itself rejects an unknown core attribute."""
 
 
 @cache
