@@ -145,7 +145,7 @@ class StateBuilder:
             reader=reader if plan.segments else None,
             is_log_complete=bool(plan.segments) and not plan.warnings,
             is_rekeyed=is_rekeyed,
-            warnings=(*warnings, *key_warnings, *plan.warnings),
+            warnings=(*warnings, *key_warnings, *plan.warnings, *reader.warnings),
         )
 
     def _replay_log(self, reader: LogReader, keys: ArchiveKeys) -> tuple[bool, list[str]]:

@@ -1,20 +1,17 @@
 """Choose among the backups below one prefix, which several clusters, their copies and their schedules may share."""
 
-import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass
-from operator import attrgetter
 from typing import Final
 
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.backup.object_stores.store import ObjectStore
-from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, list_snapshots
+from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, group_by_backup, list_snapshots
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 
 _LISTED_BACKUPS_MAX: Final = 50
-_FLAT_SUFFIX: Final = re.compile(r"-\d{8}T\d{6}Z-\d+\.snap$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,60 +25,89 @@ class Backup:
     series: Series | None
     first_time: int
     last_time: int
+    snapshots: tuple[StoredSnapshot, ...]
     is_superseded: bool = False
 
-    async def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
+    def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
         """Yield the plans that reach the target, latest snapshot first. Raises ArchiveGap."""
-        async with aclosing(find_plans(store, self.series, target)) as plans:
-            async for plan in plans:
-                if _get_backup_name(plan.snapshot) == self.name:
-                    yield plan
+        return find_plans(store, self.snapshots, target)
 
 
 @dataclass(frozen=True, slots=True)
 class _Candidate:
-    """A backup, the time that it reaches according to its objects' names, and why that is not the target."""
+    """A backup, the time and index that it reaches according to its objects' names, and why that is not the target."""
 
     backup: Backup
     time: float
+    index: int
     gap: ArchiveGap | None = None
 
 
 async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: str = "") -> tuple[Backup, list[str]]:
     """Return the backup to use, and warnings. Raises ArchiveError, also if only the operator can choose.
 
-    Among the backups whose name contains `name_part`, a recovered copy supersedes a source that had stopped before it.
-    Among the schedules of one running cluster, the one that gets closest to the target is used.
+    Among the backups whose name contains `name_part`, a copy supersedes its source if it has all the source's archived
+    writes. Among the schedules of one running cluster, the one that gets closest to the target is used.
     """
-    backups = _select_by_name(store, _group_snapshots(await list_snapshots(store)), name_part)
+    all_backups = _group_snapshots(await list_snapshots(store))
+    backups = await _select_by_name(store, all_backups, name_part)
     if len({backup.series.cluster_id if backup.series else backup.name for backup in backups}) > 1:
-        raise _build_choice_error(f"{store.url} has backups that may be of different clusters", backups)
+        raise await _build_choice_error(store, f"{store.url} has backups that may be of different clusters", backups)
     usable = [backup for backup in backups if target.includes(0, seconds_to_micros(backup.first_time))]
     if not usable:
         earliest = format_rfc3339(min(backup.first_time for backup in backups))
         raise ArchiveError(f"{store.url} has no snapshot that precedes the target; the earliest is of {earliest}")
     if len(usable) == 1:
-        return usable[0], []
+        return usable[0], _describe_copy(usable[0], all_backups, name_part)
     candidates = [await _assess_backup(store, backup, target) for backup in usable]
-    youngest_id = max(map(_get_series_id, usable))
-    schedules = [candidate for candidate in candidates if _get_series_id(candidate.backup) == youngest_id]
-    start_time = min(candidate.backup.first_time for candidate in schedules)
-    others = [candidate for candidate in candidates if candidate not in schedules]
-    if any(target.index is not None or int(other.time) > start_time for other in others):
-        raise _build_choice_error(f"{store.url} has backups of several copies of this cluster", usable)
-    best = max(schedules, key=lambda each: (target.index is not None and each.gap is None, each.time))
-    return best.backup, [
+    schedules = candidates if target.index is not None else _drop_continued_series(candidates)
+    if len({_get_series_id(candidate.backup) for candidate in schedules}) != 1:
+        problem = f"{store.url} has backups of several copies of this cluster, whose histories may differ"
+        raise await _build_choice_error(store, problem, usable)
+    best = max(schedules, key=lambda each: _rank_candidate(each, target))
+    return best.backup, _describe_copy(best.backup, all_backups, name_part) + [
         f"the backup {other.backup.name} was not used: {other.gap}"
         for other in schedules
         if other.gap is not None and other is not best and target.index is None
     ]
 
 
-def _get_backup_name(snapshot: StoredSnapshot) -> str:
-    series = snapshot.series
-    if series is None:
-        return _FLAT_SUFFIX.sub("", snapshot.name)
-    return f"{series.cluster_id}/{series.schedule}/{series.series_id}"
+def _rank_candidate(candidate: _Candidate, target: RecoveryTarget) -> tuple[bool, int, float]:
+    return (target.index is not None and candidate.gap is None, candidate.index, candidate.time)
+
+
+def _drop_continued_series(candidates: list[_Candidate]) -> list[_Candidate]:
+    return [source for source in candidates if not any(_continues(copy.backup, source) for copy in candidates)]
+
+
+def _continues(copy: Backup, source: _Candidate) -> bool:
+    """Return whether a copy started with all the writes that another backup has."""
+    if copy.series is None or (series := source.backup.series) is None:
+        return False
+    if (origin := copy.series.origin) is not None:
+        return origin.series_tag == series.tag and source.gap is None and source.index <= origin.log_index
+    # Version 0.5 recorded no origin, so only the times indicate a succession.
+    return series.origin is None and copy.series.series_id > series.series_id and int(source.time) <= copy.first_time
+
+
+def _describe_copy(chosen: Backup, backups: list[Backup], name_part: str) -> list[str]:
+    """Warn of a copy that the operator did not name. Nothing in a bucket distinguishes a successor from a test."""
+    series = chosen.series
+    if series is None or series.series_id in name_part:
+        return []
+    sources = [backup.name for backup in backups if _may_descend_from(series, backup.series)]
+    if series.origin is None and not sources:
+        return []
+    advice = f"the original is -backup={sources[-1]}" if sources else "the original's backup is not at this address"
+    return [f"{chosen.name} was written by a restored, recovered or migrated copy; if that was only a test, {advice}"]
+
+
+def _may_descend_from(copy: Series | None, source: Series | None) -> bool:
+    if copy is None or source is None or copy.cluster_id != source.cluster_id:
+        return False
+    if copy.origin is not None:
+        return copy.origin.series_tag == source.tag
+    return source.origin is None and copy.series_id > source.series_id
 
 
 def _get_series_id(backup: Backup) -> str:
@@ -89,26 +115,22 @@ def _get_series_id(backup: Backup) -> str:
 
 
 def _group_snapshots(snapshots: list[StoredSnapshot]) -> list[Backup]:
-    groups: dict[str, list[StoredSnapshot]] = {}
-    for snapshot in snapshots:
-        groups.setdefault(_get_backup_name(snapshot), []).append(snapshot)
-    all_series = sorted({snapshot.series for snapshot in snapshots if snapshot.series}, key=attrgetter("series_id"))
-    youngest_ids = {series.cluster_id: series.series_id for series in all_series}
+    all_series = {snapshot.series for snapshot in snapshots}
     backups = []
-    for name, group in sorted(groups.items()):
+    for name, group in group_by_backup(snapshots).items():
         series = group[0].series
-        is_superseded = series is not None and series.series_id != youngest_ids[series.cluster_id]
-        backups.append(Backup(name, series, group[0].started_at, group[-1].started_at, is_superseded))
+        is_superseded = any(_may_descend_from(other, series) for other in all_series)
+        backups.append(Backup(name, series, group[0].started_at, group[-1].started_at, tuple(group), is_superseded))
     return backups
 
 
-def _select_by_name(store: ObjectStore, backups: list[Backup], name_part: str) -> list[Backup]:
+async def _select_by_name(store: ObjectStore, backups: list[Backup], name_part: str) -> list[Backup]:
     if not backups:
         raise ArchiveError(f"{store.url} has no scheduled snapshot: specify the schedule's path_prefix")
     matches = [backup for backup in backups if backup.name == name_part]
     matches = matches or [backup for backup in backups if name_part in backup.name]
     if not matches:
-        raise _build_choice_error(f"no backup in {store.url} has {name_part[:200]!r} in its name", backups)
+        raise await _build_choice_error(store, f"no backup in {store.url} has {name_part[:200]!r} in its name", backups)
     return matches
 
 
@@ -117,14 +139,18 @@ async def _assess_backup(store: ObjectStore, backup: Backup, target: RecoveryTar
         async with aclosing(backup.iter_plans(store, target)) as plans:
             plan = await anext(plans)
     except ArchiveGap as gap:
-        return _Candidate(backup, gap.reachable_time or 0.0, gap)
-    return _Candidate(backup, plan.segments[-1].time if plan.segments else plan.snapshot.started_at)
+        return _Candidate(backup, gap.reachable_time or 0.0, gap.reachable_index, gap)
+    if not plan.segments:
+        return _Candidate(backup, plan.snapshot.started_at, plan.snapshot.index)
+    return _Candidate(backup, plan.segments[-1].time, plan.segments[-1].last_index)
 
 
-def _build_choice_error(problem: str, backups: list[Backup]) -> ArchiveError:
-    lines = [
-        f"\n  -backup={backup.name} "
-        f"(snapshots {format_rfc3339(backup.first_time)} to {format_rfc3339(backup.last_time)})"
-        for backup in backups[:_LISTED_BACKUPS_MAX]
-    ]
+async def _build_choice_error(store: ObjectStore, problem: str, backups: list[Backup]) -> ArchiveError:
+    lines = []
+    for backup in backups[:_LISTED_BACKUPS_MAX]:
+        end = await _assess_backup(store, backup, RecoveryTarget())
+        details = f"{format_rfc3339(backup.first_time)} to {format_rfc3339(int(end.time))}, up to index {end.index}"
+        if backup.series is not None and (origin := backup.series.origin) is not None:
+            details += f"; a copy of {origin.series_tag} as of index {origin.log_index} or later"
+        lines.append(f"\n  -backup={backup.name} ({details})")
     return ArchiveError(f"{problem}. Choose one:{''.join(lines)}")

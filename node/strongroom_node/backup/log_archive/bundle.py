@@ -67,7 +67,7 @@ async def _download_first_intact(
             except SnapshotRejected as error:
                 warnings.append(str(error))
             else:
-                return bool(plan.segments), [*warnings, *plan.warnings]
+                return bool(plan.segments), [*warnings, *plan.warnings, *plan.clock_warnings]
     raise ArchiveError("; ".join([f"no intact snapshot of {backup.name} leads to that time", *warnings]))
 
 

@@ -2,6 +2,8 @@
 
 The segments of a timeline form a tree. It forks where a deposed leader or a retry uploaded the same entries as another
 segment, or where the cluster's storage was rolled back. A *leaf* is a segment that no other continues.
+
+The log index orders the timelines of a series, because it keeps increasing through a restore, whatever the clock says.
 """
 
 from collections.abc import Iterable
@@ -21,13 +23,20 @@ class SegmentChains:
         self._by_id = {segment.id: segment for segment in self.segments}
         self._next: dict[SegmentName, SegmentName] = {}
         self._leaf_of: dict[SegmentName, SegmentName] = {}
+        self.ended_timelines = _find_ended_timelines(self.segments)
+        """The timelines that a later one has replaced."""
         self._link_segments()
+        self.leaves.sort(key=lambda leaf: leaf.timeline in self.ended_timelines)
         self._reinstate_hidden_end()
 
     def find_parent(self, segment: SegmentName) -> SegmentName | None:
         """Return the segment that this one continues, if it is listed."""
         parent = self._by_id.get(segment.parent_id)
         return parent if parent is not None and segment.follows(parent) else None
+
+    def list_live_segments(self) -> list[SegmentName]:
+        """Return the segments that lead to one of the `leaves`."""
+        return [*self._next, *self.leaves]
 
     def find_leaf(self, segment: SegmentName) -> SegmentName:
         """Return the end of the chain that passes through a segment."""
@@ -75,5 +84,20 @@ class SegmentChains:
         for segment in reversed(self.segments):
             if segment.time_micros <= self.leaves[0].time_micros:
                 return
-            if segment.term >= self.leaves[0].term:
+            if segment.term >= self.leaves[0].term and segment.timeline not in self.ended_timelines:
                 self.leaves.insert(0, segment)
+
+
+def _find_ended_timelines(segments: Iterable[SegmentName]) -> set[str]:
+    """Return the timelines for which another one starts at a later index, and reaches at least as far."""
+    ranges: dict[str, tuple[int, int]] = {}
+    for segment in segments:
+        first, last = ranges.get(segment.timeline, (segment.after_index, segment.last_index))
+        ranges[segment.timeline] = (min(first, segment.after_index), max(last, segment.last_index))
+    ended = set()
+    reached_index = -1
+    for timeline in reversed(sorted(ranges, key=ranges.__getitem__)):  # noqa: C413 - in a tie, the later time wins
+        if ranges[timeline][1] <= reached_index:
+            ended.add(timeline)
+        reached_index = max(reached_index, ranges[timeline][1])
+    return ended

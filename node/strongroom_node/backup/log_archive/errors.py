@@ -14,7 +14,7 @@ class SnapshotRejected(ArchiveError):
 class ArchiveGap(ArchiveError):
     """The log does not reach the target. `reachable_time` is the last time that it reaches, in Unix seconds."""
 
-    def __init__(self, reason: str, reachable_time: float | None) -> None:
+    def __init__(self, reason: str, reachable_time: float | None, reachable_index: int = 0) -> None:
         advice = (
             "no earlier time can be reached"
             if reachable_time is None
@@ -22,3 +22,4 @@ class ArchiveGap(ArchiveError):
         )
         super().__init__(f"{reason}; {advice}")
         self.reachable_time = reachable_time
+        self.reachable_index = reachable_index

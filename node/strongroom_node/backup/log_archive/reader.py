@@ -14,13 +14,14 @@ from strongroom_node.backup.log_archive.names import CLOCK_STEP_SECONDS_MAX, Seg
 from strongroom_node.backup.log_archive.segment import (
     SEGMENT_BYTES_MAX,
     Segment,
+    SegmentEntry,
     compute_digest,
     decrypt_segment,
     read_key_term,
 )
 from strongroom_node.backup.log_archive.selection import RecoveryPlan
 from strongroom_node.sdk.errors import ObjectUnusable
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
+from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_micros, seconds_to_micros
 from strongroom_storage.barrier.keyring import Keyring
 
 CONCURRENT_READS_MAX: Final = 16
@@ -48,7 +49,8 @@ class _VerifiedSegment(NamedTuple):
 class LogReader:
     """Reads one plan: call `verify_snapshot`, then `read_entries`, then optionally `read_later_entries`.
 
-    `keyring` may be None for a plan without segments. `reached_index` and `reached_time` describe the state so far.
+    `keyring` may be None for a plan without segments. `reached_index` and `reached_time` describe the state so far,
+    and `warnings` say why it may not be the state at the target's time.
     """
 
     def __init__(self, read_object: ObjectReader, plan: RecoveryPlan, keyring: Keyring | None) -> None:
@@ -56,6 +58,7 @@ class LogReader:
         self.segments_read = 0
         self.reached_index = plan.snapshot.index
         self.reached_time = 0.0
+        self.warnings = list(plan.clock_warnings)
         self._read_object = read_object
         self._keyring = keyring
         self._is_snapshot_verified = False
@@ -87,6 +90,8 @@ class LogReader:
                         continue
                     if not target.includes(entry.index, entry.time_micros):
                         is_past_target = True
+                        if target.time is not None and entry.index <= segment.content.last_estimated_index:
+                            self.warnings.append(_describe_estimate(entry, segment.content))
                         continue
                     self.reached_index = entry.index
                     self.reached_time = max(self.reached_time, entry.time_micros / MICROSECONDS)
@@ -172,3 +177,11 @@ class LogReader:
         except ArchiveError as error:
             raise ArchiveError(f"the segment {object_name} {error}") from error
         return _VerifiedSegment(name, content, compute_digest(data), read_key_term(data))
+
+
+def _describe_estimate(first_omitted: SegmentEntry, segment: Segment) -> str:
+    return (
+        f"writes from before the target may be missing: after a restart, a failover or a clock step, the times of the"
+        f" entries {first_omitted.index} to {segment.last_estimated_index} are estimates, from"
+        f" {format_micros(first_omitted.time_micros)} on; use a later time or -to-index to include them"
+    )

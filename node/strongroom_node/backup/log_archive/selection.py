@@ -4,15 +4,15 @@ Nothing here is authenticated. `LogReader` verifies that a plan's objects are wh
 """
 
 import math
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from strongroom_node.backup.log_archive.chains import SegmentChains
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.backup.log_archive.names import (
-    CLOCK_STEP_SECONDS_MAX,
     NO_PARENT,
     SEGMENTS,
     SegmentName,
@@ -22,8 +22,9 @@ from strongroom_node.backup.log_archive.names import (
     parse_segment_name,
 )
 from strongroom_node.backup.object_stores.store import ObjectStore
-from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, list_snapshots
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
+from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX, Series, StoredSnapshot
+from strongroom_node.sdk.concurrency.pacing import Pacer
+from strongroom_node.sdk.parsing.timestamps import format_micros, format_rfc3339, seconds_to_micros
 
 SEGMENTS_MAX: Final = 3_000_000
 """The segments that one selection lists: half a year at the default interval, in about 2 GB of memory."""
@@ -49,7 +50,8 @@ class RecoveryTarget(msgspec.Struct, frozen=True):
 class RecoveryPlan(msgspec.Struct, frozen=True):
     """A snapshot, the segments that authenticate it and lead to the target, and the rest of their chain.
 
-    Without `segments`, the snapshot alone is the result, and its own root key must authenticate it.
+    Without `segments`, the snapshot alone is the result, and its own root key must authenticate it. `warnings`
+    mean that the archive has entries outside the plan, and `clock_warnings` that its times are unreliable.
     """
 
     target: RecoveryTarget
@@ -57,6 +59,7 @@ class RecoveryPlan(msgspec.Struct, frozen=True):
     segments: tuple[SegmentName, ...] = ()
     later_segments: tuple[SegmentName, ...] = ()
     warnings: tuple[str, ...] = ()
+    clock_warnings: tuple[str, ...] = ()
 
     @property
     def log_prefix(self) -> str:
@@ -70,30 +73,67 @@ class RecoveryPlan(msgspec.Struct, frozen=True):
         return next((segment for segment in self.segments if segment.snapshot_tag == tag), None)
 
 
-async def find_plans(store: ObjectStore, series: Series | None, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
-    """Yield the plans that reach the target, latest snapshot first. Raises ArchiveGap if there is none."""
-    snapshots = [
-        snapshot
-        for snapshot in await list_snapshots(store, series)
-        if snapshot.series == series and _precedes(snapshot, target)
-    ]
-    snapshots.sort(key=lambda snapshot: (snapshot.started_at, snapshot.index), reverse=True)
-    if not snapshots:
+async def find_plans(
+    store: ObjectStore, snapshots: Sequence[StoredSnapshot], target: RecoveryTarget
+) -> AsyncGenerator[RecoveryPlan]:
+    """Yield the plans that lead from one backup's snapshots to the target, best first. Raises ArchiveGap if none do."""
+    candidates = _rank_snapshots(snapshots, target)
+    if not candidates:
         raise ArchiveGap(f"{store.url} has no snapshot that precedes the target", None)
     has_plan = False
     start = 0
     while True:  # list the segments of one snapshot, then of three, then of seven: the first is nearly always used
-        batch = snapshots[start : 2 * start + 1]
-        chains = SegmentChains(await _list_segments(store, series, batch[-1]))
+        batch = candidates[start : 2 * start + 1]
+        first_index = min(snapshot.index for snapshot in batch)
+        since = min(snapshot.started_at for snapshot in snapshots if snapshot.index >= first_index)
+        chains = SegmentChains([name async for name in iter_segment_names(store, batch[0].series, since)])
         for snapshot in batch:
             if (plan := _build_plan(chains, snapshot, target)) is not None:
                 has_plan = True
-                yield plan
+                yield _add_clock_warning(plan, chains, snapshots)
         start += len(batch)
-        if start == len(snapshots):
+        if start == len(candidates):
             break
     if not has_plan:
-        yield _build_snapshot_plan(chains, snapshots, target)
+        yield _add_clock_warning(_build_snapshot_plan(chains, candidates, target), chains, snapshots)
+
+
+def select_latest_plan(chains: SegmentChains, snapshots: Sequence[StoredSnapshot]) -> RecoveryPlan:
+    """Return the plan that `find_plans` tries first for the latest state. Raises ArchiveGap."""
+    target = RecoveryTarget()
+    candidates = _rank_snapshots(snapshots, target)
+    plans = (_build_plan(chains, snapshot, target) for snapshot in candidates)
+    return next(filter(None, plans), None) or _build_snapshot_plan(chains, candidates, target)
+
+
+def _rank_snapshots(snapshots: Sequence[StoredSnapshot], target: RecoveryTarget) -> list[StoredSnapshot]:
+    """Return the snapshots that precede the target, closest first. Only within a series are indexes comparable."""
+    candidates = [snapshot for snapshot in snapshots if _precedes(snapshot, target)]
+    candidates.sort(key=lambda snapshot: (snapshot.started_at, snapshot.index), reverse=True)
+    if target.time is None or len(candidates) == len(snapshots):
+        candidates.sort(key=lambda snapshot: snapshot.index if snapshot.series else 0, reverse=True)
+    return candidates
+
+
+def _add_clock_warning(plan: RecoveryPlan, chains: SegmentChains, snapshots: Sequence[StoredSnapshot]) -> RecoveryPlan:
+    """Warn if the plan ends in a period that occurs twice, because a snapshot is dated before earlier log entries."""
+    if plan.target.index is not None:
+        return plan
+    end_time = plan.segments[-1].time if plan.segments else plan.snapshot.started_at
+    target_time = plan.target.time or end_time
+    points = [(snapshot.index, False, float(snapshot.started_at)) for snapshot in snapshots]
+    points += [(segment.last_index, True, segment.time) for segment in chains.list_live_segments()]
+    latest_time = 0.0
+    for index, is_segment, time in sorted(points):
+        is_step = not is_segment and latest_time > time + CLOCK_SKEW_SECONDS_MAX
+        if is_step and time <= max(target_time, end_time) and min(target_time, end_time) <= latest_time:
+            warning = (
+                f"the backup's times go back from {format_rfc3339(latest_time)} to {format_rfc3339(time)} at index"
+                f" {index}, because a clock was wrong or the storage was rolled back; check the result or use -to-index"
+            )
+            return replace(plan, clock_warnings=(warning,))
+        latest_time = max(latest_time, time)
+    return plan
 
 
 def _precedes(snapshot: StoredSnapshot, target: RecoveryTarget) -> bool:
@@ -104,21 +144,24 @@ def _get_log_prefix(series: Series | None) -> str:
     return "" if series is None else series.log_prefix
 
 
-async def _list_segments(store: ObjectStore, series: Series | None, since: StoredSnapshot) -> list[SegmentName]:
+async def iter_segment_names(store: ObjectStore, series: Series | None, since: float) -> AsyncGenerator[SegmentName]:
+    """Yield the segments that a snapshot of the Unix time `since` may need, and later ones. Raises ArchiveError."""
     if series is None:
-        return []
+        return
     prefix = series.log_prefix
-    start_after = prefix + build_segment_bound(compute_earliest_micros(since.started_at))
-    names = []
+    start_after = prefix + build_segment_bound(compute_earliest_micros(since))
+    pacer = Pacer()
+    count = 0
     async for stored in store.list(prefix + SEGMENTS, start_after=start_after):
         if (name := parse_segment_name(stored.name.removeprefix(prefix))) is not None:
-            names.append(name)
-        if len(names) > SEGMENTS_MAX:
-            raise ArchiveError(f"more than {SEGMENTS_MAX:,} segments follow {store.url}/{since.name}")
-    return names
+            count += 1
+            yield name
+        if count > SEGMENTS_MAX:
+            raise ArchiveError(f"more than {SEGMENTS_MAX:,} segments follow {store.url}/{start_after}")
+        await pacer.add_work()
 
 
-def _find_anchor(chains: SegmentChains, snapshot: StoredSnapshot) -> SegmentName | None:
+def find_anchor(chains: SegmentChains, snapshot: StoredSnapshot) -> SegmentName | None:
     """Return the segment that authenticates a snapshot, unless the log between the two is incomplete."""
     anchor = chains.anchors.get(compute_snapshot_tag(snapshot.name))
     is_complete = anchor is not None and chains.find_first(anchor, snapshot.index).after_index <= snapshot.index
@@ -126,9 +169,9 @@ def _find_anchor(chains: SegmentChains, snapshot: StoredSnapshot) -> SegmentName
 
 
 def _build_plan(chains: SegmentChains, snapshot: StoredSnapshot, target: RecoveryTarget) -> RecoveryPlan | None:
-    anchor = _find_anchor(chains, snapshot)
+    anchor = find_anchor(chains, snapshot)
     if anchor is None:
-        is_last = not chains.segments or _is_after(snapshot, chains.segments[-1])
+        is_last = not chains.leaves or snapshot.index >= chains.leaves[0].last_index
         is_sufficient = is_last if target.index is None else target.index == snapshot.index
         return RecoveryPlan(target, snapshot) if is_sufficient else None
     leaf = chains.find_leaf(anchor)
@@ -140,15 +183,16 @@ def _build_plan(chains: SegmentChains, snapshot: StoredSnapshot, target: Recover
         (count for count, segment in enumerate(chain, 1) if segment >= anchor and target.is_reached_by(segment)),
         len(chain),
     )
-    other_leaf = next((other for other in chains.leaves if other != leaf and other > anchor), None)
+    other_leaf = next((other for other in chains.leaves if other != leaf and _is_after(chains, other, anchor)), None)
     warnings = () if other_leaf is None else (_describe_other_history(other_leaf),)
     return RecoveryPlan(target, snapshot, tuple(chain[:count]), tuple(chain[count:]), warnings)
 
 
-def _is_after(snapshot: StoredSnapshot, segment: SegmentName) -> bool:
-    """Return whether a snapshot is later than a segment. The reader verifies its index, but its time only roughly."""
-    margin_seconds = 0 if snapshot.index >= segment.last_index else CLOCK_STEP_SECONDS_MAX
-    return snapshot.started_at > segment.time + margin_seconds
+def _is_after(chains: SegmentChains, leaf: SegmentName, anchor: SegmentName) -> bool:
+    """Return whether a branch was still written after a snapshot's anchor."""
+    if leaf.timeline != anchor.timeline and not chains.ended_timelines.isdisjoint((leaf.timeline, anchor.timeline)):
+        return leaf.last_index > anchor.last_index
+    return leaf > anchor
 
 
 def _describe_other_history(leaf: SegmentName) -> str:
@@ -165,14 +209,16 @@ def _build_snapshot_plan(
     latest = snapshots[0]
     end = math.inf if target.time is None else target.time
     has_log = any(latest.started_at < segment.time <= end for segment in chains.segments)
-    if target.index is None and not has_log and _find_anchor(chains, latest) is None:
+    if target.index is None and not has_log and find_anchor(chains, latest) is None:
         return RecoveryPlan(target, latest, warnings=("no log was archived between the snapshot and the target",))
-    reachable_time = max(
-        float(snapshot.started_at) if anchor is None else chains.find_leaf(anchor).time
-        for snapshot in snapshots
-        for anchor in [_find_anchor(chains, snapshot)]
+    anchors = [find_anchor(chains, snapshot) for snapshot in snapshots]
+    reachable_index, reachable_time = max(
+        [(snapshot.index, float(snapshot.started_at)) for snapshot in snapshots]
+        + [(leaf.last_index, leaf.time) for leaf in map(chains.find_leaf, filter(None, anchors))]
     )
-    raise ArchiveGap(_describe_gap(chains, _get_log_prefix(latest.series), reachable_time), reachable_time)
+    raise ArchiveGap(
+        _describe_gap(chains, _get_log_prefix(latest.series), reachable_time), reachable_time, reachable_index
+    )
 
 
 def _describe_gap(chains: SegmentChains, prefix: str, reachable_time: float) -> str:
@@ -182,6 +228,11 @@ def _describe_gap(chains: SegmentChains, prefix: str, reachable_time: float) -> 
         return f"no snapshot leads to {prefix}{chains.leaves[0].path}, or another object claims to replace it"
     if resumed is None:
         return "the archived log does not lead from a snapshot to the target"
+    return describe_unreachable_segment(prefix, resumed)
+
+
+def describe_unreachable_segment(prefix: str, resumed: SegmentName) -> str:
+    """Say what is missing before a segment whose parent is not listed."""
     if resumed.parent_id == NO_PARENT:
         return (
             f"the log was interrupted, and a new timeline starts with {prefix}{resumed.path},"

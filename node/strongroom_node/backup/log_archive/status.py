@@ -13,3 +13,13 @@ class ArchiveStatus:
     gap_time: float = 0.0
     unarchived_since: float = 0.0
     error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """A range in which every time and index can be recovered. A snapshot without a log is a single point."""
+
+    start_time: float
+    end_time: float
+    first_index: int
+    last_index: int

@@ -5,15 +5,18 @@
 
 A series is what one running cluster writes. A copy of a cluster has the same cluster ID but starts its own series, and
 a schedule writes and deletes only in its own. The nonce separates a deposed leader's snapshot from its successor's.
+SERIES is `TIME-TAG`, or `TIME-TAG-from-TAG-INDEX` if it continues another series at a log index.
 
 A local schedule without a log archive has no series. Its files are `FILE_PREFIX-SCHEDULE-20260301T091400Z-INDEX.snap`.
+A copy adds its tag after the schedule's name.
 """
 
 import re
 import time
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from strongroom_node.backup.object_stores.store import ObjectStore, StoredObject
 
@@ -26,11 +29,23 @@ STATUS_PREFIX: Final = "core/raft/snapshot-status/"
 PROGRESS_PREFIX: Final = "core/raft/log-archive/"
 """The records with the progress of each schedule's log archive."""
 
+CLOCK_SKEW_SECONDS_MAX: Final = 5
+"""How far a stored time may lie in the future, as after a failover, before a clock is considered wrong."""
+
 _SNAPSHOTS: Final = "snapshots/"
 _TIME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
 _TIME_AND_INDEX: Final = r"[^/]+-(?P<time>\d{8}T\d{6}Z)-(?P<index>\d{1,20})"
 _SERIES_NAME: Final = re.compile(rf"{_SNAPSHOTS}([^/]+)/([^/]+)/([^/]+)/{_TIME_AND_INDEX}-[0-9a-f]{{8}}\.snap")
 _FLAT_NAME: Final = re.compile(rf"{_TIME_AND_INDEX}\.snap")
+_FLAT_SUFFIX: Final = re.compile(r"-\d{8}T\d{6}Z-\d+\.snap$")
+_ORIGIN: Final = re.compile(r"-from-([0-9a-f]+)-([0-9]{1,20})$")
+
+
+class Origin(NamedTuple):
+    """Where a copy branched: it has at least the writes of the series with this tag up to `log_index`."""
+
+    series_tag: str
+    log_index: int
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -40,6 +55,22 @@ class Series:
     cluster_id: str
     schedule: str
     series_id: str
+
+    @property
+    def name(self) -> str:
+        """Return the name that selects this backup in a recovery."""
+        return f"{self.cluster_id}/{self.schedule}/{self.series_id}"
+
+    @property
+    def tag(self) -> str:
+        """Return the random part of the ID, by which a copy refers to this series."""
+        return parse_series_tag(self.series_id)
+
+    @property
+    def origin(self) -> Origin | None:
+        """Return the branch point. The first series of a cluster has none, and neither has one of version 0.5."""
+        match = _ORIGIN.search(self.series_id)
+        return None if match is None else Origin(match[1], int(match[2]))
 
     @property
     def snapshot_prefix(self) -> str:
@@ -66,15 +97,32 @@ class StoredSnapshot:
     index: int
     series: Series | None
 
+    @property
+    def backup_name(self) -> str:
+        """Return the name that selects the snapshot's backup in a recovery."""
+        return _FLAT_SUFFIX.sub("", self.name) if self.series is None else self.series.name
+
 
 def format_timestamp(seconds: float) -> str:
     """Format Unix seconds for a name."""
     return time.strftime(_TIME_FORMAT, time.gmtime(seconds))
 
 
-def build_series_id(now: float, nonce: bytes) -> str:
+def build_series_id(now: float, nonce: bytes, origin: Origin | None = None) -> str:
     """Return the ID of a new series."""
-    return f"{format_timestamp(now)}-{nonce.hex()}"
+    suffix = "" if origin is None else f"-from-{origin.series_tag}-{origin.log_index}"
+    return f"{format_timestamp(now)}-{nonce.hex()}{suffix}"
+
+
+def parse_series_tag(series_id: str) -> str:
+    """Return the random part of a series' ID."""
+    return series_id.partition("-")[2].partition("-")[0]
+
+
+def parse_snapshot_url(url: str) -> StoredSnapshot | None:
+    """Parse the end of a snapshot's URL. The result has no size."""
+    parts = url.split("/")
+    return parse_snapshot(StoredObject("/".join(parts[-5:]), 0)) or parse_snapshot(StoredObject(parts[-1], 0))
 
 
 def parse_snapshot(stored: StoredObject) -> StoredSnapshot | None:
@@ -99,3 +147,11 @@ async def list_snapshots(store: ObjectStore, series: Series | None = None) -> li
     if series is None:
         return sorted(snapshots, key=lambda snapshot: (snapshot.started_at, snapshot.index))
     return sorted(snapshots, key=lambda snapshot: (snapshot.index, snapshot.started_at))
+
+
+def group_by_backup(snapshots: Iterable[StoredSnapshot]) -> dict[str, list[StoredSnapshot]]:
+    """Return the snapshots of each backup in their given order, sorted by the backup's name."""
+    groups: dict[str, list[StoredSnapshot]] = {}
+    for snapshot in snapshots:
+        groups.setdefault(snapshot.backup_name, []).append(snapshot)
+    return dict(sorted(groups.items()))

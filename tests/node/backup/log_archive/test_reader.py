@@ -122,7 +122,8 @@ async def test_old_snapshot_under_a_new_name_is_not_taken_for_the_latest(sample)
     renamed = name.replace("snapshot-20231114T", "snapshot-20231115T")
     recovery = await sample.recover(sample.objects | {renamed: sample.objects[name]})
     assert recovery.state == sample.states[max(sample.states)]
-    assert "has another time" in recovery.rejections[0]
+    with pytest.raises(SnapshotRejected, match="has another time"):
+        await sample.recover({renamed: sample.objects[name]})
 
 
 async def test_latest_state_lists_only_the_segments_since_the_latest_snapshot(sample):

@@ -231,7 +231,7 @@ async def _recover_plan(store, unwrap, plan, rejections) -> Recovery:
     await reader.verify_snapshot(contents)
     await replay_log(reader, backend)
     warnings = install_keys(reader, backend, keys) if keys else []
-    return Recovery(backend, root_key, reader, [*plan.warnings, *warnings], rejections)
+    return Recovery(backend, root_key, reader, [*plan.warnings, *reader.warnings, *warnings], rejections)
 
 
 @dataclass
