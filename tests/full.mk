@@ -201,3 +201,7 @@ full-handback: $(READY) ## Hand back to Vault and OpenBao, also after a takeover
 .PHONY: full-catch-up
 full-catch-up: $(READY) ## Compare catch-ups with takeovers, kill the leader in one, and cut over from Vault behind HAProxy
 	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/node/takeover/catch_up tests/interop/takeover/cutover/test_catch_up.py
+
+.PHONY: full-replicas
+full-replicas: $(READY) ## Repair corrupt stores with workers, PostgreSQL and MariaDB, and compare upgraded clusters
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/node/ha/test_replica_checks.py

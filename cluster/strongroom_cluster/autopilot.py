@@ -47,6 +47,7 @@ class PeerStatus:
     seconds_since_contact: float  # since its last response, or since this node became leader
     last_index: int  # the last index acknowledged to this leader, 0 if none
     may_vote: bool = True  # False for a permanent non-voter
+    is_verified: bool = True  # False for a learner whose store has not matched the voters' yet
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +102,7 @@ def choose_membership_change(
     for peer in sorted_peers:
         peer_health = health[peer.node_id]
         is_stable = peer_health.is_healthy and now - peer_health.changed_at >= config.stabilization_seconds
-        if not peer.is_voter and peer.may_vote and is_stable:
+        if not peer.is_voter and peer.may_vote and peer.is_verified and is_stable:
             return PromoteLearner(peer.node_id)
     return _choose_dead_peer(sorted_peers, health, config) if config.cleanup_dead_servers else None
 

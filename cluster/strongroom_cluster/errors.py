@@ -19,6 +19,13 @@ class ProposalDiskHung(ProposalRejected):
     """This node's disk has missed its deadline. Nothing was written."""
 
 
+class ProposalQuarantined(ProposalRejected):
+    """This node's store is corrupt, so nothing may be read from it."""
+
+    def __init__(self) -> None:
+        super().__init__("this node is quarantined until its store is repaired")
+
+
 class ProposalOutcomeUnknown(ClusterError):
     """The log accepted a command and then failed; the command may or may not be committed."""
 

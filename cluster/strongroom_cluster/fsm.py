@@ -1,6 +1,6 @@
 """The state machine, which applies commands to a backend. The same log always produces the same bytes."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from struct import Struct
 from typing import Final
 
@@ -28,10 +28,15 @@ GENERATION_CLASSES: Final = {
     b"core/recovery": b"keys",
     b"core/hsm/": b"keys",
 }
+CHECK_KEY: Final = b"core/raft/verify/check"
+"""The check record. Each node hashes the state that it has after applying a write of this key (`replicas/`)."""
+
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 # Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
 _SHORT_PREFIX_BYTES: Final = min(map(len, _CLASS_PREFIXES))
-_SHORT_PREFIXES: Final = frozenset(prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX))
+_SHORT_PREFIXES: Final = frozenset(
+    prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX, CHECK_KEY)
+)
 
 _APPLIED_POSITION: Final = Struct(">QQ")
 
@@ -45,6 +50,10 @@ class StateMachine:
         """Tracks the writes of requests that this node forwarded. The active node tags them with the request ID."""
         self.on_entry: Callable[[int, int, bytes | None], None] | None = None
         """Receives the index, term and command of each applied entry. The command is None after a store replacement."""
+        self.on_check: Callable[[], None] | None = None
+        """Called after a write of `CHECK_KEY`, before the next entry is applied."""
+        self.on_changes: Callable[[Sequence[Change]], None] | None = None
+        """Receives all that each entry has changed in the backend."""
         self.applied_index: int
         self.applied_term: int
         self.reload()
@@ -82,6 +91,8 @@ class StateMachine:
         self.advance(index, term, changes, command)
         if candidate_keys:
             self.traces.record_applied(index, keys)
+            if self.on_check is not None and CHECK_KEY in candidate_keys:
+                self.on_check()
 
     def apply_noop(self, index: int, term: int) -> None:
         """Apply the no-op entry at `index` with which a leader starts its term."""
@@ -92,7 +103,10 @@ class StateMachine:
         """Apply `changes`, if any, and record `index` as applied, in one atomic step."""
         if index != self.applied_index + 1:
             raise ValueError(f"entry {index} does not follow the applied index {self.applied_index}")
-        self.backend.apply([*changes, (APPLIED_KEY, _APPLIED_POSITION.pack(index, term))])
+        all_changes = [*changes, (APPLIED_KEY, _APPLIED_POSITION.pack(index, term))]
+        self.backend.apply(all_changes)
+        if self.on_changes is not None:
+            self.on_changes(all_changes)
         self.applied_index, self.applied_term = index, term
         if self.on_entry is not None:
             self.on_entry(index, term, command)

@@ -48,6 +48,15 @@ groups:
         expr: vault_disk_hung == 1 or increase(vault_disk_timeouts[15m]) > 0
         labels: {severity: critical}
         annotations: {summary: "the disk of {{ $labels.instance }} stopped responding", runbook: runbooks/StrongroomDiskHung.md}
+      - alert: StrongroomStoreCorrupt
+        expr: vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} reports a corrupt store that has not been repaired", runbook: runbooks/StrongroomStoreCorrupt.md}
+      - alert: StrongroomStoreRepaired
+        expr: vault_replica_repairs > 0 unless vault_replica_repairs == vault_replica_repairs offset 1h
+        labels: {severity: warning}
+        annotations: {summary: "the store of {{ $labels.instance }} was corrupt, and has been repaired", runbook: runbooks/StrongroomStoreRepaired.md}
       - alert: StrongroomAuditRefuses
         expr: increase(vault_audit_log_request_failure[5m]) + increase(vault_audit_log_response_failure[5m]) > 0
         labels: {severity: critical}

@@ -97,6 +97,22 @@ tests:
             exp_annotations: {summary: "the disk of one:8200 stopped responding", runbook: runbooks/StrongroomDiskHung.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_replica_mismatches{job="strongroom", instance="one:8200"}', values: '0 1x30'}
+      - {series: 'vault_replica_repairs{job="strongroom", instance="one:8200"}', values: '1x90'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomStoreCorrupt
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
+            exp_annotations: {summary: "one:8200 reports a corrupt store that has not been repaired", runbook: runbooks/StrongroomStoreCorrupt.md}
+      - eval_time: 5m
+        alertname: StrongroomStoreRepaired
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
+            exp_annotations: {summary: "the store of one:8200 was corrupt, and has been repaired", runbook: runbooks/StrongroomStoreRepaired.md}
+      - {eval_time: 70m, alertname: StrongroomStoreRepaired, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_audit_log_request_failure{job="strongroom", instance="one:8200"}', values: '0 0 5x30'}
       - {series: 'vault_audit_log_response_failure{job="strongroom", instance="one:8200"}', values: '0x40'}
     alert_rule_test:
@@ -316,6 +332,8 @@ tests:
       - {eval_time: 20m, alertname: StrongroomSlow, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomDiskFull, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomDiskHung, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomStoreCorrupt, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomStoreRepaired, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditRefuses, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditBehind, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomBackupMissing, exp_alerts: []}

@@ -102,6 +102,8 @@ class LogCompactor:
             self._snapshot_applied_bytes = applied_bytes - size
         if not is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min):
             return
+        if self._local_copy.quarantine.is_active or self._local_copy.quarantine.is_suspect():
+            return  # the snapshot would replace the entries from which the copy can be repaired
         position, applied_bytes = self._local_copy.position, self._local_copy.applied_bytes
         read_view = self._local_copy.backend.open_read_view()
         try:

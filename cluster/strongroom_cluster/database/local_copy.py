@@ -12,6 +12,7 @@ from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.entry import RESERVED_PREFIX
 
@@ -43,7 +44,8 @@ class LocalCopy:
     `store_generation` counts replacements of the entire copy. The `on_replaced` callbacks run after each one.
     """
 
-    def __init__(self, backend: LMDBBackend) -> None:
+    def __init__(self, backend: LMDBBackend, quarantine: Quarantine | None = None) -> None:
+        self.quarantine = quarantine or Quarantine()
         self.machine = StateMachine(backend)
         self.backend = backend
         self.store_generation = 0
@@ -77,6 +79,10 @@ class LocalCopy:
         """Replace the entire copy with a synced store file."""
         old_file = self.backend.replace_with(file)
         old_file.unlink(missing_ok=True)
+        self.announce_replacement(is_restored=is_restored)
+
+    def announce_replacement(self, *, is_restored: bool = False) -> None:
+        """Reread the position and call the listeners, after the backend's file was replaced."""
         self.machine.reload()
         self.store_generation += 1
         self.is_restored = is_restored

@@ -22,7 +22,7 @@ from strongroom_cluster.database.follower import DatabaseFollower, resolve_reade
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
-from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.membership import Members
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -111,7 +111,11 @@ class DatabaseLog(NotifyingLog):
     @property
     def is_active(self) -> bool:
         """Return whether this node is the leader and has applied all entries of earlier terms."""
-        return self.state is LeadershipState.ACTIVE and self._leader_lease.first_term > 0
+        return (
+            self.state is LeadershipState.ACTIVE
+            and self._leader_lease.first_term > 0
+            and not self._copy.quarantine.is_active
+        )
 
     @property
     def active_term(self) -> int:
@@ -186,6 +190,8 @@ class DatabaseLog(NotifyingLog):
         """
         if self._follower_task is None or self._follower_task.done():
             raise ProposalRejected("the log is not running")
+        if self._copy.quarantine.is_active:
+            raise ProposalQuarantined
         index = await self._follower.request_read_index()
         if index is None:
             self.reads_rejected += 1

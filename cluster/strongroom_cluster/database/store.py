@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
@@ -13,6 +14,7 @@ from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import LocalCopy, open_backend
 from strongroom_cluster.database.log import DatabaseLog
 from strongroom_cluster.database.port import DatabaseDialect, DatabaseSession
+from strongroom_cluster.database.rebuild import rebuild_state
 from strongroom_cluster.database.restore import DatabaseRestorer
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.disks.watch import DiskWatch
@@ -23,6 +25,8 @@ from strongroom_cluster.history import LogHistory
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
@@ -98,6 +102,20 @@ class DatabaseStore:
         self._is_closed = False
         copy.on_replaced.append(self.group_commit.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
+        self.quarantine = copy.quarantine
+        log.add_campaign_condition(lambda: not self.quarantine.is_active)
+        self.replica = Replica(
+            node_id=settings.node_id,
+            directory=self.directory,
+            backend=self.backend,
+            machine=copy.machine,
+            barrier=self.barrier,
+            log=log,
+            quarantine=self.quarantine,
+            on_replaced=self.on_replaced,
+            on_repaired=copy.announce_replacement,
+            load_from_database=partial(rebuild_state, database, snapshots),
+        )
 
     def _connect_to_leader(self, leader: str | None) -> None:
         self.peer_connections.report_leader_change()
@@ -226,7 +244,7 @@ def open_database_store(
     except BaseException:
         directory.unlock()
         raise
-    copy = LocalCopy(backend)
+    copy = LocalCopy(backend, Quarantine(directory.path))
     database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
     leader_lease = LeaderLease(database, settings.node_id, settings.address)
     snapshots = DatabaseSnapshots(database, lambda: leader_lease.term)

@@ -15,6 +15,7 @@ from strongroom_cluster.raft.log_matching import ALL_SYNCOBJ_FIXES, SyncObjFixes
 from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.sync_speed import SyncSpeed
 
 # Called with None once a chunk is stored or the complete snapshot is durable, otherwise with the error.
@@ -193,6 +194,7 @@ class RaftContext:
     random: Callable[[], float]
     space: DiskSpace = field(default_factory=DiskSpace)
     disk_health: DiskHealth = field(default_factory=DiskHealth)
+    quarantine: Quarantine = field(default_factory=Quarantine)
     stats: RaftStats = field(default_factory=RaftStats)
     sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None

@@ -44,6 +44,7 @@ class RaftCore:
         self.network = context.network
         self.space = context.space
         self.disk_health = context.disk_health
+        self.quarantine = context.quarantine
         self.events = context.events
         self.stats = context.stats
         self.wake = wake
@@ -121,7 +122,7 @@ class RaftCore:
     @property
     def may_propose(self) -> bool:
         """Return whether `propose` currently accepts commands."""
-        remains_leader = self.transfer.successor is None and self.failure is None
+        remains_leader = self.transfer.successor is None and self.failure is None and not self.quarantine.is_active
         return self.raft.is_established_leader and remains_leader and not self.journal.unapplied_restores
 
     @property

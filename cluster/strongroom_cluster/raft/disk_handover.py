@@ -47,7 +47,8 @@ class DiskHandover:
         elif self._raft.leader is not None and current_time >= self._next_report_at:
             self._next_report_at = current_time + REPORT_INTERVAL_SECONDS
             report = self._context.disk_health.report
-            message = wire.DiskHealthReport(round(report.latency_seconds * 1000), report.is_hung)
+            cannot_lead = report.is_hung or self._context.quarantine.is_active
+            message = wire.DiskHealthReport(round(report.latency_seconds * 1000), cannot_lead)
             self._context.network.send(self._raft.leader, message)
 
     def on_report(self, peer: str, message: wire.DiskHealthReport) -> None:

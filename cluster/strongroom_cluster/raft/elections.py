@@ -24,6 +24,9 @@ _NEVER: Final = float("inf")
 RECOVERY_TERM_STEP: Final = 1_000_000
 """The terms that a quorum recovery skips: more than the lost nodes would use in three days of constant elections."""
 
+QUARANTINE_TIMEOUTS: Final = 3
+"""The election timeouts that other nodes get before a quarantined node campaigns."""
+
 # Reasons for losing leadership.
 REASON_NO_QUORUM: Final = "lost contact with a quorum"
 REASON_NEWER_TERM: Final = "another node has a newer term"
@@ -172,7 +175,7 @@ class Elections:
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
         can_write = not self._context.space.is_full and not self._context.disk_health.is_hung
-        if not can_write or self._context.journal.ack_watermark.has_missing_entries:
+        if not can_write or self._is_held_by_quarantine() or self._context.journal.ack_watermark.has_missing_entries:
             # A node that cannot write cannot commit, so a node with a working disk should lead. A log that lacks
             # acknowledged entries must never be replicated.
             raft.is_transfer_target = False
@@ -187,6 +190,18 @@ class Elections:
             self._has_won_pre_vote = False
         else:
             self._start_pre_vote()
+
+    def _is_held_by_quarantine(self) -> bool:
+        """Return whether this node leaves the election to nodes with a good store.
+
+        If its log is the longest of a bare quorum, no other node can win. It then leads only to replicate its entries,
+        and hands over without becoming active.
+        """
+        context = self._context
+        return (
+            context.quarantine.is_active
+            and self._leaderless_seconds < QUARANTINE_TIMEOUTS * context.timings.election_timeout_seconds_max
+        )
 
     def _start_pre_vote(self) -> None:
         """Start a pre-vote. Responses count until the next election timeout."""

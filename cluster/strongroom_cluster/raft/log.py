@@ -8,7 +8,13 @@ import structlog
 
 from strongroom_cluster.autopilot import PeerStatus
 from strongroom_cluster.disks.watch import DiskWatch
-from strongroom_cluster.errors import ProposalDiskHung, ProposalOutcomeUnknown, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import (
+    ProposalDiskHung,
+    ProposalOutcomeUnknown,
+    ProposalQuarantined,
+    ProposalRejected,
+    ProposalTimedOut,
+)
 from strongroom_cluster.membership import Members
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -205,6 +211,8 @@ class RaftLog(NotifyingLog):
         """
         if not self._is_running:
             raise ProposalRejected("the log is not running")
+        if self.core.quarantine.is_active:
+            raise ProposalQuarantined
         if self.core.is_sole_leader:
             return self.core.raft.applied_index
         if self.core.disk_health.is_hung and not self.core.raft.is_leader:

@@ -85,6 +85,10 @@ class RaftStateMachine:
         """Prepare to receive the snapshot at `index`."""
         return self._snapshots.open_writer(index, term, lambda: self._on_installed(is_restored=False))
 
+    def on_repaired(self) -> None:
+        """Announce that a repair has replaced the store with a copy at the same index."""
+        self._on_installed(is_restored=False)
+
     def _restore(self, index: int, term: int, stage_id: bytes) -> None:
         if index != self.machine.applied_index + 1:
             raise ValueError(f"entry {index} does not follow {self.machine.applied_index}")

@@ -55,6 +55,8 @@ from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
 from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
@@ -144,6 +146,24 @@ class RaftStore:
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group_commit.reject_queued_writes)
         components.machine.on_replaced.append(self._on_store_replaced)
+        self.quarantine = log.core.quarantine
+        self.quarantine.on_change.append(self._on_quarantine_change)
+        self.replica = Replica(
+            node_id=settings.node_id,
+            directory=self.directory,
+            backend=self.backend,
+            machine=components.machine.machine,
+            barrier=self.barrier,
+            log=log,
+            quarantine=self.quarantine,
+            on_replaced=self.on_replaced,
+            on_repaired=components.machine.on_repaired,
+        )
+
+    def _on_quarantine_change(self) -> None:
+        self.log.core.wake()
+        if not self.quarantine.is_active and self._files.checkpointer is not None:
+            self._files.checkpointer.start_checkpoint()  # the last one may be a copy of the corrupt store
 
     def _describe_disk_shortage(self) -> str:
         core = self.log.core
@@ -345,6 +365,7 @@ def _open_store(
             random=random_fraction,
             space=DiskSpace(_choose_reserve_bytes(path, settings)),
             disk_health=disk_watch.health,
+            quarantine=Quarantine(path),
             stats=stats,
             quorum_recovery=_prepare_recovery(path, settings.node_id, machine, raft_journal, clock()),
             on_recovery_completed=lambda: complete_quorum_recovery(path),
@@ -358,7 +379,7 @@ def _open_store(
         context.sync_speed,
         decode_typed_entry,
     )  # fmt: skip
-    log.after_apply(checkpointer.after_apply)
+    log.after_apply(lambda index: None if context.quarantine.is_active else checkpointer.after_apply(index))
     files = StoreFiles(directory, backend, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
     return RaftStore(settings, files, components, log, transport, clock, handler, state_thread)

@@ -151,6 +151,7 @@ _RAFT = CommandGroup(
         "promote": _create_leaf("raft:PROMOTE", "Makes a permanent non-voter a voter"),
         "remove-peer": _create_leaf("raft:REMOVE_PEER", "Removes a server from the cluster"),
         "snapshot": _SNAPSHOT,
+        "verify": _create_leaf("raft_verify:VERIFY", "Compares the stores of all nodes"),
     },
 )
 _OPERATOR = CommandGroup(

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Final
 
 import structlog
@@ -18,6 +19,7 @@ from strongroom_cluster.autopilot import (
     compute_failure_tolerance,
 )
 from strongroom_cluster.raft.log import RaftLog
+from strongroom_cluster.replicas.service import ReplicaChecks
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecordStore
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -45,7 +47,10 @@ class Autopilot:
         now: Callable[[], float],
         monotonic: Callable[[], float],
         update_interval_seconds: float = UPDATE_INTERVAL_SECONDS,
+        *,
+        checks: ReplicaChecks,
     ) -> None:
+        self._checks = checks
         self._view = barrier.view(_PREFIX)
         self._raft_log = log
         self._membership = membership
@@ -110,16 +115,25 @@ class Autopilot:
 
     async def _reconcile_members(self) -> None:
         try:
-            peers = self._update_member_health()
+            peers = [self._add_verification(peer) for peer in self._update_member_health()]
             decision = choose_membership_change(peers, self._health, self.config(), self._monotonic())
             if isinstance(decision, PromoteLearner):
                 await self._membership.change(lambda members: members.with_voter(decision.node_id))
+                self._checks.forget_node(decision.node_id)
                 _log.info("node promoted to voter", node_id=decision.node_id)
             elif isinstance(decision, RemoveDeadNode):
                 _log.warning("removing a dead node", node_id=decision.node_id)
                 await self._membership.remove(decision.node_id)
         except (RequestError, StorageError) as error:
             _log.warning("autopilot membership change failed", reason=str(error))
+
+    def _add_verification(self, peer: PeerStatus) -> PeerStatus:
+        if peer.is_voter:
+            return peer
+        if peer.may_vote and self._health[peer.node_id].is_healthy:
+            return replace(peer, is_verified=self._checks.may_promote(peer.node_id))
+        self._checks.forget_node(peer.node_id)
+        return peer
 
     def _format_server(self, peer: PeerStatus, health: NodeHealth) -> dict[str, Any]:
         record = self._node_records.find(peer.node_id)

@@ -98,7 +98,14 @@ class RaftCluster(ClusterComponents):
             store.barrier, store.log, self.membership, self.ca_store, self.node_records, seal_info, monotonic
         )
         self.autopilot = Autopilot(
-            store.barrier, store.log, self.membership, self.node_records, now, monotonic, autopilot_interval_seconds
+            store.barrier,
+            store.log,
+            self.membership,
+            self.node_records,
+            now,
+            monotonic,
+            autopilot_interval_seconds,
+            checks=self.replica_checks,
         )
         self.restorer = SnapshotRestorer(
             store, RaftRestoreTarget(store), self.membership, seal_info, self.find_redirect_address
@@ -320,6 +327,7 @@ class RaftCluster(ClusterComponents):
             )
             last_echo_at = None if echo_age_seconds is None else self._now() - echo_age_seconds
             node = format_node(record, last_echo_at, is_active=node_id == self.log.leader)
+            node |= self.replica_checks.describe_node(node_id)
             node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})
         return node_entries
 
@@ -327,6 +335,9 @@ class RaftCluster(ClusterComponents):
         """Return a member's disk status and replication lag. Call this on the active node."""
         indexes = {peer.node_id: peer.last_index for peer in self.log.list_peers() if not peer.is_leader}
         return self.statuses.describe(node_id, indexes.get(node_id, 0))
+
+    def _list_replicas(self) -> Mapping[str, str]:
+        return self.log.members.addresses
 
     def _read_status(self) -> NodeStatus:
         return NodeStatus(

@@ -4,12 +4,13 @@ They handle request forwarding, the stored records of all nodes, certificates an
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
 from strongroom_cluster.port import ClusterLog, ClusterStore
+from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
 from strongroom_node.backup.log_archive.service import LogArchiveService
@@ -27,6 +28,7 @@ from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import ForwarderLog
 from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
+from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 from strongroom_node.sdk.errors import NoActiveNode
 
@@ -71,6 +73,9 @@ class _MemberStore(ClusterStore, Protocol):
 
     @property
     def traces(self) -> RequestTraces: ...
+
+    @property
+    def replica(self) -> Replica: ...
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or replace its certificate."""
@@ -122,6 +127,8 @@ class ClusterComponents(ABC):
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
         store.barrier.add_format_blockers(self._list_older_nodes)
+        self.replica_checks = NodeReplicaChecks(store.replica, store.peer_connections, self._list_replicas, now)
+        store.log.watch_leader(self.replica_checks.on_leader_change)
 
     def _list_older_nodes(self, number: int) -> list[str]:
         """Name the nodes that may lack a format: those of another version, and those that send no echoes."""
@@ -158,6 +165,10 @@ class ClusterComponents(ABC):
     @abstractmethod
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown."""
+
+    @abstractmethod
+    def _list_replicas(self) -> Mapping[str, str]:
+        """Return the cluster addresses of the nodes that a check compares, by node ID."""
 
     @abstractmethod
     def _read_status(self) -> NodeStatus:

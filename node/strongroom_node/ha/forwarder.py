@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalQuarantined, ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
@@ -29,7 +29,7 @@ from strongroom_node.sdk.errors import (
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
-from strongroom_storage.errors import CommitUnknown, LogBusy, NotActive, StorageError
+from strongroom_storage.errors import CommitUnknown, FrameInvalid, LogBusy, NotActive, StorageError
 
 READ_OPERATIONS: Final = frozenset({Operation.READ, Operation.HEAD, Operation.LIST, Operation.SCAN, Operation.HELP})
 
@@ -96,6 +96,10 @@ class _NothingWritten(ForwardRejected):
     """The active node did not respond, a new leader was elected, and the log has no write from the request."""
 
 
+class _Quarantined(NoActiveNode):
+    """This node may not read its store."""
+
+
 class RequestForwarder:
     """Handles requests from clients (`handle`) and from other nodes (`handle_forwarded`).
 
@@ -147,8 +151,8 @@ class RequestForwarder:
             if active_term or not should_forward:
                 try:
                     return await self._handle_locally(request, required_index, active_term, deadline)
-                except NotActive:
-                    if _is_node_local(request):
+                except (NotActive, _Quarantined, FrameInvalid) as error:
+                    if not self._may_retry_on_active_node(request, error, active_term):
                         raise
                     should_forward = not active_term or self._should_forward(request, required_index)
             elif not self.may_forward(request):
@@ -301,6 +305,8 @@ class RequestForwarder:
         while True:
             try:
                 return await self._log.read_index()
+            except ProposalQuarantined as error:
+                raise _Quarantined(str(error)) from error
             except ProposalDiskHung as error:
                 raise NoActiveNode(str(error)) from error
             except ProposalRejected as error:
@@ -309,6 +315,14 @@ class RequestForwarder:
             await self._log.wait_for_change(_RETRY_INTERVAL_SECONDS)
 
     # Forwarding
+
+    def _may_retry_on_active_node(self, request: Request, error: Exception, active_term: int) -> bool:
+        """Return whether a request that failed here can be repeated on the active node."""
+        if isinstance(error, _Quarantined):  # the request has not been routed yet
+            return not request.has_effect and self._select_node(request) is not _LOCAL
+        if isinstance(error, FrameInvalid) and (active_term or request.has_effect or not _is_read_only(request)):
+            return False
+        return not _is_node_local(request)
 
     def _should_forward(self, request: Request, required_index: RequiredIndex) -> bool:
         """Return whether to forward a request without trying it locally.

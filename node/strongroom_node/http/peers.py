@@ -16,6 +16,7 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
 from strongroom_node.ha.forwarder import KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
+from strongroom_node.ha.replica_checks import REPLICA_CHECK_KIND
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response, build_request_error_response
@@ -95,6 +96,8 @@ class PeerRequestHandler:
         kind = forwarded.header.get(KIND_FIELD)
         if kind in KINDS_FOR_ALL_MEMBERS:
             return await peers.handle_peer_message(forwarded)
+        if kind == REPLICA_CHECK_KIND and core.cluster.replica_checks is not None:
+            return await core.cluster.replica_checks.handle_peer_message(forwarded)
         if kind in seal_peers.REQUEST_KINDS:
             seal_manager = core.seal_manager
             return await seal_peers.handle_peer_request(

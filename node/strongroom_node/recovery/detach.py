@@ -15,6 +15,7 @@ from strongroom_storage.seal.protocol import Seal
 _DROPPED_PREFIXES: Final = (
     # The old nodes, and the CA whose certificates would let them connect.
     b"core/raft/nodes/",
+    b"core/raft/verify/",
     b"core/raft/authorities",
     # With the link keys, the copy could pose as the site that its secondaries follow.
     SITE_STATE_KEY,

@@ -7,6 +7,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedRes
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
+from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
@@ -55,6 +56,11 @@ class ClusterBackend(Protocol):
     @property
     def drill_cluster(self) -> DrillCluster | None:
         """Return the cluster interface for failover drills, or None if there are no other nodes."""
+        ...
+
+    @property
+    def replica_checks(self) -> NodeReplicaChecks | None:
+        """Return the comparison of replicas, or None if the storage has none."""
         ...
 
     @property
@@ -154,6 +160,7 @@ class StandaloneBackend:
     peer_handlers = None
     snapshot_services = None
     drill_cluster = None
+    replica_checks = None
     joiner = None
     is_removed = are_reads_failing = False
     is_single_node = True

@@ -41,6 +41,7 @@ from strongroom_node.sites.context import SiteContext
 from strongroom_node.sites.service import ReplicationService
 from strongroom_node.watch.protocol import NO_LONGER_ACTIVE, RESTORED, SEALED, NodeState
 from strongroom_node.webhooks.service import WebhookService
+from strongroom_storage.barrier.unreadable import format_key
 from strongroom_storage.errors import NotActive, StoreCorrupt
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
@@ -120,6 +121,7 @@ class Core:
         store.log.after_apply(components.event_feed.notify_write)
         store.log.watch(lambda _state: components.node.event_log.invalidate())
         store.log.watch(self._record_active_time)
+        store.barrier.unreadable.on_found.append(_log_unreadable_record)
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
         return NodeServices(
@@ -445,6 +447,7 @@ class Core:
 
     def build_health_status(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""
+        checks = self.cluster.replica_checks
         return status.build_health_status(
             self.components,
             self.audit_manager,
@@ -453,6 +456,7 @@ class Core:
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,
+            is_quarantined=checks is not None and checks.replica.quarantine.is_active,
         )
 
     def build_leader_status(self) -> dict[str, Any]:
@@ -479,3 +483,7 @@ class Core:
         self.components.event_feed.close()
         await self._stop_drill()
         return not self.store.barrier.is_sealed and await self.cluster.transfer_leadership()
+
+
+def _log_unreadable_record(key: bytes) -> None:
+    _log.error("a stored record cannot be decrypted", record=format_key(key))

@@ -40,6 +40,7 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
     yield MetricReading("disk.hung", 1.0 if core.store.disk_watch.health.is_hung else 0.0)
+    yield from _collect_replica_readings(core)
     yield MetricReading("core.in_flight_requests", len(core.dispatcher.list_in_flight()))
     yield MetricReading("core.locked_users", core.components.node.lockouts.count_locked(core.now()))
     yield MetricReading("core.open_namespaces", core.namespaces.open_count)
@@ -194,3 +195,11 @@ class LeaseExpiryHistogram:
             bucket_end = datetime.fromtimestamp((bucket_index + 1) * self._bucket_seconds, UTC)
             label = bucket_end.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))
+
+
+def _collect_replica_readings(core: "Core") -> Iterator[MetricReading]:
+    yield MetricReading("replica.unreadable_records", len(core.store.barrier.unreadable.list_keys()))
+    if (checks := core.cluster.replica_checks) is not None:
+        yield MetricReading("replica.quarantined", float(checks.replica.quarantine.is_active))
+        yield MetricReading("replica.repairs", checks.agent.repairer.repair_count)
+        yield MetricReading("replica.mismatches", checks.count_mismatches() if core.is_active else 0)

@@ -45,6 +45,7 @@ def build_health_status(
     is_initialized: bool,
     is_active: bool,
     are_reads_failing: bool,
+    is_quarantined: bool,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`. `site_gate` supplies the fields that depend on the replication role."""
     info = get_node_info(components)
@@ -69,6 +70,8 @@ def build_health_status(
         state["on_hold"] = True
     if disk_health.is_hung:
         state |= {"disk_hung": True, "disk_hung_operation": disk_health.hung_operation}
+    if is_quarantined:
+        state["quarantined"] = True
     if audit_manager.writer.is_failing:
         state["audit_failing"] = True
     if are_reads_failing and not is_sealed:

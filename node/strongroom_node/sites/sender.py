@@ -148,6 +148,8 @@ class LogSender:
 
     def _start_copy(self, copy_id: bytes) -> _Copy:
         context = self._context
+        if blocker := context.node_store.barrier.unreadable.find_copy_blocker():
+            raise BadRequest(blocker)
         position = context.build_end_position()
         keyring = context.get_keyring().encode()
         last_part = CopyPart(b"", position, context.now(), keyring, context.store.state.timelines)

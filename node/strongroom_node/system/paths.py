@@ -31,7 +31,16 @@ from strongroom_node.system import (
 )
 from strongroom_node.system.audit import devices as audit
 from strongroom_node.system.audit import find as audit_find
-from strongroom_node.system.cluster import auto_snapshots, catch_up, drill, raft, recovery_drill, replication, snapshots
+from strongroom_node.system.cluster import (
+    auto_snapshots,
+    catch_up,
+    drill,
+    raft,
+    recovery_drill,
+    replication,
+    snapshots,
+    verify,
+)
 from strongroom_node.system.cluster import ca as cluster_ca
 from strongroom_node.system.engine import SharedSystemState, SystemEngine
 from strongroom_node.system.events import subscribe as events
@@ -105,6 +114,7 @@ PATHS: tuple[Path, ...] = (
     *replication.PATHS,
     *drill.PATHS,  # failover tests
     *recovery_drill.PATHS,
+    *verify.PATHS,
     *cluster_ca.PATHS,
     *snapshots.PATHS,
     *catch_up.PATHS,

@@ -249,6 +249,10 @@ DECLARED: Final = (
     MetricDeclaration("raft_storage.stats.applied_index", "gauge", "Index of the last change applied"),
     MetricDeclaration("raft_storage.stats.commit_index", "gauge", "Index of the latest entry known to be committed"),
     MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed but not yet applied"),
+    MetricDeclaration("replica.mismatches", "gauge", "Nodes whose store differed in the last check (active node)"),
+    MetricDeclaration("replica.quarantined", "gauge", "1 while this node's corrupt store waits for a repair"),
+    MetricDeclaration("replica.repairs", "counter", "Repairs of this node's store from another node or the database"),
+    MetricDeclaration("replica.unreadable_records", "gauge", "Stored records that this node has failed to decrypt"),
     MetricDeclaration(
         "replication.fsm.last_remote_wal", "gauge", "Last index that this secondary has replicated from its primary"
     ),

@@ -212,6 +212,8 @@ class WorkerHandlers:
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         for queue, reason, count in report.rejections:
             self._core.components.metrics.record_overload_rejection(queue, reason, count)
+        for key in report.unreadable_keys:
+            self._core.store.barrier.unreadable.recheck(key)
         self._record_audit_report(process, report.audit)
         await self._core.usage.accept_worker_counters(report.usage)
         return _EMPTY_RESPONSE

@@ -59,6 +59,9 @@ READ_INDEX_RESPONSE: Final = Struct(">cq")
 DISK_HUNG_GENERATION: Final = -2
 """Takes the place of -1 in `READ_INDEX_RESPONSE` if the reason is a hung disk, so that clients are told at once."""
 
+QUARANTINED_GENERATION: Final = -3
+"""Takes the place of -1 if the node is quarantined, so that the worker forwards its requests."""
+
 CONNECTION: Final = Struct(">cBH")
 """In both directions: `c`, the listener index, and the client's port and address. The socket is attached."""
 
@@ -140,6 +143,8 @@ class WorkerReport(msgspec.Struct, array_like=True):
     audit: WorkerAuditReport = WorkerAuditReport()
     rejections: list[tuple[str, str, int]] = []
     """The number of requests rejected because of overload, by queue and reason."""
+    unreadable_keys: list[bytes] = []
+    """The storage keys of the records that the worker cannot decrypt."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_cluster.errors import ProposalDiskHung, ProposalQuarantined, ProposalRejected
 from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.port import OrderedLog
@@ -21,6 +21,7 @@ from strongroom_node.workers.channel import Channel, create_socket_pair
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import (
     DISK_HUNG_GENERATION,
+    QUARANTINED_GENERATION,
     READ_INDEX_REQUEST,
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
@@ -200,6 +201,8 @@ class WorkerProcess:
         try:
             await self._replicated_log.read_index()
             store_generation = self._replicated_log.store_generation
+        except ProposalQuarantined:
+            store_generation = QUARANTINED_GENERATION
         except ProposalDiskHung:
             store_generation = DISK_HUNG_GENERATION
         except ProposalRejected:

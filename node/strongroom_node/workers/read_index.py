@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
-from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
-from strongroom_node.workers.messages import DISK_HUNG_GENERATION
+from strongroom_cluster.errors import ProposalDiskHung, ProposalQuarantined, ProposalRejected
+from strongroom_node.workers.messages import DISK_HUNG_GENERATION, QUARANTINED_GENERATION
 
 
 class WorkerReadIndex:
@@ -43,6 +43,8 @@ class WorkerReadIndex:
                 continue
             if store_generation == DISK_HUNG_GENERATION:
                 future.set_exception(ProposalDiskHung("this node's disk is not responding, so it cannot serve reads"))
+            elif store_generation == QUARANTINED_GENERATION:
+                future.set_exception(ProposalQuarantined())
             elif store_generation < 0:
                 future.set_exception(ProposalRejected("the core process cannot get a read index"))
             else:

@@ -206,6 +206,7 @@ class WorkerService:
         report = self._metrics.take_report(in_flight)
         report.cache_bytes = 0 if self._cache_sweeper is None else self._cache_sweeper.size_bytes
         report.usage = [] if self._pipeline is None else self._pipeline.components.usage.process_counters.export()
+        report.unreadable_keys = [] if self._store is None else self._store.barrier.unreadable.list_keys()
         report.load = self._load_meter.measure()
         report.connection_count = self._load_meter.connection_count
         if self._pipeline is not None and self._audit_writer is not None:

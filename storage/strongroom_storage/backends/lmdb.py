@@ -369,6 +369,12 @@ class LMDBReadView:
 
         With `verify`, raises DigestMismatch after the last record, so that no copy of a corrupt store is completed.
         """
+        try:
+            yield from self._read_items(verify=verify)
+        except lmdb.Error as error:
+            raise StoreCorrupt(f"the store cannot be read ({error})") from error
+
+    def _read_items(self, *, verify: bool) -> Iterator[tuple[bytes, bytes]]:
         digest = 0
         with self._read_lock:
             cursor = self._require_transaction().cursor()
@@ -388,6 +394,19 @@ class LMDBReadView:
             yield from items
         if verify:
             self._verify_digest(digest)
+
+    @property
+    def is_closed(self) -> bool:
+        """Return whether the view has been closed, by its owner or by a replacement of the store."""
+        return self._transaction is None
+
+    def get(self, key: bytes) -> bytes | None:
+        """Return the record stored under a key, or None. Call on the store's thread. Raises StoreCorrupt."""
+        try:
+            record: bytes | None = self._require_transaction().get(key)
+        except lmdb.Error as error:
+            raise StoreCorrupt(f"the store cannot be read ({error})") from error
+        return record
 
     def _require_transaction(self) -> Any:
         if self._transaction is None:

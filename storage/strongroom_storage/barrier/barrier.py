@@ -9,6 +9,7 @@ from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keys import STALE_ROOT_KEY_MESSAGE, BarrierKeys
 from strongroom_storage.barrier.plain import build_plain_operations
 from strongroom_storage.barrier.stored_keyring import StoredKeyring
+from strongroom_storage.barrier.unreadable import UnreadableRecords
 from strongroom_storage.barrier.write_fence import WriteFence
 from strongroom_storage.crypto import frame
 from strongroom_storage.entry import (
@@ -19,6 +20,7 @@ from strongroom_storage.entry import (
     GENERATION_PREFIX,
     INDEX,
     encode_plain_key,
+    is_bootstrap_key,
 )
 from strongroom_storage.errors import (
     BarrierInitialized,
@@ -65,6 +67,7 @@ class Barrier:
         self._tenant_write_hooks: list[Callable[[Transaction], None]] = []
         self.keys = BarrierKeys(backend, partial(self.generation, _KEYRING_GENERATION_NAME))
         self.fence = WriteFence()
+        self.unreadable = UnreadableRecords(backend, self.open)
         self.keyring = StoredKeyring(backend, log, self.keys, clock, is_format_readable, self.fence)
         self._log = log
         self._generations: dict[str, tuple[int, int]] = {}
@@ -188,6 +191,8 @@ class Barrier:
             return cached[1]
         record = self.backend.get(GENERATION_PREFIX + name.encode())
         generation = 0 if record is None else int(INDEX.unpack(record)[0])
+        # A repair changes records without a log entry, and so without a change of the stored counter.
+        generation += self.keys.store_replacement_count << 8 * INDEX.size
         self._generations[name] = (epoch, generation)
         return generation
 
@@ -202,9 +207,14 @@ class Barrier:
     def open(self, key: bytes, record: bytes) -> bytes:
         """Decrypt a record. Raises BarrierSealed, FrameInvalid or KeyTermUnknown."""
         aead = self.keys.ciphers_by_prefix.get(record[FLAGS_OFFSET:_FRAME_OFFSET])
-        if aead is None:
-            raise self._build_missing_key_error(record)
-        return frame.open_frame(aead, key, record, BODY_OFFSET)
+        try:
+            if aead is None:
+                raise self._build_missing_key_error(record)
+            return frame.open_frame(aead, key, record, BODY_OFFSET)
+        except FrameInvalid:
+            if not (self.keys.is_root_key_stale or is_bootstrap_key(key)):
+                self.unreadable.report(key, record)
+            raise
 
     def _build_missing_key_error(self, record: bytes) -> BarrierSealed | FrameInvalid | KeyTermUnknown | NotActive:
         """Return the error that explains why no key matches a record."""

@@ -165,13 +165,25 @@ async def test_active_node_never_removes_or_demotes_itself(active, operation, vo
     assert (active.log.history, active.node_records.all()) == ([], {})
 
 
+async def run_autopilot(active, verified):
+    checks = SimpleNamespace(may_promote=verified.__contains__, forget_node=bool)
+    autopilot = Autopilot(
+        active.barrier, active.log, active.membership, active.node_records, active.now, active.now, checks=checks
+    )
+    for _ in range(5):
+        await autopilot._reconcile_members()
+        active.time += 60
+
+
+async def test_autopilot_does_not_promote_a_learner_before_its_store_has_matched(active):
+    await run_autopilot(active, verified=set())
+    assert "x" not in active.log.members.voters
+
+
 async def test_autopilot_never_promotes_a_non_voter_or_a_demoted_node_even_if_it_reports_non_voter_false(active):
     await active.join(JoinCandidate("reader", "reader:8201", non_voter=True))
     await active.membership.demote("c")
     for node_id in ("reader", "c"):
         await active.node_records.store_record(node_id, NodeRecord(version="2", non_voter=False))
-    autopilot = Autopilot(active.barrier, active.log, active.membership, active.node_records, active.now, active.now)
-    for _ in range(5):
-        await autopilot._reconcile_members()
-        active.time += 60
+    await run_autopilot(active, verified={"reader", "c", "x"})
     assert set(active.log.members.voters) == {"a", "b", "x"}

@@ -85,7 +85,8 @@ class SnapshotCatchup:
 
     def send(self, peer: str, progress: FollowerProgress, round_number: int) -> None:
         """Send the chunks that the window allows, starting a snapshot if none is in flight."""
-        if progress.is_disk_full:
+        if progress.is_disk_full or self._must_withhold_state(peer):
+            progress.close_snapshot()
             self._probe_disk_status(peer, round_number)
             return
         outgoing = progress.snapshot
@@ -98,8 +99,13 @@ class SnapshotCatchup:
             outgoing.rewind_if_lost(round_number, progress.round, now())
         self._send_chunks(peer, outgoing, round_number)
 
+    def _must_withhold_state(self, peer: str) -> bool:
+        """Return whether a copy could spread corruption. A suspicion does not hold up a voter that the check needs."""
+        quarantine = self._context.quarantine
+        return quarantine.is_active or (quarantine.is_suspect() and peer not in self._configuration.members.voters)
+
     def _probe_disk_status(self, peer: str, round_number: int) -> None:
-        """Send an empty chunk as a heartbeat to a follower with a full disk. The response reports its disk status."""
+        """Send an empty chunk as a heartbeat in place of the state. The response reports the follower's disk status."""
         index = self._machine.applied_index
         term = self._context.journal.term_at(index) or 0
         self._context.network.send(peer, wire.SnapshotChunk(self._raft.term, index, term, 0, b"", False, round_number))

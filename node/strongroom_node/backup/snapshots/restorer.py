@@ -19,6 +19,7 @@ from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
+from strongroom_cluster.replicas.results import RESULT_KEY
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import (
     FREE_BYTES_MIN,
@@ -429,6 +430,7 @@ class SnapshotRestorer:
         local_prefixes: tuple[bytes, ...] = ((_PREFIX + _NODES).encode(), SITE_STATE_KEY, SITE_PREFIX)
         # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
         local_prefixes += (SERIES_KEY.encode(),)
+        local_prefixes += (RESULT_KEY.encode(),)  # describes other stores
         # Without its progress, the log archive starts a new timeline.
         local_prefixes += (PROGRESS_PREFIX.encode(),)
         # The missing markers tell webhooks and secret sync that history was discarded.

@@ -47,11 +47,13 @@ class SnapshotStreamer:
 
     def open_stream(self) -> "ArchiveStream":
         """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
-        self.require_capacity()
+        self.require_available()
         return ArchiveStream(self)
 
-    def require_capacity(self) -> None:
-        """Raise Unavailable if too many snapshots are in progress."""
+    def require_available(self) -> None:
+        """Raise Unavailable if the store is known to be corrupt, or too many snapshots are in progress."""
+        if blocker := self._store.barrier.unreadable.find_copy_blocker():
+            raise Unavailable(blocker)
         if len(self._open_streams) >= CONCURRENT_SNAPSHOTS_MAX:
             raise Unavailable(f"{CONCURRENT_SNAPSHOTS_MAX} snapshots are already being saved; try again later")
 
@@ -67,7 +69,7 @@ class SnapshotStreamer:
 
     def start_archive(self, stream: "ArchiveStream") -> "ArchiveInProgress":
         """Pin the current state and start an archive of it. Raises Unavailable or BarrierSealed."""
-        self.require_capacity()
+        self.require_available()
         barrier, metadata, now = self._store.barrier, self._get_metadata(), self._now()
         authenticator, key_term = ChecksumAuthenticator(barrier.keys.root_key()), barrier.keyring.status().term
         archive_origin = ArchiveOrigin(

@@ -48,7 +48,8 @@ def _list_members(context: Context) -> int:
     nodes = body.get("nodes")
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
     if context.streams.stdout.isatty():
-        context.streams.print_table(TERMINAL_COLUMNS, [_format_terminal_row(node) for node in members])
+        rows = [_format_terminal_row(node) for node in members]
+        _print_with_verification(context, list(TERMINAL_COLUMNS), rows, members)
         return OK
     has_zones = any(node.get("redundancy_zone") for node in members)
     columns = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
@@ -58,8 +59,24 @@ def _list_members(context: Context) -> int:
     if any("disk_status" in node for node in members):  # Vault and earlier releases report neither disk nor lag
         columns |= {"Disk": "", "Lag": ""}
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
-    context.streams.print_table(list(columns), rows)
+    _print_with_verification(context, list(columns), rows, members)
     return OK
+
+
+def _print_with_verification(
+    context: Context, header: list[str], rows: list[list[str]], members: list[dict[str, Any]]
+) -> None:
+    """Print the table, with the result of the last comparison of replicas if there has been one."""
+    if any(node.get("replica_state") for node in members):
+        is_terminal = context.streams.stdout.isatty()
+        header.append("Verified" if is_terminal else "Last Verified")
+        for row, node in zip(rows, members, strict=True):
+            verified_at = node.get("last_verified") or ""
+            if node.get("replica_state") in {"corrupt", "disputed", "unreadable"}:
+                row.append(node["replica_state"])
+            else:
+                row.append(_format_age(verified_at) if is_terminal and verified_at else verified_at)
+    context.streams.print_table(header, rows)
 
 
 def _format_terminal_row(node: dict[str, Any]) -> list[str]:

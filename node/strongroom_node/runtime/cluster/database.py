@@ -202,6 +202,7 @@ class DatabaseBackend(ClusterComponents):
             "cluster": self._run_member_maintenance,
             "root key distribution": self.root_key_distributor.run,
             "readiness": self._readiness.run,
+            "replica": self.replica_checks.run_member,
             "disk probe": self._disk_probe.run,
             "disk handover": self._disk_handover.run,
             "log retention": self.log_archives.retain_log,
@@ -212,6 +213,7 @@ class DatabaseBackend(ClusterComponents):
         return {
             _PRUNE_NODE_RECORDS_LOOP: self._prune_node_records,
             "snapshots": self.auto_snapshots.run,
+            "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
             "format": self._upgrade_format_when_supported,
         }
@@ -331,7 +333,9 @@ class DatabaseBackend(ClusterComponents):
     @property
     def are_reads_failing(self) -> bool:
         """Return whether this node is unable to confirm that its state is current."""
-        return self._readiness.is_failing or self.store.disk_watch.should_leave_service
+        return (
+            self._readiness.is_failing or self.store.disk_watch.should_leave_service or self.store.quarantine.is_active
+        )
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
@@ -353,8 +357,15 @@ class DatabaseBackend(ClusterComponents):
             echo_age_seconds = None if node_id == self.node_id else self.node_records.measure_echo_age(node_id)
             last_echo_time = None if echo_age_seconds is None else self._core.now() - echo_age_seconds
             node = format_node(record, last_echo_time, is_active=node_id == self.log.leader)
+            node |= self.replica_checks.describe_node(node_id)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return descriptions
+
+    def _list_replicas(self) -> Mapping[str, str]:
+        leader = self.log.leader
+        if leader is None or leader == self.node_id:
+            return self.list_standbys().addresses
+        return {leader: self.log.leader_address}  # all that a standby needs, and independent of its store
 
     def _read_status(self) -> NodeStatus:
         """Return this node's status. The disk fields describe the local store's disk; no space is reserved on it."""

@@ -55,7 +55,9 @@ class RaftBackend(RaftCluster):
     @property
     def are_reads_failing(self) -> bool:
         """Return whether this node is unable to confirm that its state is current."""
-        return self._readiness.is_failing or self.store.disk_watch.should_leave_service
+        return (
+            self._readiness.is_failing or self.store.disk_watch.should_leave_service or self.store.quarantine.is_active
+        )
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
@@ -90,6 +92,7 @@ class RaftBackend(RaftCluster):
         return {
             "cluster": self.run_maintenance,
             "readiness": self._readiness.run,
+            "replica": self.replica_checks.run_member,
             "disk probe": self._disk_probe.run,
             "log retention": self.log_archives.retain_log,
         }
@@ -99,6 +102,7 @@ class RaftBackend(RaftCluster):
         return {
             "autopilot": self.autopilot.run,
             "snapshots": self.auto_snapshots.run,
+            "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
         }
 

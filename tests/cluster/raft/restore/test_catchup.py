@@ -14,6 +14,7 @@ from strongroom_cluster.raft.events import RaftEventLogger
 from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES, FollowerProgress
 from strongroom_cluster.raft.restore.catchup import DISK_FULL_RETRY_SECONDS, PROGRESS_INTERVAL_SECONDS, SnapshotCatchup
 from strongroom_cluster.raft.stats import RaftStats
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_storage.errors import StoreFull
 
 PART = b"x" * 100
@@ -92,6 +93,7 @@ class Node:
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.space = DiskSpace()
+        self.quarantine = Quarantine()
         self.events = RaftEventLogger("n1", now)
         self.stats = RaftStats()
         self.sent: list[wire.Message] = []

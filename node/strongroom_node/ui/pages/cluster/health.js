@@ -12,7 +12,10 @@ function assessNode(node, server, now) {
 		? server.node_status !== "alive" || parseFloat(server.last_contact) > SILENCE_MS_MAX
 		: !node.disk_status && !(now - new Date(node.last_echo ?? 0).getTime() < ECHO_AGE_MS_MAX);
 	if (isSilent && !node.active_node) return ["danger", "Unreachable"];
+	if (node.replica_state === "corrupt") return ["danger", "Store corrupt"];
 	if (node.disk_status === "full") return ["danger", "Disk full"];
+	if (node.replica_state === "disputed") return ["warning", "Stores differ"];
+	if (node.replica_state === "unreadable") return ["warning", "Record corrupt"];
 	if (node.lag_seconds > LAG_SECONDS_MAX || server?.healthy === false) return ["warning", "Lagging"];
 	return node.disk_status === "low" ? ["warning", "Disk low"] : ["ok", "Healthy"];
 }

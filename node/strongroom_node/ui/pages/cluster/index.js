@@ -44,6 +44,7 @@ function Nodes({ nodes, isStale }, can) {
 			{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 			{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 			{ title: "Free disk", class: "cluster-disk", cell: formatDisk },
+			{ title: "Store verified", cell: (node) => (node.last_verified ? Time(node.last_verified) : "–") },
 			{ title: "Version", cell: Version },
 			{ title: "Actions", class: "end", cell: (node) => NodeAction(can, node) },
 		],
@@ -123,6 +124,13 @@ export default async function openCluster(page) {
 			cli: ["operator", "raft", "autopilot", "state"],
 		},
 		{ label: "List the changes of leader", method: "GET", path: "sys/ha-status", query: { leader_changes: true } },
+		{
+			label: "Compare the stores",
+			method: "POST",
+			path: "sys/storage/raft/verify",
+			sudo: true,
+			cli: ["operator", "raft", "verify"],
+		},
 		{ label: "Step down", method: "POST", path: STEP_DOWN, sudo: true, cli: ["operator", "step-down"] },
 		{ label: "Seal a node", method: "POST", path: SEAL, sudo: true, cli: ["operator", "seal"] },
 	];

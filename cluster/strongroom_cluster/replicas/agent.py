@@ -1,0 +1,197 @@
+"""Every node's part in a check: hash the state at the check record, and act on the outcome."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from functools import partial
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.replicas.decision import ReplicaState
+from strongroom_cluster.replicas.messages import (
+    CheckFailed,
+    CheckOutcome,
+    DigestQuery,
+    ReplicaReport,
+    SendMessage,
+)
+from strongroom_cluster.replicas.repair import ChangeBuffer, ReplicaRepairer, load_from_peer
+from strongroom_cluster.replicas.replica import CopySource, Replica
+from strongroom_cluster.replicas.scan import ReplicaScan
+from strongroom_cluster.snapshots.stream import stream_snapshot
+from strongroom_storage.errors import StorageError
+
+_log = structlog.get_logger("strongroom.replicas")
+
+APPLY_TIMEOUT_SECONDS: Final = 3.0
+"""How long a query waits for this node to apply the check record."""
+
+POLL_SECONDS: Final = 0.5
+"""How long a query waits for a scan or repair before it reports the progress."""
+
+PIN_TTL_SECONDS: Final = 20.0
+"""How long a state stays pinned without a message. The store's file grows meanwhile, because no page is reused."""
+
+
+class _PinnedState:
+    """This node's state at one check record."""
+
+    def __init__(self, replica: Replica) -> None:
+        self.index = replica.machine.applied_index
+        self.term = replica.machine.applied_term
+        self.view = replica.backend.open_read_view()
+        self.record_total = replica.backend.count_records()
+        self.unreadable_keys = replica.barrier.unreadable.list_keys()
+        self.changes = ChangeBuffer(replica.machine) if replica.quarantine.is_active else None
+        self.scan = ReplicaScan(self.view)
+        self.digest: bytes | None = None
+        self.task: asyncio.Task[None] | None = None
+        self.repair_error = ""
+        self._expiry: asyncio.TimerHandle | None = None
+        self.renew()
+
+    def renew(self) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self._expiry = asyncio.get_running_loop().call_later(PIN_TTL_SECONDS, self.close)
+
+    def close(self) -> None:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        self.view.close()
+        if self.changes is not None:
+            self.changes.close()
+
+
+class ReplicaAgent:
+    """Responds to the active node's messages between `start` and `stop`."""
+
+    def __init__(self, replica: Replica, send: SendMessage) -> None:
+        self.repairer = ReplicaRepairer(replica)
+        self.checked_index = 0
+        """The index of the last check that compared this node with enough others."""
+        self._replica = replica
+        self._send = send
+        self._pin: _PinnedState | None = None
+        self._reload_changes: ChangeBuffer | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._shared_keys: set[bytes] = set()  # unreadable on the other nodes too
+        replica.on_replaced.append(self._abort_all)
+        replica.quarantine.is_suspect = lambda: not self._shared_keys.issuperset(replica.barrier.unreadable.list_keys())
+
+    def start(self) -> None:
+        """Start pinning the state at each check record."""
+        self._replica.machine.on_check = self._pin_state
+
+    async def stop(self) -> None:
+        """Abort any scan or repair."""
+        self._replica.machine.on_check = None
+        self._abort_all()
+        self._pin = None
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def release_state(self) -> None:
+        """Release the pinned state. A repair that depends on it fails."""
+        if self._pin is not None:
+            self._pin.close()
+
+    def _abort_all(self) -> None:
+        self.release_state()
+        if self._reload_changes is not None:
+            self._reload_changes.close()
+
+    def _pin_state(self) -> None:
+        self._abort_all()
+        self._pin = _PinnedState(self._replica)
+
+    def _require_pin(self, index: int) -> _PinnedState:
+        if self._pin is None or self._pin.index != index:
+            raise CheckFailed(f"this node does not have the state at index {index}")
+        self._pin.renew()
+        return self._pin
+
+    def open_stream(self, index: int) -> Iterator[bytes]:
+        """Return the snapshot stream of the state at a check record. Raises CheckFailed."""
+        pin = self._require_pin(index)
+        return stream_snapshot(pin.view.items(), pin.index, pin.term)
+
+    async def handle_query(self, query: DigestQuery) -> ReplicaReport:
+        """Start the scan if necessary, and report its progress or that of the repair. Raises CheckFailed."""
+        await self._replica.log.wait_until_applied(query.index, APPLY_TIMEOUT_SECONDS)
+        pin = self._require_pin(query.index)
+        if pin.task is None:
+            pin.task = self._track(asyncio.create_task(self._scan(pin), name="replica scan"))
+        await asyncio.wait([pin.task], timeout=POLL_SECONDS)
+        if pin.task.done() and pin.digest is None:
+            raise CheckFailed("the scan was interrupted")
+        return ReplicaReport(
+            digest=pin.digest,
+            record_count=pin.scan.record_count,
+            record_total=pin.record_total,
+            unreadable_count=len(pin.unreadable_keys),
+            is_repairable=pin.changes is not None,
+            is_repairing=pin.digest is not None and not pin.task.done(),
+            repair_error=pin.repair_error,
+        )
+
+    async def _scan(self, pin: _PinnedState) -> None:
+        with suppress(CheckFailed):
+            pin.digest = await pin.scan.compute_digest()
+
+    def handle_outcome(self, leader: str, outcome: CheckOutcome) -> None:
+        """Enter or leave the quarantine, and start a repair if it is this node's turn. Raises CheckFailed."""
+        replica = self._replica
+        pin = self._require_pin(outcome.index)
+        if pin.digest is None or pin.view.is_closed:
+            raise CheckFailed("the store was replaced during the check")
+        if outcome.state is not ReplicaState.UNVERIFIED:
+            self.checked_index = pin.index
+        if outcome.state is ReplicaState.MATCH:
+            self._shared_keys = set(pin.unreadable_keys)
+            if pin.changes is not None:  # a quarantine that started after the check record is not refuted
+                replica.quarantine.release()
+        elif outcome.state is ReplicaState.CORRUPT and outcome.has_matching_node:
+            replica.quarantine.enter(f"the store differs from the majority's at index {pin.index}")
+        if outcome.may_repair:
+            pin.view.close()
+            pin.task = self._track(asyncio.create_task(self._repair(pin, leader, outcome), name="replica repair"))
+        elif leader != replica.node_id:  # the active node's state is the source of a repair
+            pin.close()
+
+    async def _repair(self, pin: _PinnedState, leader: str, outcome: CheckOutcome) -> None:
+        pin.repair_error = "the repair was interrupted"
+        if not outcome.has_matching_node:
+            pin.repair_error = await self.reload_from_database()
+        elif pin.changes is not None:
+            # The database's snapshot was written by a node, and may be corrupt too.
+            for source in (self._replica.load_from_database, partial(load_from_peer, self._send, leader)):
+                if source is not None and pin.repair_error:
+                    pin.repair_error = await self._try_source(source, pin.changes, outcome.agreed_digest)
+        pin.close()
+
+    async def reload_from_database(self) -> str:
+        """Repair the store without another node. Return why that failed, or ""."""
+        source = self._replica.load_from_database
+        if source is None:
+            return "no other node has a verified copy"
+        self._abort_all()
+        with closing(ChangeBuffer(self._replica.machine)) as changes:
+            self._reload_changes = changes
+            return await self._try_source(source, changes, None)
+
+    async def _try_source(self, source: CopySource, changes: ChangeBuffer, agreed_digest: bytes | None) -> str:
+        try:
+            await self.repairer.repair(source, changes, agreed_digest)
+        except (ClusterError, StorageError, OSError) as error:
+            _log.error("store repair failed", reason=str(error))
+            return str(error) or type(error).__name__
+        return ""
+
+    def _track(self, task: asyncio.Task[None]) -> asyncio.Task[None]:
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task

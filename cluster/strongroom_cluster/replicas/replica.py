@@ -1,0 +1,57 @@
+"""What checks and repairs need from a clustered storage."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.membership import Members
+from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.barrier.barrier import Barrier
+
+CopySource = Callable[[Path, int], Awaitable[None]]
+"""Writes the state at a log index as a store in an empty directory. Raises ClusterError, StorageError or OSError."""
+
+
+class ReplicaLog(Protocol):
+    """The part of the ordered log that checks use."""
+
+    @property
+    def members(self) -> Members:
+        """Return the members."""
+        ...
+
+    @property
+    def leader(self) -> str | None:
+        """Return the leader's ID, as known to this node."""
+        ...
+
+    async def wait_until_applied(self, index: int, timeout_seconds: float) -> bool:
+        """Wait for this node to apply `index`, and return whether it has."""
+        ...
+
+    async def transfer_leadership(self) -> bool:
+        """Complete the writes in flight and step down, if this node leads."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replica:
+    """One node's copy of the state."""
+
+    node_id: str
+    directory: Path
+    backend: LMDBBackend
+    machine: StateMachine
+    barrier: Barrier
+    log: ReplicaLog
+    quarantine: Quarantine
+    on_replaced: list[Callable[[], None]]
+    """The listeners that are called after any replacement of the store."""
+    on_repaired: Callable[[], None]
+    """Announces that a repair has replaced the store's file."""
+    load_from_database: CopySource | None = None
+    check_alone: Callable[[], Awaitable[str]] | None = None
+    """Checks a node without peers against its own files. Returns the problem that remains, or ""."""

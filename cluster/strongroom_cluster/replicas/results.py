@@ -1,0 +1,49 @@
+"""The stored result of the last check, which survives a failover."""
+
+from typing import Final
+
+from msgspec import Struct, msgpack
+
+from strongroom_cluster.replicas.decision import ReplicaState
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import FrameInvalid
+
+RESULT_KEY: Final = "core/raft/verify/result"
+
+
+class ReplicaResult(Struct, frozen=True, kw_only=True):
+    """One node's result. Times are Unix seconds, or 0 for never."""
+
+    state: ReplicaState = ReplicaState.UNREACHABLE
+    record_count: int = 0
+    unreadable_count: int = 0
+    verified_at: float = 0.0
+    repaired_at: float = 0.0
+    error: str = ""
+
+
+class ClusterCheckResult(Struct, frozen=True, kw_only=True):
+    """The results of all nodes, by ID. `index` is 0 before the first check."""
+
+    index: int = 0
+    time: float = 0.0
+    nodes: dict[str, ReplicaResult] = {}
+
+
+def read_result(barrier: Barrier) -> ClusterCheckResult:
+    """Return the last result. A corrupt one counts as none, so that it does not prevent the next check."""
+    try:
+        return barrier.root_view.get_cached(RESULT_KEY, _decode_result) or ClusterCheckResult()
+    except FrameInvalid:
+        return ClusterCheckResult()
+
+
+async def store_result(barrier: Barrier, result: ClusterCheckResult) -> None:
+    """Store a result. Call on the active node."""
+    with barrier.view(RESULT_KEY.removesuffix("result")).transaction() as tx:
+        tx.put("result", msgpack.encode(result))
+    await tx.commit()
+
+
+def _decode_result(packed: bytes) -> ClusterCheckResult:
+    return msgpack.decode(packed, type=ClusterCheckResult)

@@ -1,0 +1,58 @@
+"""Quarantined nodes in the simulator: they keep the quorum, but neither become active nor send their state."""
+
+import pytest
+from sim.fault_free import build_fault_free_world, leader, wait_for_leader
+
+from strongroom_cluster.raft import messages as wire
+
+
+def start_cluster(seed=1):
+    world = build_fault_free_world(seed=seed)
+    active = world.nodes[wait_for_leader(world).name]
+    world.run_for(1)
+    return world, active, *(node for node in world.nodes.values() if node is not active)
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_quarantined_node_votes_but_leaves_the_election_to_another(seed):
+    world, active, corrupt, good = start_cluster(seed)
+    corrupt.core.quarantine.enter("test")
+    active.send = lambda _peer, _message: None
+    assert wait_for_leader(world, [corrupt.name, good.name]) is good.core
+
+
+def test_quarantined_node_with_the_longest_log_passes_it_on_without_becoming_active():
+    world, active, corrupt, good = start_cluster()
+    corrupt.core.quarantine.enter("test")
+    send = active.send
+    active.send = lambda peer, message: peer == good.name or send(peer, message)
+    while corrupt.core.journal.last_index == good.core.journal.last_index:
+        world.write()
+        world.run_for(0.02)
+    active.send = lambda _peer, _message: None
+    assert world.run_for(10, lambda: leader(world, [corrupt.name]) is not None)
+    assert not corrupt.core.may_propose
+    corrupt.core.start_leadership_transfer(good.name)
+    assert wait_for_leader(world, [good.name]).may_propose
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_leader_does_not_hand_over_to_a_quarantined_node(position):
+    world, active, *followers = start_cluster()
+    followers.pop(position).core.quarantine.enter("test")
+    world.run_for(1)
+    assert active.core.start_leadership_transfer() == followers[0].name
+
+
+@pytest.mark.parametrize(
+    ("is_quarantined", "is_voter", "is_sent"), [(True, True, False), (False, False, False), (False, True, True)]
+)
+def test_suspect_state_is_sent_only_to_voters_and_a_quarantined_one_to_nobody(is_quarantined, is_voter, is_sent):
+    _, active, follower, _ = start_cluster()
+    active.core.quarantine.is_active = is_quarantined
+    active.core.quarantine.is_suspect = lambda: True
+    messages: list[wire.SnapshotChunk] = []
+    active.send = lambda _peer, message: messages.append(message)
+    progress = active.core.configuration.progress[follower.name]
+    active.core.catchup.send(follower.name if is_voter else "learner", progress, 1)
+    assert bool(messages[0].data) is is_sent

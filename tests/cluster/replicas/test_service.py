@@ -1,0 +1,310 @@
+"""Checks and repairs of real stores in one process. The first node's log is applied to all of them."""
+
+import asyncio
+from contextlib import closing
+from functools import partial
+
+import pytest
+from msgspec import msgpack
+
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.journal import MemoryJournal
+from strongroom_cluster.local import LocalLog
+from strongroom_cluster.membership import Members
+from strongroom_cluster.replicas import repair, service
+from strongroom_cluster.replicas.decision import UNREADABLE, ReplicaState, break_tie, find_majority_digest
+from strongroom_cluster.replicas.messages import CheckFailed, CheckOutcome, ChunkQuery
+from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_cluster.replicas.replica import Replica
+from strongroom_cluster.replicas.results import read_result
+from strongroom_cluster.replicas.service import ReplicaChecks
+from strongroom_cluster.snapshots.stream import stream_snapshot
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import FrameInvalid
+
+ROOT_KEY = bytes(32)
+KEY = b"logical/secret"
+
+
+def flip(data):
+    return data[:-1] + bytes([data[-1] ^ 1])
+
+
+FAULTS = {
+    "flipped value": lambda record: [(KEY, flip(record))],
+    "flipped key": lambda record: [(KEY, None), (flip(KEY), record)],
+    "missing record": lambda _record: [(KEY, None)],
+    "extra record": lambda record: [(b"logical/revoked", record)],
+}
+
+
+class Replicas:
+    """Nodes a, b, ..., and the log that they share."""
+
+    def __init__(self, folder, names):
+        self.leader = "a"
+        self.members = Members(dict.fromkeys(names, ""), format=6)
+        self.down = set()
+        self.before_chunk = None
+        self.time = 1000.0
+        machines = {}
+        for name in names:
+            (folder / name).mkdir()
+            machines[name] = StateMachine(LMDBBackend(folder / name / "store", has_digest=True))
+        first, *others = machines.values()
+        first.on_entry = lambda index, term, command: command and [each.apply(index, term, command) for each in others]
+        self.log = LocalLog(MemoryJournal(), first, pytest.fail, is_volatile=True)
+        self.commits = GroupCommit(self.log)
+        self.nodes = {name: self._create_node(folder / name, machine) for name, machine in machines.items()}
+
+    def _create_node(self, directory, machine):
+        barrier = Barrier(machine.backend, self.commits)
+        listeners = [machine.reload, barrier.on_store_replaced]
+        replica = Replica(
+            node_id=directory.name,
+            directory=directory,
+            backend=machine.backend,
+            machine=machine,
+            barrier=barrier,
+            log=self,
+            quarantine=Quarantine(directory),
+            on_replaced=listeners,
+            on_repaired=lambda: [listener() for listener in listeners],
+        )
+        return ReplicaChecks(replica, partial(self._forward, directory.name), lambda: self.nodes, lambda: self.time)
+
+    def __getitem__(self, name):
+        return self.nodes[name].replica
+
+    async def __aenter__(self):
+        await self.log.start()
+        await self["a"].barrier.keyring.initialize(ROOT_KEY)
+        for node in self.nodes.values():
+            node.replica.barrier.unseal(ROOT_KEY)
+            node.agent.start()
+        await self.write("secret")
+        return self
+
+    async def __aexit__(self, *_):
+        await self.log.close()
+        for node in self.nodes.values():
+            await node.agent.stop()
+            node.replica.backend.close()
+
+    async def wait_until_applied(self, _index, _timeout_seconds):
+        return True
+
+    async def _forward(self, sender, receiver, payload):
+        if receiver in self.down:
+            raise CheckFailed("unreachable")
+        if self.before_chunk and msgpack.decode(payload)["type"] == "chunk":
+            await self.before_chunk()
+        return await self.nodes[receiver].handle_message(sender, payload)
+
+    async def write(self, name="later"):
+        with self[self.leader].barrier.view("logical/").transaction() as tx:
+            tx.put(name, b"good")
+        await tx.commit()
+
+    def corrupt(self, names, fault="flipped value"):
+        for name in names:
+            self[name].backend.apply(FAULTS[fault](self[name].backend.get(KEY)))
+
+    async def check(self, times=1):
+        for _ in range(times):
+            await self.nodes[self.leader]._run_check()
+        return [node.state for node in self.results.values()]
+
+    @property
+    def results(self):
+        return read_result(self[self.leader].barrier).nodes
+
+    @property
+    def quarantined(self):
+        return "".join(name for name in self.nodes if self[name].quarantine.is_active)
+
+    @property
+    def repaired(self):
+        return "".join(name * node.agent.repairer.repair_count for name, node in self.nodes.items())
+
+    def dump(self, name):
+        with closing(self[name].backend.open_read_view()) as view:
+            return dict(view.items())
+
+
+@pytest.fixture
+async def replicas(tmp_path):
+    async with Replicas(tmp_path, "abc") as group:
+        yield group
+
+
+@pytest.mark.parametrize("name", ["a", "c"])
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_only_the_corrupt_node_is_repaired_and_keeps_concurrent_writes(replicas, name, fault):
+    replicas.corrupt(name, fault)
+    generation = replicas[name].barrier.generation("policy")
+    await replicas.check()
+    assert (replicas.quarantined, replicas.repaired) == (name, "")
+    assert Quarantine(replicas[name].directory).is_active
+    replicas.leader = "b"
+    replicas.before_chunk = replicas.write
+    assert await replicas.check(2) == ["match"] * 3
+    assert (replicas.quarantined, replicas.repaired) == ("", name)
+    assert not Quarantine(replicas[name].directory).is_active
+    assert replicas.dump(name) == replicas.dump("b")
+    assert replicas[name].barrier.read(b"logical/later") == replicas[name].barrier.read(KEY) == b"good"
+    assert replicas[name].barrier.generation("policy") != generation
+    assert replicas.results[name].repaired_at
+    assert list(replicas[name].directory.glob("corrupt/*"))
+
+
+async def test_nothing_changes_without_a_majority(replicas):
+    replicas.down = {"b"}
+    replicas.corrupt("c")
+    assert await replicas.check(2) == ["disputed", "unreachable", "disputed"]
+    assert replicas.quarantined == replicas.repaired == ""
+    replicas.down = {"b", "c"}
+    assert await replicas.check() == ["unverified", "unreachable", "unreachable"]
+
+
+async def test_nodes_are_repaired_one_at_a_time(tmp_path):
+    async with Replicas(tmp_path, "abcde") as replicas:
+        replicas.corrupt("de")
+        await replicas.check(2)
+        assert (replicas.repaired, replicas.quarantined) == ("d", "e")
+        assert await replicas.check(2) == ["match"] * 5
+
+
+@pytest.mark.parametrize("fault", ["flipped value", "flipped key"])
+async def test_corrupt_majority_does_not_overwrite_the_only_good_record(replicas, fault):
+    replicas.corrupt("ab", fault)
+    await replicas.check(2)
+    assert "may have the only good one" in replicas.results["c"].error
+    assert replicas["c"].barrier.read(KEY) == b"good"
+
+
+@pytest.mark.parametrize("reason", ["differs from the majority", "too much was written", "interrupted"])
+async def test_unusable_copy_is_not_installed(replicas, monkeypatch, reason):
+    async def restore():
+        replicas["c"].on_repaired()
+
+    def stream_without_record(items, *position):
+        return stream_snapshot((item for item in items if item[0] != KEY), *position)
+
+    if reason == "interrupted":
+        replicas.before_chunk = restore
+    elif reason == "too much was written":
+        monkeypatch.setattr(repair, "BUFFER_BYTES_MAX", 1)
+    else:
+        monkeypatch.setattr("strongroom_cluster.replicas.agent.stream_snapshot", stream_without_record)
+    replicas.corrupt("c")
+    await replicas.check(2)
+    assert reason in replicas.results["c"].error
+    assert (replicas.quarantined, replicas.repaired) == ("c", "")
+    assert not (replicas["c"].directory / repair.COPY_DIRECTORY).exists()
+
+
+async def test_standby_can_neither_quarantine_a_node_nor_fetch_the_state(replicas):
+    async def misbehave():
+        index = replicas.nodes["a"].running_check.index
+        for message in (ChunkQuery(index), CheckOutcome(index, ReplicaState.CORRUPT, b"other")):
+            with pytest.raises(CheckFailed):
+                await replicas.nodes["a"].handle_message("b", msgpack.encode(message))
+
+    replicas.before_chunk = misbehave
+    replicas.corrupt("c")
+    await replicas.check(2)
+    assert (replicas.quarantined, replicas.repaired) == ("", "c")
+
+
+async def test_quarantined_node_that_matches_is_released_despite_other_counters(replicas):
+    replicas["c"].backend.apply([(b"\x00generation/of-another-release", bytes(8))])
+    replicas["c"].quarantine.enter("found at startup")
+    assert await replicas.check() == ["match"] * 3
+    assert replicas.quarantined == replicas.repaired == ""
+
+
+async def test_record_that_is_corrupt_everywhere_takes_no_node_out(replicas):
+    replicas.corrupt("abc")
+    with pytest.raises(FrameInvalid):
+        replicas["a"].barrier.read(KEY)
+    assert replicas["a"].quarantine.is_suspect()
+    await replicas.check()
+    assert (replicas.quarantined, replicas.results["a"].unreadable_count) == ("", 1)
+    assert not replicas["a"].quarantine.is_suspect()
+    assert "logical/secret" in replicas["a"].barrier.unreadable.find_copy_blocker()
+    await replicas.write("secret")
+    assert not replicas["a"].barrier.unreadable.find_copy_blocker()
+
+
+async def test_record_that_a_corrupt_branch_page_hides_from_lookups_is_found(replicas):
+    keys = [b"logical/many/%04d" % number for number in range(100)]
+    for name in "abc":
+        replicas[name].backend.apply([(key, b"value" * 40) for key in keys])
+    file = replicas["c"].backend.file
+    content = file.read_bytes()
+    separator = next(key for key in keys if content.count(key) > content.count(key + b"value"))
+    offsets = [offset for offset in range(len(content)) if content.startswith(separator, offset)]
+    with file.open("r+b") as stream:
+        for offset in offsets:
+            if not content.startswith(separator + b"value", offset):
+                stream.seek(offset + len(separator) - 1)
+                stream.write(b"z")
+    assert await replicas.check() == ["match", "match", "corrupt"]
+
+
+async def test_learner_is_promotable_only_after_a_match(replicas):
+    replicas.members = replicas.members.with_demoted("c")
+    leader = replicas.nodes["a"]
+    assert not leader.may_promote("c")
+    replicas.corrupt("c")
+    await replicas.check()
+    assert not leader.may_promote("c")
+    await replicas.check(2)
+    assert leader.may_promote("c")
+    leader.forget_node("c")
+    assert not leader.may_promote("c")
+
+
+async def test_checks_run_daily_once_all_members_support_them(replicas, monkeypatch):
+    async def has_checked():
+        for _ in range(20):
+            await asyncio.sleep(0)
+        while leader.running_check:
+            await asyncio.sleep(0)
+        return bool(replicas.results)
+
+    monkeypatch.setattr(service, "_SCHEDULE_POLL_SECONDS", 0)
+    leader = replicas.nodes["a"]
+    members = replicas.members
+    task = asyncio.create_task(leader.run_coordinator())
+    assert not await has_checked()
+    replicas.members = Members(members.voters, format=5)
+    replicas.time += service.CHECK_INTERVAL_SECONDS
+    assert not await has_checked()
+    assert leader.may_promote("older")
+    replicas.members = members
+    assert await has_checked()
+    task.cancel()
+
+
+@pytest.mark.parametrize(
+    ("digests", "voters", "expected"),
+    [
+        ([b"x", b"x", b"y"], "abc", b"x"),
+        ([b"x", b"x"], "a", b"x"),
+        ([b"x", b"y"], "a", None),
+        ([b"x", b"y", b"y"], "ab", None),
+        ([b"x", b"x", b"y"], "abcd", None),
+        ([UNREADABLE, UNREADABLE, b"y"], "abc", None),
+    ],
+)
+def test_majority_needs_most_voters_and_two_readable_copies(digests, voters, expected):
+    assert find_majority_digest(dict(zip("abc", digests, strict=False)), set(voters)) == expected
+
+
+def test_database_does_not_outvote_all_of_several_nodes():
+    assert break_tie({"a": b"x", "b": b"y"}, b"z") is None
+    assert break_tie({"a": b"x", "b": b"y"}, b"y") == break_tie({"a": b"x"}, b"y") == b"y"

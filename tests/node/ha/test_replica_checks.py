@@ -1,0 +1,156 @@
+"""Real nodes find and repair a store that is corrupted while they run."""
+
+import subprocess
+from contextlib import contextmanager
+from uuid import uuid4
+
+import lmdb
+import pytest
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.harness.clusters.workers import workers, write_workers_only_command
+from support.servers.server import BINARY, clean_environment
+
+pytestmark = pytest.mark.integration
+
+DENY_KEY = b"sys/policy/acl/no-payroll"
+
+
+def find_directory(node):
+    return next((path for name in ("postgresql", "mysql") if (path := node.data / name).exists()), node.data)
+
+
+@contextmanager
+def open_live_store(node):
+    with (
+        lmdb.open(str(find_directory(node) / "store"), map_size=64 << 30, sync=False) as env,
+        env.begin(write=True) as tx,
+    ):
+        yield tx
+
+
+def flip(data):
+    return data[:-1] + bytes([data[-1] ^ 1])
+
+
+def corrupt_secret(cluster, node):
+    name = uuid4().hex
+    cluster.root(node, "PUT", f"cubbyhole/{name}", {"value": "good"})
+    cluster.root(node, "GET", "auth/token/lookup-self")  # the node has applied the write
+    with open_live_store(node) as tx:
+        ((key, record),) = [item for item in tx.cursor() if item[0].endswith(name.encode())]
+        tx.put(key, flip(record))
+    cluster.root(node, "PUT", "cubbyhole/other", {"value": "renews the read transaction"})
+    return f"cubbyhole/{name}"
+
+
+def run_cli(cluster, node, *arguments):
+    environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
+    return subprocess.run(
+        [BINARY, "operator", *arguments], env=environment, capture_output=True, text=True, check=False
+    )
+
+
+def count_repairs(cluster):
+    return {node.name: node.log.count("store repaired") for node in cluster}
+
+
+@contextmanager
+def expect_repair(cluster, node):
+    expected = count_repairs(cluster)
+    expected[node.name] += 1
+    yield
+    cluster.wait(lambda: count_repairs(cluster) == expected, f"only {node.name} is repaired", 40)
+    cluster.wait(lambda: cluster.health(node) in {200, 429}, "it serves again")
+    assert list(find_directory(node).glob("corrupt/*"))
+
+
+def wait_for_match(cluster):
+    def do_all_match():
+        response = cluster.leader().request("GET", "sys/storage/raft/verify", token=cluster.token)
+        status = response.body.get("data", {})
+        return status.get("all_match") and not status["in_progress"] and len(status["nodes"]) == len(cluster.nodes)
+
+    cluster.wait(do_all_match, "all stores match", 40)
+
+
+def mark_slow(*values):
+    return pytest.param(*values, marks=pytest.mark.slow)
+
+
+@pytest.fixture(scope="module", params=["raft", mark_slow("workers"), mark_slow("postgres"), mark_slow("mariadb")])
+def shared_cluster(request, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("replicas")
+    if request.param in {"postgres", "mariadb"}:
+        context = running_database_cluster(folder, request.getfixturevalue(request.param).url, table="replicas")
+    else:
+        binary = write_workers_only_command(folder) if request.param == "workers" else BINARY
+        context = running_cluster(folder, binary=binary, environment=PATIENT)
+    with context as cluster:
+        if request.param == "workers":
+            cluster.wait(lambda: all(len(workers(node)) == 2 for node in cluster), "the workers serve")
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    wait_for_match(shared_cluster)
+    return shared_cluster
+
+
+@pytest.mark.parametrize("role", ["standby", "active"])
+def test_failed_decryption_starts_a_repair(cluster, role):
+    node = cluster.leader() if role == "active" else cluster.standbys()[0]
+    with expect_repair(cluster, node):
+        path = corrupt_secret(cluster, node)
+        status = node.request("GET", path, token=cluster.token).status
+        assert status == 200 or (role, status) == ("active", 500)
+    assert [cluster.root(each, "GET", path).data for each in cluster] == [{"value": "good"}] * 3
+
+
+@pytest.mark.parametrize("role", ["standby", "active"])
+def test_verify_restores_a_lifted_deny_despite_warm_caches(cluster, role):
+    node = cluster.leader() if role == "active" else cluster.standbys()[0]
+    cluster.root(node, "PUT", "sys/policy/no-payroll", {"policy": 'path "cubbyhole/*" { capabilities = ["deny"] }'})
+    cluster.root(node, "GET", "auth/token/lookup-self")
+    with expect_repair(cluster, node):
+        with open_live_store(node) as tx:
+            tx.put(flip(DENY_KEY), tx.pop(DENY_KEY))
+        auth = cluster.root(node, "POST", "auth/token/create", {"policies": ["no-payroll"]}).body["auth"]
+
+        def read_statuses():
+            return {node.request("GET", "cubbyhole/payroll", token=auth["client_token"]).status for _ in range(4)}
+
+        assert read_statuses() == {404}
+        verification = run_cli(cluster, node, "raft", "verify")
+        assert verification.returncode == 0, verification.stderr
+        assert "All 3 stores match" in verification.stdout
+    assert read_statuses() == {403}
+    assert "Last Verified" in run_cli(cluster, node, "members").stdout
+
+
+def test_quarantined_node_forwards_and_is_unhealthy_until_a_repair_succeeds(cluster):
+    node = cluster.standbys()[0]
+    obstacle = find_directory(node) / "repair"
+    obstacle.touch()
+    path = corrupt_secret(cluster, node)
+    verification = run_cli(cluster, node, "raft", "verify")
+    assert (verification.returncode, "File exists" in verification.stderr) == (2, True)
+    health = node.request("GET", "sys/health")
+    assert (health.status, health.body["quarantined"]) == (503, True)
+    assert cluster.root(node, "GET", path).data == {"value": "good"}
+    assert path.removeprefix("cubbyhole") not in node.log  # it did not try its own record
+    assert b"replica_mismatches 1" in cluster.root(cluster.leader(), "GET", "sys/metrics?format=prometheus").raw
+    with expect_repair(cluster, node):
+        obstacle.unlink()
+
+
+@pytest.mark.parametrize("count", [1, mark_slow(2)])
+def test_database_decides_when_the_nodes_have_no_majority(tmp_path, postgres, count):
+    with running_database_cluster(tmp_path, postgres.url, count, table=f"tie_{count}") as cluster:
+        node = cluster.leader()
+        with expect_repair(cluster, node):
+            path = corrupt_secret(cluster, node)
+            node.request("GET", path, token=cluster.token)
+        assert cluster.root(node, "GET", path).data == {"value": "good"}
+        wait_for_match(cluster)
