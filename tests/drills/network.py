@@ -41,6 +41,15 @@ class Network:
         self._run_in_namespace(source, "route", "add", "blackhole", f"{target.host}/32")
         self._cuts.append((source, target.host))
 
+    def route_through(self, device: str, source: Node, targets: list[Node]) -> None:
+        """Move a device into the namespace of `source`, and send the traffic for `targets` through it."""
+        self._run("link", "set", device, "netns", self._namespaces[source.name])
+        self._run_in_namespace(source, "link", "set", device, "up")
+        for target in targets:
+            route = (f"{target.host}/32", "dev", device, "src", source.host)
+            # CUBIC is Linux's default. A host may be set to BBR, which loss hardly slows down.
+            self._run_in_namespace(source, "route", "add", *route, "congctl", "cubic")
+
     def heal(self) -> None:
         """Restore all links."""
         for source, host in self._cuts:

@@ -1,4 +1,4 @@
-"""Drills of distant and narrow links. Nodes reach each other through a relay in front of each cluster port."""
+"""Drills of distant and narrow links, through a relay in front of each cluster port, and of packet loss."""
 
 import asyncio
 import os
@@ -6,8 +6,9 @@ import time
 from contextlib import AsyncExitStack
 
 from drills.history import Outcome
+from drills.links.lossy_router import TUN_PATH, LossyRouter
 from drills.load import MOUNT, Load, running_load
-from drills.stage import REST_SECONDS, Drill
+from drills.stage import REST_SECONDS, Drill, Skipped
 from drills.stalls import SETTLE_SECONDS, count_leaderships
 from support.harness.clusters.cluster import Node
 from support.servers.relay import ShapedRelay
@@ -18,6 +19,7 @@ NARROW_BYTES_PER_SECOND = 625_000  # 5 Mbit/s
 SECRET_BYTES = 900_000
 SNAPSHOT_SECRETS = 11  # 10 MB
 TRAILING_LOGS = 40
+LOSS_RATES = (0.005, 0.01, 0.02)
 
 
 def prepare(drill: Drill) -> None:
@@ -93,6 +95,33 @@ async def narrow_writes(drill: Drill) -> None:
     _require_no_failures(load)
     if min(durations) < SECRET_BYTES / NARROW_BYTES_PER_SECOND:
         raise AssertionError("a write was faster than the link, so it bypassed the relays")
+    drill.report.add_durations("large write", durations)
+    drill.report.add_client_counts(load)
+
+
+async def lossy_writes(drill: Drill) -> None:
+    """Write large secrets beside small ones, at 30 ms and 0.5 to 2 % loss. No request fails, and no election starts."""
+    if not TUN_PATH.exists():
+        raise Skipped(f"needs {TUN_PATH}")
+    assert drill.network is not None
+    router = LossyRouter(0.03, drill.seed)
+    drill.closing.callback(router.close)
+    router.attach(drill.network, drill.cluster)
+    nodes = list(drill.cluster)
+    durations = []
+    async with running_load(drill.cluster, writers=1, readers=1) as load:
+        leaderships = count_leaderships(drill)
+        for number in drill.rounds():
+            router.loss_rate = LOSS_RATES[number * len(LOSS_RATES) // drill.times]
+            await asyncio.sleep(REST_SECONDS)
+            durations.append(await _write_large_secret(drill, nodes[number % len(nodes)], f"large{number}"))
+            drill.log(f"{number + 1}/{drill.times}: {router.loss_rate:.1%} loss, {durations[-1] * 1000:.0f} ms")
+        router.loss_rate = 0
+    _require_stable_leader(drill, leaderships)
+    _require_no_failures(load)
+    if not router.dropped_count:
+        raise AssertionError("no packet was dropped, so the nodes bypassed the router")
+    drill.report.figures |= {"packets": router.packet_count, "packets dropped": router.dropped_count}
     drill.report.add_durations("large write", durations)
     drill.report.add_client_counts(load)
 
