@@ -186,6 +186,10 @@ full-initialize: $(READY) ## Start clusters from `initialize` stanzas, with kill
 full-tenant: $(READY) ## Count the work and memory of requests without a token, and in a tenant at all limits on policies
 	@$(BIN)/pytest -m slow $(ARGS) tests/node/policy/test_full_tenant.py tests/node/test_anonymous_budget.py
 
+.PHONY: full-addresses
+full-addresses: $(READY) ## Restart whole clusters at new or swapped addresses, also beside a clone or a foreign cluster
+	@$(BIN)/pytest -m "slow or not slow" $(ARGS) tests/node/ha/join/test_member_locator.py
+
 .PHONY: full-auto-join
 full-auto-join: $(READY) ## Form clusters through a real Kubernetes API server, with and without `initialize` (needs micromamba)
 	@$(BIN)/pytest -m interop -rs $(ARGS) tests/interop/test_auto_join.py

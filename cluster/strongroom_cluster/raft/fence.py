@@ -119,6 +119,17 @@ class GenerationFence:
             self._context.network.announce_generation(status)
 
 
+def accepts_at_hint(node: GenerationStatus, peer: GenerationStatus | None) -> bool:
+    """Return whether `node` may greet a peer that it dialed at an address hint instead of the stored address.
+
+    The greeting would tell an outdated peer that it is a member, but that peer may be a lost node whose ID was reused.
+    During a recovery, only the addresses in `peers.json` count, so that a rehearsal on a copy cannot reach production.
+    """
+    if peer is None or peer.is_recovering or node.is_recovering:
+        return False
+    return peer.logged_generation >= node.logged_generation
+
+
 def _accepts(node: GenerationStatus, peer: GenerationStatus, *, is_dialer: bool) -> bool:
     """Return whether `node` accepts a connection with `peer`. Both ends evaluate this, and so agree.
 

@@ -257,6 +257,10 @@ class RaftStore:
         finally:
             stats.forward_seconds.observe(time.perf_counter() - started_at)
 
+    def set_address_hints(self, hints: Mapping[str, str]) -> None:
+        """Replace the addresses, by node ID, at which unreachable members are dialed besides their stored ones."""
+        self._transport.address_hints = dict(hints)
+
     def set_isolated(self, *, is_isolated: bool) -> None:
         """Start or stop ignoring the other nodes, to simulate a network partition in a failover drill."""
         self.peer_connections.set_isolated(is_isolated=is_isolated)

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
+from strongroom_cluster.raft.fence import accepts_at_hint
 from strongroom_cluster.raft.messages import (
     FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
@@ -120,6 +121,8 @@ class MTLSTransport:
         self._timings = timings
         self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}
+        self.address_hints: dict[str, str] = {}
+        """The addresses to which members may have moved, dialed in turn with the stored ones (ADR 0113)."""
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open_links: set[_Link] = set()
@@ -155,6 +158,7 @@ class MTLSTransport:
         """Close all connections without notifying the receiver. The transport can be started again."""
         self._receiver = None
         self._context = None
+        self.address_hints = {}
         dialers = list(self._dialers.values())
         self._dialers.clear()
         for dialer in dialers:
@@ -172,6 +176,9 @@ class MTLSTransport:
 
     def set_peers(self, addresses: dict[str, str]) -> None:
         """Stay connected to these nodes and close the connections to all others."""
+        self.address_hints = {
+            name: hint for name, hint in self.address_hints.items() if addresses.get(name) == self._addresses.get(name)
+        }
         self._addresses = dict(addresses)
         for name in set(self._dialers) - set(addresses):
             self._dialers.pop(name).cancel()
@@ -191,7 +198,9 @@ class MTLSTransport:
         self.generation_status = status
         self._rejected_until.clear()
         for link in self._open_links:
-            if link.peer_format >= FIRST_FENCING_FORMAT:
+            if link.is_hinted and not accepts_at_hint(status, link.peer_status):
+                link.abort()
+            elif link.peer_format >= FIRST_FENCING_FORMAT:
                 link.send_message(status)
         for link in list(self._links.values()):
             self._enforce_fence(link)
@@ -215,6 +224,7 @@ class MTLSTransport:
             await asyncio.sleep(redial_seconds)
         now = asyncio.get_running_loop().time
         last_connected_at = now()
+        hint = None
         while True:
             if self._is_connected(peer):
                 await self._wait_until_disconnected(peer)
@@ -222,15 +232,16 @@ class MTLSTransport:
                 await sleep_aligned(redial_seconds)  # half the delay on average
                 continue
             if now() >= self._rejected_until.get(peer, 0.0):
+                hint = None if hint else self.address_hints.get(peer)
                 try:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
                     async with asyncio.timeout(timings.connect_timeout_seconds):
-                        await self._dial(peer)
+                        await self._dial(peer, hint)
                 except (OSError, TimeoutError, ValueError, CertificateInvalid) as error:
                     if isinstance(error, ssl.SSLError | CertificateInvalid):
                         self.rejection_log.report_rejection(str(error), peer)
                     elif now() - last_connected_at >= UNREACHABLE_AFTER_SECONDS and self._receiver is not None:
-                        self._receiver.on_unreachable(peer, self._addresses[peer], str(error) or "no response")
+                        self._receiver.on_unreachable(peer, hint or self._addresses[peer], str(error) or "no response")
             await asyncio.sleep(redial_seconds)
 
     async def _wait_until_disconnected(self, peer: str) -> None:
@@ -242,9 +253,9 @@ class MTLSTransport:
         link = self._links.get(peer)
         return link is not None and not (link.has_retired_ca and link.is_dialed)
 
-    async def _dial(self, peer: str) -> None:
-        host, _, port = self._addresses[peer].rpartition(":")
-        link = _Link(self, dialed_member=(peer, self._addresses[peer]))
+    async def _dial(self, peer: str, hint: str | None) -> None:
+        host, _, port = (hint or self._addresses[peer]).rpartition(":")
+        link = _Link(self, dialed_member=(peer, self._addresses[peer]), is_hinted=hint is not None)
         await asyncio.get_running_loop().create_connection(
             lambda: link, host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
         )
@@ -260,6 +271,13 @@ class MTLSTransport:
         if peer == self.name or self._receiver is None:
             link.abort()
             return
+        if link.is_hinted:
+            if not accepts_at_hint(self.generation_status, link.peer_status):
+                self.rejection_log.report_rejection("a quorum recovery rules out the peer's new address", peer)
+                self.address_hints.pop(peer, None)
+                link.abort()
+                return
+            link.send_greeting()
         if self._is_non_member(peer):
             self._reject_non_member(link)
             return
@@ -360,9 +378,12 @@ class MTLSTransport:
 class _Link(asyncio.Protocol):
     """One TLS connection to a peer."""
 
-    def __init__(self, owner: MTLSTransport, *, dialed_member: tuple[str, str] | None = None) -> None:
+    def __init__(
+        self, owner: MTLSTransport, *, dialed_member: tuple[str, str] | None = None, is_hinted: bool = False
+    ) -> None:
         self._owner = owner
-        self.dialed_member = dialed_member  # the ID and address that this node dialed
+        self.dialed_member = dialed_member  # the ID and stored address of the member that this node dialed
+        self.is_hinted = is_hinted  # whether it was dialed at an address hint; the peer must then greet first
         self.is_dialed = dialed_member is not None  # whether this node opened the connection
         self.has_retired_ca = False  # whether the peer's CA is no longer trusted
         self.peer = ""
@@ -387,7 +408,8 @@ class _Link(asyncio.Protocol):
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
         if not self._owner.admit_link(self):
             return
-        self.send_greeting()
+        if not self.is_hinted:
+            self.send_greeting()
         asyncio.get_running_loop().call_later(GREETING_TIMEOUT_SECONDS, self._require_greeting)
 
     def send_greeting(self) -> None:

@@ -8,6 +8,7 @@ import msgspec
 
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
+from strongroom_node.ha.join.client import ADDRESS_PATH
 from strongroom_node.http.decode import parse_query
 from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.fields import decode_unauthenticated_body
@@ -143,17 +144,30 @@ async def handle_join(core: "Core", head: RequestHead, body: bytes) -> EncodedRe
     return response.with_headers({WARNING_HEADER: ALREADY_MEMBER_WARNING}) if was_member else response
 
 
+def handle_address_query(core: "Core", head: RequestHead, body: bytes) -> EncodedResponse:
+    """Handle another member's query for this node's cluster address, which must work without a quorum."""
+    if head.method not in {"POST", "PUT"}:
+        raise HTTPLayerError(405, verbs=["POST", "PUT"])
+    locator = core.cluster.member_locator
+    if locator is None:
+        raise HTTPLayerError(400, "raft storage is not in use")
+    fields = decode_unauthenticated_body(body, head.headers.get("Content-Type", ""))
+    return build_json_response(locator.handle_query(fields))
+
+
 async def handle_ceremony(
     core: "Core", head: RequestHead, body: bytes, path: str, remote: tuple[str, int]
 ) -> EncodedResponse:
     """Handle the key ceremonies (initialization and unsealing) and joining a cluster, which work while sealed.
 
-    Replication messages from other clusters also arrive here. They carry their own authentication, and are not audited.
+    Replication messages and address queries also arrive here. They carry their own authentication, and are not audited.
 
     Audit devices are available only after unsealing, so only the request with the final unseal key is audited.
     """
     if path == JOIN_PATH:
         return await handle_join(core, head, body)
+    if path == ADDRESS_PATH:
+        return handle_address_query(core, head, body)
     if path == LINK_PATH:  # the DR replication endpoint
         if head.method != "POST":
             raise HTTPLayerError(405, verbs=["POST"])
@@ -215,7 +229,7 @@ ALREADY_MEMBER_WARNING: Final = (
     "this node is already a member of a cluster, and nothing was changed; to join another cluster, start "
     "it with an empty storage directory"
 )
-CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {JOIN_PATH, LINK_PATH}
+CEREMONY_PATHS: Final = endpoints.LOCAL_PATHS | {ADDRESS_PATH, JOIN_PATH, LINK_PATH}
 REPLICATION_STATUS_PATHS: Final = ("sys/replication/status", "sys/replication/dr/status")
 REKEY_PATHS: Final = tuple(path for path in endpoints.PATHS if path.startswith("sys/rekey"))
 GENERATE_ROOT_PATHS: Final = (

@@ -7,6 +7,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedRes
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
+from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.runtime.join import ClusterJoiner
@@ -61,6 +62,11 @@ class ClusterBackend(Protocol):
     @property
     def replica_checks(self) -> NodeReplicaChecks | None:
         """Return the comparison of replicas, or None if the storage has none."""
+        ...
+
+    @property
+    def member_locator(self) -> MemberLocator | None:
+        """Return the component that finds members at new addresses, or None without Raft."""
         ...
 
     @property
@@ -162,6 +168,7 @@ class StandaloneBackend:
     drill_cluster = None
     replica_checks = None
     joiner = None
+    member_locator = None
     is_removed = are_reads_failing = False
     is_single_node = True
 

@@ -5,7 +5,7 @@ import shutil
 from contextlib import suppress
 
 import pytest
-from cluster.raft.conftest import Cluster
+from cluster.raft.conftest import Cluster, find_free_port
 from cluster.raft.disk.test_quorum_recovery import write_peers_files
 from cluster.raft.test_store import fill, read, start_cluster
 from sim.paused import PausedCluster
@@ -22,7 +22,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.elections import RECOVERY_TERM_STEP
-from strongroom_cluster.raft.fence import NODE_OUTDATED, PEER_NOT_LISTED, PEER_OUTDATED
+from strongroom_cluster.raft.fence import NODE_OUTDATED, PEER_NOT_LISTED, PEER_OUTDATED, accepts_at_hint
 from strongroom_storage.errors import CommitUnknown, NotActive
 
 OLD = wire.GenerationStatus()
@@ -100,6 +100,23 @@ def test_joining_node_is_fenced_only_if_all_members_report_generations(members_f
     fence = build_fence(OLD, members_format)
     fence.expect_cluster(Members({"n1": "h:1"}, {"n0": "h:0"}, 1000, members_format))
     assert fence.is_fenced is is_fenced
+
+
+@pytest.mark.parametrize(
+    ("own_status", "peer_status", "is_accepted"),
+    [
+        (OLD, OLD, True),
+        (OLD, RECOVERED, True),
+        (RECOVERED, RECOVERED, True),
+        (RECOVERED, OLD, False),
+        (RECOVERED, FENCED, False),
+        (RECOVERING, OLD, False),
+        (OLD, RECOVERING, False),
+        (OLD, NO_STATUS, False),
+    ],
+)
+def test_peer_at_an_address_hint_must_have_the_dialers_generation(own_status, peer_status, is_accepted):
+    assert accepts_at_hint(own_status, peer_status) is is_accepted
 
 
 def test_recovered_cluster_accepts_older_versions_during_an_upgrade():
@@ -288,6 +305,21 @@ async def test_lost_node_is_fenced_although_a_new_member_has_its_id(create_clust
     await wait_until(lambda: replacement.applied_index == survivor.applied_index)
     assert read(replacement, 1)
     await assert_fenced([old.stores["n1"]])
+
+
+@pytest.mark.integration
+async def test_address_hint_fences_a_lost_node_that_dials_and_never_admits_it(create_cluster):
+    cluster = create_cluster(2)
+    await lose_quorum(cluster)
+    cluster.addresses["n0"] = f"127.0.0.1:{find_free_port()}"
+    survivor = await recover(cluster, "n0")
+    await cluster.change_members(lambda members: members.with_learner("n1", f"127.0.0.1:{find_free_port()}"))
+    lost = await cluster.start("n1")
+    survivor.set_address_hints({"n1": cluster.addresses["n1"]})
+    await wait_until(lambda: survivor.peer_connections.rejection_log.count or lost.log.leader)
+    assert lost.log.core.configuration.fence.status == OLD
+    lost.set_address_hints({"n0": cluster.addresses["n0"]})
+    await assert_fenced([lost])
 
 
 @pytest.mark.integration

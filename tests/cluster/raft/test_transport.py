@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import msgpack
 import pytest
+from cluster.raft.conftest import find_free_port
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 
@@ -213,7 +214,7 @@ async def test_close_completes_while_a_dial_is_finishing(loop_iterations: int) -
     node = create_transport("n2")
     connected = asyncio.Event()
 
-    async def dial(_peer: str) -> None:
+    async def dial(_peer: str, _hint: str | None) -> None:
         await connected.wait()
 
     node._dial = dial
@@ -618,3 +619,32 @@ async def test_partial_frames_are_reported_only_from_a_link_in_use(server, state
         link.data_received(part)
     assert recorder.partial_messages == ([("n2", 1 << 40)] * 2 if state == "open" else [])
     assert not recorder.messages
+
+
+async def test_address_hint_connects_only_the_named_member_until_a_recovery() -> None:
+    nodes = {name: create_transport(name) for name in ("n1", "n2", "n3")}
+    recorders = {name: EventRecorder() for name in nodes}
+    for name, node in nodes.items():
+        recorders[name].is_membership_current = False
+        node.listen(recorders[name])
+    dialer = nodes["n3"]
+    try:
+        dialer.set_peers({"n1": f"127.0.0.1:{find_free_port()}"})
+        dialer.address_hints = {"n1": f"127.0.0.1:{nodes['n2'].port}"}
+        await wait_until(lambda: dialer.rejection_log.count)
+        dialer.address_hints = {"n1": f"127.0.0.1:{nodes['n1'].port}"}
+        await wait_until(lambda: "+n3" in recorders["n1"].events)
+        assert not recorders["n2"].events
+        dialer.announce_generation(wire.GenerationStatus(1000, 1000))
+        await wait_until(lambda: "-n3" in recorders["n1"].events or recorders["n1"].statuses["n3"].logged_generation)
+        assert recorders["n1"].statuses["n3"] == wire.GenerationStatus()
+    finally:
+        for node in nodes.values():
+            await node.shut_down()
+
+
+def test_address_hint_is_dropped_when_the_stored_address_changes() -> None:
+    node = create_transport("n0", n1="old:1", n2="old:2", n3="old:3")
+    node.address_hints = {"n1": "hint:1", "n2": "hint:2", "n3": "hint:3"}
+    node.set_peers({"n1": "old:1", "n2": "new:2"})
+    assert node.address_hints == {"n1": "hint:1"}

@@ -44,6 +44,7 @@ RESPONSE_BYTES_MAX: Final = 1 << 20
 _SHARES_MAX: Final = 255
 _CHALLENGE_PATH: Final = "sys/storage/raft/bootstrap/challenge"
 _ANSWER_PATH: Final = "sys/storage/raft/bootstrap/answer"
+ADDRESS_PATH: Final = "sys/storage/raft/bootstrap/address"
 
 
 class JoinUnavailable(Exception):
@@ -138,14 +139,32 @@ async def request_seal_status(target: JoinTarget) -> dict[str, Any]:
     raise JoinUnavailable(f"status {status}, and the response is not a seal status")
 
 
-async def _send_request(target: JoinTarget, address: str, path: str, body: dict[str, Any] | None) -> tuple[int, bytes]:
+async def request_address_report(
+    target: JoinTarget, address: str, queries: list[bytes], tls_context: ssl.SSLContext
+) -> bytes:
+    """Return a node's encrypted `AddressReport`. Raises JoinUnavailable."""
+    status, content = await _send_request(
+        target, address, ADDRESS_PATH, {"queries": queries}, tls_context=tls_context, allow_redirects=False
+    )
+    return _decode_field(_parse_response(status, content), "report")
+
+
+async def _send_request(
+    target: JoinTarget,
+    address: str,
+    path: str,
+    body: dict[str, Any] | None,
+    *,
+    tls_context: ssl.SSLContext | None = None,
+    allow_redirects: bool = True,
+) -> tuple[int, bytes]:
     """Send a POST request, or a GET without a body, and return the status and content. Raises JoinUnavailable."""
     await import_in_thread("aiohttp")
     import aiohttp  # noqa: PLC0415  -- loaded above; only a joining node needs it
 
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT_SECONDS)
     url = f"{address.rstrip('/')}/v1/{path}"
-    tls: Any = target.create_tls_context() if is_https(address) else False
+    tls: Any = (tls_context or target.create_tls_context()) if is_https(address) else False
     try:
         async with (
             aiohttp.ClientSession(timeout=timeout) as session,
@@ -156,7 +175,7 @@ async def _send_request(target: JoinTarget, address: str, path: str, body: dict[
                 headers={"Content-Type": "application/json", "X-Vault-Request": "true"},
                 ssl=tls,
                 server_hostname=target.tls_server_name or None if tls else None,
-                allow_redirects=True,
+                allow_redirects=allow_redirects,
                 max_redirects=2,
                 middlewares=(_require_tls,) if tls else (),
             ) as reply,

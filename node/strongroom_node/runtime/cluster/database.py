@@ -65,6 +65,7 @@ class DatabaseBackend(ClusterComponents):
     """The implementation of `ClusterBackend` for a shared database. Node records are stored as they are with Raft."""
 
     joiner = None
+    member_locator = None
     is_removed = is_single_node = False
 
     def __init__(

@@ -10,6 +10,7 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.forwarder import ForwarderHooks
+from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
@@ -39,6 +40,7 @@ class RaftBackend(RaftCluster):
         # This object also handles peer requests, provides snapshots, and is the cluster for failover drills.
         self.peer_handlers = self.snapshot_services = self.drill_cluster = self
         self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
+        self.member_locator = MemberLocator(store, self.ca_store, core.config.retry_join)
 
     async def upgrade_initial_format(self) -> None:
         """Do nothing: a new Raft cluster has the latest format."""
@@ -91,6 +93,7 @@ class RaftBackend(RaftCluster):
         """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
         return {
             "cluster": self.run_maintenance,
+            "member search": self.member_locator.run,
             "readiness": self._readiness.run,
             "replica": self.replica_checks.run_member,
             "disk probe": self._disk_probe.run,

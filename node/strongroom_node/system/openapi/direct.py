@@ -76,6 +76,12 @@ PATHS: Final = (
         help="Exchange an encrypted and signed message with another site. Only sites call this path.",
     ),
     Path(
+        "storage/raft/bootstrap/address",
+        update=_reject_request,
+        unauthenticated=True,
+        help="Report this node's cluster address, encrypted, to another member. Only nodes call this path.",
+    ),
+    Path(
         "storage/raft/join",
         fields={
             "leader_api_addr": Text("API address of a node of the cluster."),
