@@ -43,7 +43,7 @@ DRILLS = {
     "partition": Plan(partitions.partition, 5, 1, partitions.prepare),
     "distant-nodes": Plan(slow_links.distant_nodes, 5, 1, slow_links.prepare),
     "narrow-writes": Plan(slow_links.narrow_writes, 6, 3, slow_links.prepare),
-    "lossy-writes": Plan(slow_links.lossy_writes, 9, 3, partitions.prepare),
+    "lossy-writes": Plan(slow_links.lossy_writes, 9, 3, slow_links.prepare_loss),
     "narrow-snapshot": Plan(slow_links.narrow_snapshot, 2, 1, slow_links.prepare),
     "clock-jump": Plan(clocks.clock_jump, 3, 1, clocks.prepare),
     "crowd": Plan(clients.crowd, 10, 2),

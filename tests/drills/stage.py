@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from drills.history import Operation, Outcome
+from drills.links.lossy_router import LossyRouter
 from drills.load import Load
 from drills.network import Network
 from support.harness.clusters.cluster import Cluster, Node
@@ -60,6 +61,7 @@ class Drill:
     report: Report = field(default_factory=Report)
     log: Callable[[str], None] = lambda _line: None
     network: Network | None = None
+    router: LossyRouter | None = None
     relays: list[ShapedRelay] = field(default_factory=list)
     disks: dict[str, TinyDisk] = field(default_factory=dict)
     database: Postgres | MySQLServer | None = None  # the shared database storage, if any

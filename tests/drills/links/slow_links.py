@@ -6,6 +6,7 @@ import time
 from contextlib import AsyncExitStack
 
 from drills.history import Outcome
+from drills.links import partitions
 from drills.links.lossy_router import TUN_PATH, LossyRouter
 from drills.load import MOUNT, Load, running_load
 from drills.stage import REST_SECONDS, Drill, Skipped
@@ -29,6 +30,17 @@ def prepare(drill: Drill) -> None:
         node.relay_port = relay.port
         node.raft_settings = f"  trailing_logs = {TRAILING_LOGS}\n"
     drill.closing.callback(asyncio.create_task(_run_relays(drill.relays)).cancel)
+
+
+def prepare_loss(drill: Drill) -> None:
+    """Attach the router before the nodes start, because a connection retains its first route's congestion control."""
+    if not TUN_PATH.exists():
+        raise Skipped(f"needs {TUN_PATH}")
+    partitions.prepare(drill)
+    assert drill.network is not None
+    drill.router = LossyRouter(0.03, drill.seed)
+    drill.closing.callback(drill.router.close)
+    drill.router.attach(drill.network, drill.cluster)
 
 
 async def _run_relays(relays: list[ShapedRelay]) -> None:
@@ -101,12 +113,8 @@ async def narrow_writes(drill: Drill) -> None:
 
 async def lossy_writes(drill: Drill) -> None:
     """Write large secrets beside small ones, at 30 ms and 0.5 to 2 % loss. No request fails, and no election starts."""
-    if not TUN_PATH.exists():
-        raise Skipped(f"needs {TUN_PATH}")
-    assert drill.network is not None
-    router = LossyRouter(0.03, drill.seed)
-    drill.closing.callback(router.close)
-    router.attach(drill.network, drill.cluster)
+    router = drill.router
+    assert router is not None
     nodes = list(drill.cluster)
     durations = []
     async with running_load(drill.cluster, writers=1, readers=1) as load:
