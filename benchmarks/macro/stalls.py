@@ -15,7 +15,7 @@ from support.samples.full_tenant import FullTenant
 
 from benchmarks import results
 from benchmarks.figures import Figure, report_figures
-from strongroom_node.core import thread_pool
+from strongroom_node.core.scheduling import thread_pool
 from strongroom_node.http.response import encode_response
 from strongroom_node.policy.limits import TENANT_BYTES_MAX
 from strongroom_node.process.tuning import tune_interpreter

@@ -21,9 +21,9 @@ from strongroom_node.core.mounts.router import EngineFactory, Router
 from strongroom_node.core.mounts.system_view import EngineServices
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.core.offboarding.service import TASK_KIND, OffboardingService
+from strongroom_node.core.scheduling.thread_pool import PoolShare
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.core.thread_pool import PoolShare
 from strongroom_node.core.token_support import CoreTokenSupport, build_token_engine_type
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.core.wrapping import ResponseWrapper

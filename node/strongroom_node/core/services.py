@@ -11,8 +11,8 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.core.mounts.plugins import find_installed_plugins
 from strongroom_node.core.mounts.router import PathTables
+from strongroom_node.core.scheduling.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, POLICY_THREADS, ThreadPool
 from strongroom_node.events.feed import EventFeed
 from strongroom_node.events.log import EventLog
 from strongroom_node.identity.imported_lockouts import ImportedLockouts

@@ -9,7 +9,7 @@ from support.harness.faults.busy_pools import start_request
 from support.harness.namespaces import create_namespaces, create_token
 from support.harness.node import running_node
 
-from strongroom_node.core.thread_pool import ENGINE_THREADS, TENANT_QUEUED_MAX, ThreadPool
+from strongroom_node.core.scheduling.thread_pool import ENGINE_THREADS, TENANT_QUEUED_MAX, ThreadPool
 from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.system.events import watch

@@ -21,8 +21,8 @@ from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES
-from strongroom_node.core import thread_pool
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
+from strongroom_node.core.scheduling import thread_pool
+from strongroom_node.core.scheduling.thread_pool import ENGINE_THREADS, LOGIN_THREADS, ThreadPool
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.web import WebRequestFailed, send_request

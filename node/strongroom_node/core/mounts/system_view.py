@@ -11,7 +11,7 @@ from strongroom_node.core.hold import MountHold, TakeoverHold
 from strongroom_node.core.mounts.connections import ExternalSystems
 from strongroom_node.core.mounts.external import ExternalCatalog
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.core.thread_pool import PoolShare
+from strongroom_node.core.scheduling.thread_pool import PoolShare
 from strongroom_node.core.wrapping import ResponseWrapper
 from strongroom_node.events.sender import ScopedEventSender
 from strongroom_node.expiration.intents import IntentStore

@@ -9,7 +9,7 @@ import trustme
 from support.harness.edge import edge, message
 from support.harness.node import running_node
 
-from strongroom_node.core.thread_pool import LOGIN_THREADS
+from strongroom_node.core.scheduling.thread_pool import LOGIN_THREADS
 from strongroom_node.http.settings import Timeouts, TLSSettings
 
 pytestmark = pytest.mark.integration

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 from support.harness.faults.busy_pools import start_request
 
-from strongroom_node.core.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
+from strongroom_node.core.scheduling.thread_pool import ENGINE_THREADS, LOGIN_THREADS, NICENESS, QUEUED_MAX, ThreadPool
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.keypair import KeySpec
 from strongroom_node.sdk.errors import Unavailable
