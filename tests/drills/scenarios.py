@@ -1,5 +1,7 @@
 """The drills by name."""
 
+from functools import partial
+
 from drills import (
     certificates,
     clients,
@@ -16,6 +18,7 @@ from drills import (
     upgrades,
 )
 from drills.links import partitions, slow_links
+from drills.overload import bursts
 from drills.overload.pools import overload_pools
 from drills.stage import Plan
 
@@ -47,6 +50,8 @@ DRILLS = {
     "narrow-snapshot": Plan(slow_links.narrow_snapshot, 2, 1, slow_links.prepare),
     "clock-jump": Plan(clocks.clock_jump, 3, 1, clocks.prepare),
     "crowd": Plan(clients.crowd, 10, 2),
+    "overload": Plan(bursts.overload_loop, 4, 0, bursts.prepare),
+    "overload-workers": Plan(bursts.overload_loop, 4, 0, partial(bursts.prepare, workers=1)),
     "overload-pools": Plan(overload_pools, 2, 0),
     "compare-and-set": Plan(clients.compare_and_set, 10, 2),
     "cut-off": Plan(partitions.cut_off, 5, 1),

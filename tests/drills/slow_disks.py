@@ -1,18 +1,15 @@
 """Drills of disks that hang or are slow. Clients use TLS, and every request is audited to a file."""
 
 import asyncio
-import ssl
 import struct
 import time
 
-from cryptography import x509
 from drills.load import MOUNT, Load, running_load
 from drills.preload import compile_library
 from drills.stage import Drill
 from drills.stalls import SETTLE_SECONDS, count_leaderships
+from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import Node
-from support.samples.certificates import SERVER, SampleCA
-from support.servers.server import free_port
 
 DELAY_FILE = "sync-delay"
 NETWORK_STORAGE_SECONDS = 0.01
@@ -24,30 +21,13 @@ EQUALLY_SLOW_SECONDS = 30.0  # a leader with faster followers hands over in less
 PAUSE_SECONDS = 7.0  # longer than the deadline of a sync
 HUNG_EVENT = "disk is not responding; health check is failing"
 
-CONFIGURATION = """
-listener "tcp" {{
-  address         = "{node.host}:{port}"
-  cluster_address = "{node.host}:{node.cluster_port}"
-  tls_cert_file   = "{folder}/crt.pem"
-  tls_key_file    = "{folder}/key.pem"
-}}
-audit "file" "main" {{
-  options {{ file_path = "{node.folder}/audit.log" }}
-}}
-"""
-
 
 def prepare(drill: Drill) -> None:
     """Give every node a TLS listener, a file audit device, and syncs whose delay is read from a file."""
     folder = drill.cluster.folder
     library = compile_library("disk", folder)
-    ca = SampleCA(now=time.time() - 60)
-    leaf = ca.issue("nodes", names=[x509.DNSName("localhost")], usages=(SERVER,))
-    (folder / "crt.pem").write_text(leaf.pem)
-    (folder / "key.pem").write_text(leaf.key_pem)
+    add_audited_tls_listeners(drill)
     for node in drill.cluster:
-        node.tls = (free_port(), ssl.create_default_context(cadata=ca.pem))
-        node.extra += CONFIGURATION.format(node=node, port=node.tls[0], folder=folder)
         (node.folder / DELAY_FILE).write_bytes(struct.pack("=q", 0))
         node.environment |= {"LD_PRELOAD": str(library), "DRILL_DISK": str(node.folder / DELAY_FILE)}
         node.environment["VAULT_RAFT_PERFORMANCE_MULTIPLIER"] = "4"  # so that a busy machine causes no election

@@ -1,0 +1,162 @@
+"""Overload drills for the event loop: cheap requests over TLS, from Go clients that time out and reconnect.
+
+The load is a multiple of the capacity that was measured just before. Several nodes run behind HAProxy with the
+configuration from `deploy/`. Each probe opens a new connection.
+"""
+
+import asyncio
+import subprocess
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+
+import aiohttp
+from drills.stage import Drill
+from drills.stalls import count_leaderships
+from drills.tls import add_audited_tls_listeners
+from support.harness.open_loop.generator import (
+    CLIENT_PREFIX,
+    SERVER_PREFIX,
+    OpenLoop,
+    build_generator,
+    slow_down_servers,
+)
+from support.servers.debian import package
+from support.servers.server import free_port, stop
+
+BASE_LOAD = 0.4
+BURST_LOAD = 1.5
+LEAD_SECONDS = 3
+RECOVERY_SECONDS_MAX = 15
+TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
+PROBE_INTERVAL_SECONDS = 0.25
+HAPROXY_CONFIGURATION = Path(__file__).parents[3] / "deploy/balancers/haproxy.cfg"
+
+SETUP = (
+    ("sys/mounts/kv", {"type": "kv"}),
+    ("kv/a", {"value": "x" * 1024}),
+    ("sys/policies/acl/app", {"policy": 'path "kv/*" { capabilities = ["create", "read", "update"] }'}),
+    ("sys/auth/people", {"type": "userpass"}),
+    ("auth/people/users/admin", {"password": "right"}),
+)
+# Each probe is a path, a body and a timeout in seconds.
+PROBES = {
+    "health": ("sys/health?standbyok=true", None, 2),
+    "read": ("kv/a", None, 2),
+    "login": ("auth/people/login/admin", {"password": "right"}, 5),
+}
+
+
+@dataclass(frozen=True)
+class Burst:
+    """With one address, the probes and the load balancer's checks share it with the load."""
+
+    name: str
+    seconds: int = 5
+    addresses: int = 1
+    is_write: bool = False
+
+
+BURSTS = (
+    Burst("reads"),
+    Burst("fleet", addresses=200),
+    Burst("writes", is_write=True),
+    Burst("sustained", seconds=20),
+)
+
+
+def prepare(drill: Drill, workers: int = 0) -> None:
+    has_balancer = len(drill.cluster.nodes) > 1
+    add_audited_tls_listeners(drill, 'proxy_protocol_behavior = "use_always"' if has_balancer else "")
+    for node in drill.cluster:
+        node.prefix = SERVER_PREFIX
+        node.environment["VAULT_WORKERS"] = str(workers)
+
+
+def start_haproxy(drill: Drill) -> int:
+    port = free_port()
+    text = HAPROXY_CONFIGURATION.read_text().partition("    server one")[0].replace(":8200", f"127.0.0.1:{port}")
+    text += "".join(f"    server {node.name} 127.0.0.1:{node.tls[0]}\n" for node in drill.cluster)
+    file = drill.cluster.folder / "haproxy.cfg"
+    file.write_text(text)
+    haproxy = package("haproxy")
+    with file.with_suffix(".log").open("wb") as log:
+        command = [*CLIENT_PREFIX, haproxy.program, "-db", "-f", file]
+        drill.closing.callback(stop, subprocess.Popen(command, env=haproxy.environment, stdout=log, stderr=log))
+    return port
+
+
+async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Counter[str]:
+    """Start requests on a fixed schedule, so that an outage counts with its whole duration."""
+    path, body, timeout_seconds = PROBES[name]
+    context = drill.cluster["n0"].tls[1]
+    headers = {} if body else {"X-Vault-Token": drill.cluster.token}
+    interval = 2.0 if body else PROBE_INTERVAL_SECONDS  # a password hash takes a noticeable part of the capacity
+
+    async def send_later(delay: float) -> str:
+        await asyncio.sleep(delay)
+        try:
+            async with (
+                asyncio.timeout(timeout_seconds),
+                aiohttp.ClientSession(f"https://127.0.0.1:{port}", headers=headers) as session,
+                session.request(
+                    "POST" if body else "GET", f"/v1/{path}", json=body, ssl=context, server_hostname="localhost"
+                ) as response,
+            ):
+                return "served" if response.status == 200 else f"status {response.status}"
+        except (TimeoutError, aiohttp.ClientError) as error:
+            return type(error).__name__
+
+    return Counter(await asyncio.gather(*(send_later(n * interval) for n in range(int(seconds / interval)))))
+
+
+async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> None:
+    capacity = await asyncio.to_thread(load.measure_capacity)
+    base_rate = BASE_LOAD * capacity
+    phases = (LEAD_SECONDS, base_rate), (burst.seconds, BURST_LOAD * capacity), (TAIL_SECONDS, base_rate)
+    burst_end = LEAD_SECONDS + burst.seconds
+    seconds, *probes = await asyncio.gather(
+        asyncio.to_thread(load.run, *phases), *(run_probe(drill, load.port, name, burst_end + 5) for name in PROBES)
+    )
+    outcomes = sum(seconds, Counter())
+    tail = enumerate(seconds[burst_end:], 1)
+    recovery_seconds = max((number for number, second in tail if second["served"] < 0.9 * second.total()), default=0)
+    goodput = sum(second["served"] for second in seconds[LEAD_SECONDS:burst_end]) / burst.seconds / capacity
+    probe_share = min(probe["served"] / probe.total() for probe in probes)
+    drill.log(f"{burst.name}: capacity {capacity:.0f}/s, {dict(outcomes)}, probes {[dict(probe) for probe in probes]}")
+    drill.log(f"served each second: {[second['served'] for second in seconds]}")
+    drill.report.figures |= {
+        f"{burst.name} % of capacity": round(100 * goodput),
+        f"{burst.name} recovery s": recovery_seconds,
+        f"{burst.name} % of probes": round(100 * probe_share),
+    }
+    assert recovery_seconds <= RECOVERY_SECONDS_MAX, f"{burst.name}: the cluster did not recover"
+    assert probe_share >= 0.9, f"{burst.name}: other clients were not served"
+    assert not any(outcome.startswith("status") for outcome in outcomes), f"{burst.name}: a request failed"
+
+
+def run_patient_batch(load: OpenLoop) -> None:
+    """Send three seconds' work in one second, from clients that wait for it."""
+    (outcomes,) = load.run((1, 3 * load.measure_capacity()))
+    assert set(outcomes) == {"served"}, f"a batch of patient clients did not complete: {dict(outcomes)}"
+
+
+async def overload_loop(drill: Drill) -> None:
+    """Send bursts of 150 % of the capacity on top of a steady load. Service must return when each burst ends."""
+    cluster = drill.cluster
+    program = build_generator(cluster.folder)
+    leader = await drill.leader()
+    port = start_haproxy(drill) if len(cluster.nodes) > 1 else leader.tls[0]
+    for path, fields in SETUP:
+        cluster.root(leader, "POST", path, fields)
+    token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
+    drill.closing.enter_context(slow_down_servers())
+    leaderships = count_leaderships(drill)
+    for number in drill.rounds():
+        burst = BURSTS[number % len(BURSTS)]
+        request = ("kv/w{}", "PUT", '{"value": "x"}') if burst.is_write else ("kv/a",)
+        await run_burst(drill, OpenLoop(program, port, token, *request, addresses=burst.addresses), burst)
+    await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
+    assert count_leaderships(drill) == leaderships, "the overload caused an election"
+    if len(cluster.nodes) > 1:
+        assert "is DOWN" not in (cluster.folder / "haproxy.log").read_text(), "HAProxy took a node out of service"

@@ -1,0 +1,117 @@
+// An open-loop load generator with Go's HTTP client, which Vault's CLI, agent and Terraform provider use.
+//
+// That client dials whenever a request finds no idle connection, and closes the connection of a request that times out.
+// The program reads one JSON job from standard input, and prints the outcomes by the second in which they were sent.
+package main
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"time"
+)
+
+const closedLoopClients = 32
+
+type phase struct {
+	Seconds float64
+	Rate    float64 // 0 selects a closed loop, which measures the capacity
+}
+
+type job struct {
+	Port                      int
+	Method, Path, Body, Token string
+	Addresses                 int // 1 uses 127.0.0.1; more use 127.1.x.y
+	Timeout                   float64
+	Phases                    []phase
+}
+
+func toDuration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+
+func createClient(j job, number int) *http.Client {
+	dialer := &net.Dialer{Timeout: 10 * time.Second}
+	if j.Addresses > 1 {
+		dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 1, byte(number/250), byte(1+number%250))}
+	}
+	return &http.Client{Timeout: toDuration(j.Timeout), Transport: &http.Transport{
+		DialContext:         dialer.DialContext,
+		MaxIdleConnsPerHost: 1024,
+		TLSHandshakeTimeout: 10 * time.Second,
+		// The generator shares a machine with the servers, so it saves the CPU time of verification and of ML-KEM.
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}},
+	}}
+}
+
+func send(j job, client *http.Client, number int) string {
+	url := fmt.Sprintf("https://127.0.0.1:%d/v1/%s", j.Port, strings.ReplaceAll(j.Path, "{}", fmt.Sprint(number%1000)))
+	request, _ := http.NewRequest(j.Method, url, strings.NewReader(j.Body))
+	request.Header.Set("X-Vault-Token", j.Token)
+	response, err := client.Do(request)
+	if err == nil {
+		_, err = io.Copy(io.Discard, response.Body)
+		response.Body.Close()
+	}
+	switch {
+	case os.IsTimeout(err):
+		return "timed out"
+	case err != nil:
+		return "closed"
+	case response.StatusCode < 300:
+		return "served"
+	case response.StatusCode == 503 && response.Header.Get("Retry-After") != "":
+		return "rejected"
+	}
+	return fmt.Sprint("status ", response.StatusCode)
+}
+
+func main() {
+	debug.SetGCPercent(400)
+	var j job
+	if err := json.NewDecoder(os.Stdin).Decode(&j); err != nil {
+		panic(err)
+	}
+	var clients []*http.Client
+	for number := range j.Addresses {
+		clients = append(clients, createClient(j, number))
+	}
+	var lock sync.Mutex
+	var running sync.WaitGroup
+	var seconds []map[string]int
+	start := time.Now()
+	run := func(client, number int, at time.Duration) {
+		outcome := send(j, clients[client%len(clients)], number)
+		lock.Lock()
+		defer lock.Unlock()
+		for len(seconds) <= int(at.Seconds()) {
+			seconds = append(seconds, map[string]int{})
+		}
+		seconds[int(at.Seconds())][outcome]++
+	}
+	var offset time.Duration
+	for _, p := range j.Phases {
+		end := offset + toDuration(p.Seconds)
+		for client := 0; p.Rate == 0 && client < closedLoopClients; client++ {
+			running.Go(func() {
+				for number := client; time.Since(start) < end; number += closedLoopClients {
+					run(client, number, time.Since(start))
+				}
+			})
+		}
+		for number := range int(p.Rate * p.Seconds) {
+			at := offset + toDuration(float64(number)/p.Rate)
+			time.Sleep(at - time.Since(start))
+			running.Go(func() { run(number, number, at) })
+		}
+		time.Sleep(end - time.Since(start))
+		offset = end
+	}
+	running.Wait()
+	json.NewEncoder(os.Stdout).Encode(seconds)
+}
