@@ -19,6 +19,7 @@ PROGRAMS = {
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
     "inline-auth": "benchmarks.macro.inline_auth",
+    "overload": "benchmarks.macro.overload",
     "plugins": "benchmarks.macro.plugins",
     "profile": "benchmarks.macro.profile",
     "log-archive": "benchmarks.macro.log_archive",

@@ -237,6 +237,18 @@ def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
     )
 
 
+def report_overload(result: Result) -> list[Part]:
+    method = result["method"]
+    return [
+        (
+            "One node on a third of a CPU serves audited reads over TLS. Go clients send them at a fixed rate, and time out "
+            f"after {method['timeout_seconds']:g} s. Each point is the second half of {method['seconds']} s at that rate. "
+            "The capacity is that of 32 clients in a closed loop."
+        ),
+        Plot(name="overload", title="Successful requests against offered load"),
+    ]
+
+
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("compare", "Comparison with OpenBao", report_comparison),
     ("cost", "Cost from idle to saturated", report_cost),
@@ -245,6 +257,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("profile", "CPU profile", report_profile),
     ("scale", "Scaling", report_scaling),
     ("failover", "Failover", report_failover),
+    ("overload", "Overload", report_overload),
     ("storm", "Reads during a login storm", report_storm),
     ("soak", "Soak test", report_soak),
     ("churn", "Soak test with constant data", report_soak),
