@@ -37,7 +37,7 @@ from strongroom_cluster.tls.rejections import RejectionLog
 _log = structlog.get_logger("strongroom.forwarding")
 
 # The limits on running requests, for all peers together. Further requests are rejected.
-RUNNING_REQUESTS_MAX: Final = 4096
+RUNNING_REQUESTS_MAX: Final = 16384
 RUNNING_BYTES_MAX: Final = 256 << 20
 LINKS_PER_PEER_MAX: Final = 4
 REQUEST_TIMEOUT_SECONDS_MAX: Final = 600.0

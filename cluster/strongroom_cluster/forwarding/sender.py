@@ -32,7 +32,9 @@ from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_conte
 from strongroom_cluster.tls.rejections import RejectionLog
 
 CONNECT_TIMEOUT_SECONDS: Final = 1.0
-IN_FLIGHT_MAX: Final = 512
+IN_FLIGHT_MAX: Final = 8192
+"""One for each connection of a listener. Requests then wait in the receiver's queue, which is fair, and not here."""
+
 IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 WAITING_REQUESTS_MAX: Final = 4096
 

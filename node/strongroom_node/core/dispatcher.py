@@ -1,4 +1,4 @@
-"""Passes requests to the forwarder, which selects the node to handle them. Counts them and lists those in flight."""
+"""Admits requests and passes them to the forwarder, which selects their node. Counts them and lists those in flight."""
 
 import time
 from collections.abc import Callable, Coroutine
@@ -10,6 +10,7 @@ from strongroom_cluster.forwarding.outcome import ForwardRejected
 from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.components import Components
+from strongroom_node.core.scheduling.admission import RequestAdmission
 from strongroom_node.ha.forwarder import RequestForwarder, RequestRunner
 from strongroom_node.sdk.errors import NotFound, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -45,6 +46,7 @@ class RequestDispatcher:
         self._translate_fencing_error = translate_fencing_error
         self._list_other_requests = list_other_process_requests
         self._in_flight: dict[str, tuple[float, Request]] = {}
+        self._admission = RequestAdmission(components.metrics.record_overload_rejection)
 
     def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
@@ -97,7 +99,10 @@ class RequestDispatcher:
         started_at = time.perf_counter()
         response = None
         try:
-            response = await runner(request)
+            if self._admission.try_admit():
+                response = await runner(request)
+            else:
+                response = await self._admission.run_in_turn(request, runner)
         except WriteFenced as error:
             raise self._translate_fencing_error(request, error) from None
         except (RequestError, StorageError) as error:

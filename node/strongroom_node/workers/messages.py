@@ -9,7 +9,7 @@ import msgspec
 
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.forwarder import KIND_FIELD
-from strongroom_node.http.server.acceptor import ClientAddress
+from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.http.settings import ForwardedFor, ListenerSettings
 from strongroom_node.workers.scaling import ProcessLoad
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import structlog
 
 from strongroom_client.common.backoff import Backoff
-from strongroom_node.http.server.acceptor import ClientAddress
+from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.workers.autoscaler import Autoscaler
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection

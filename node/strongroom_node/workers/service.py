@@ -15,7 +15,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.core.background import LoopSupervisor
-from strongroom_node.http.server.acceptor import ClientAddress
+from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import hardening, tuning

@@ -46,6 +46,7 @@ class FakeCore:
         self.components = self.dispatcher = self.metrics = self
         self.watchers = SimpleNamespace(unregister=lambda _task: None)
         self.requests = []
+        self.rejections = []
         self.respond = respond
         self.barrier = Barrier()
         self.settings = FakeSettings()
@@ -62,6 +63,9 @@ class FakeCore:
 
     def build_health_status(self):
         return self.state
+
+    def record_overload_rejection(self, queue, reason):
+        self.rejections.append((queue, reason))
 
     def list_in_flight(self):
         return {}

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
-from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
+from strongroom_node.sdk.concurrency._fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue, Ticket
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Request
@@ -48,7 +48,6 @@ Even at a lower priority, pool threads on every CPU would delay the event loop b
 """
 
 _SAMPLE_INTERVAL_SECONDS: Final = 0.25
-_EXPIRY_INTERVAL_SECONDS: Final = 0.1
 _OVERLOAD_MESSAGE: Final = "too many password checks and key generations are queued; try again later"
 _DISCONNECT_MESSAGE: Final = "the client disconnected"
 
@@ -197,7 +196,7 @@ class ThreadPool:
     def _schedule_expiry(self) -> None:
         if self._expiry_timer is None and self._queue.count_rejectable():
             loop = asyncio.get_running_loop()
-            self._expiry_timer = loop.call_later(_EXPIRY_INTERVAL_SECONDS, self._expire_jobs, context=Context())
+            self._expiry_timer = loop.call_later(EXPIRY_INTERVAL_SECONDS, self._expire_jobs, context=Context())
 
     def _expire_jobs(self) -> None:
         self._expiry_timer = None

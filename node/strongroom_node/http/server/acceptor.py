@@ -7,36 +7,35 @@ the socket for the next reader.
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final, Protocol
+from collections.abc import Callable, Sequence, Sized
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, Protocol
 
 import structlog
 
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.server.context import ListenerContext
+from strongroom_node.http.server.handshakes import ClientAddress, HandshakeQueue
 from strongroom_node.http.settings import ProxyProtocol
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
 _PEEK_BYTES: Final = 4200
+_PEEK_FLAGS: Final = socket.MSG_PEEK | socket.MSG_DONTWAIT
 _ACCEPT_BATCH_MAX: Final = 64
 _ACCEPT_BACKOFF_SECONDS: Final = 0.1
 PENDING_CONNECTIONS_DIVISOR: Final = 8
-"""A listener's connection limit, divided by this number, is its limit of pending connections.
+"""A listener's connection limit, divided by this number, is its limit of silent sockets and running handshakes.
 
-A connection is pending while it awaits a PROXY header or TLS handshake. A client that sends nothing stays pending for
-ten seconds. Without a limit, such clients could use up the node's file descriptors, and the node stops if its journal
-cannot open a file.
+A client that sends nothing stays pending for ten seconds. Without a limit, such clients could use up the node's file
+descriptors, and the node stops if its journal cannot open a file. Sockets that wait for their turn may also use the
+free part of the connection limit.
 """
 
 _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Lower bound of the pending connection limit.
+"""Lower bound of that limit, so that no connection is evicted in the loop iteration after it was accepted."""
 
-It equals two accept batches, so that no connection is evicted before its task has started.
-"""
 _log = structlog.get_logger("http")
-
-ClientAddress = tuple[str, int]
-"""A client's address and port; empty and 0 for a Unix socket."""
 
 DispatchConnection = Callable[[socket.socket, ClientAddress], bool]
 """Offers a connection to another process, which owns it if the call returns True."""
@@ -48,11 +47,29 @@ class AcceptorOwner(Protocol):
     context: ListenerContext
     tls_context: ssl.SSLContext | None
 
+    @property
+    def connections(self) -> Sized:
+        """Return the open connections."""
+
+    def record_rejection(self, queue: str, reason: str) -> None:
+        """Count a connection that was closed before its handshake."""
+
     def create_connection(self, peer: ClientAddress) -> asyncio.Protocol:
         """Create the protocol for a client."""
 
     def notify_if_drained(self) -> None:
         """Handle the end of a pending connection."""
+
+
+@dataclass(slots=True, eq=False)
+class _Arrival:
+    """An accepted socket, before its handshake."""
+
+    client: socket.socket
+    peer: ClientAddress
+    trusts_header: bool | None = None  # None if no PROXY header is expected, or it has been read
+    peeked_length: int = 0
+    timer: asyncio.TimerHandle | None = None
 
 
 class Acceptor:
@@ -69,8 +86,9 @@ class Acceptor:
         self._context = listener.context
         self._sockets = server_sockets
         self._dispatch = dispatch
-        self._pending_tasks: dict[asyncio.Task[None], None] = {}
-        """Pending connections, in order of arrival."""
+        self._pending: dict[_Arrival | asyncio.Task[None], None] = {}
+        """The sockets and handshakes that wait for their client, in order of arrival."""
+        self.handshakes = HandshakeQueue(self._start_connection, listener.record_rejection)
         for server_socket in server_sockets:
             self._watch_socket(server_socket)
 
@@ -83,7 +101,7 @@ class Acceptor:
     @property
     def has_pending(self) -> bool:
         """Return whether any connection is pending."""
-        return bool(self._pending_tasks)
+        return bool(self._pending or self.handshakes)
 
     def close(self) -> None:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
@@ -95,8 +113,9 @@ class Acceptor:
 
     def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""
-        for task in self._pending_tasks:
-            task.cancel()
+        self.handshakes.close()
+        while self._pending:
+            self._cancel_oldest()
 
     def _watch_socket(self, server_socket: socket.socket) -> None:
         if server_socket.fileno() >= 0:
@@ -124,54 +143,97 @@ class Acceptor:
         elif (is_trusted := _trusts_proxy(rule, peer[0])) is None:
             client.close()
         else:
-            self._start_pending(client, peer, self._serve_proxied(client, peer, is_trusted=is_trusted))
+            self._inspect_input(_Arrival(client, peer, is_trusted))
 
     def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
         """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
-        self._start_pending(client, peer, self._serve(client, peer, is_internal=is_internal))
+        if is_internal or self._listener.tls_context is None:
+            self._start_connection(client, peer, is_internal=is_internal)
+        else:
+            self._inspect_input(_Arrival(client, peer))
 
     def _offer_to_worker(self, client: socket.socket, peer: ClientAddress) -> bool:
         return self._dispatch is not None and self._dispatch(client, peer)
 
-    def _start_pending(self, client: socket.socket, peer: ClientAddress, coroutine: Coroutine[Any, Any, None]) -> None:
-        pending_max = max(
-            self._context.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN
-        )
-        if len(self._pending_tasks) >= pending_max and self._context.settings.needs_handshake:
-            oldest_task = next(iter(self._pending_tasks))
-            del self._pending_tasks[oldest_task]
-            oldest_task.cancel()
-        task = self._context.loop.create_task(self._run_or_close(client, peer, coroutine))
-        self._pending_tasks[task] = None
-        task.add_done_callback(self._on_pending_done)
+    # --- the first bytes. There are no tasks here, because under overload most sockets get no further.
 
-    def _on_pending_done(self, task: asyncio.Task[None]) -> None:
-        self._pending_tasks.pop(task, None)
+    def _inspect_input(self, arrival: _Arrival) -> None:
+        """Pass a socket on once its PROXY header or the start of its ClientHello has arrived."""
+        client = arrival.client
+        try:
+            data = client.recv(_PEEK_BYTES, _PEEK_FLAGS)
+            if len(data) <= arrival.peeked_length:
+                raise ConnectionAbortedError
+            if arrival.trusts_header is not None:
+                _read_proxy_header(arrival, data)
+        except BlockingIOError:
+            self._wait_for_input(arrival)
+            return
+        except (OSError, ProxyHeaderInvalid) as error:
+            self._close_arrival(arrival, error)
+            return
+        self._stop_waiting(arrival)
+        if arrival.trusts_header is None:
+            self.handshakes.add(client, arrival.peer, data)
+            self._enforce_limits()
+        elif self._offer_to_worker(client, arrival.peer):
+            self._listener.notify_if_drained()
+        else:
+            self.adopt_connection(client, arrival.peer)
+
+    def _wait_for_input(self, arrival: _Arrival) -> None:
+        if arrival in self._pending:
+            return
+        self._pending[arrival] = None
+        loop = self._context.loop
+        loop.add_reader(arrival.client.fileno(), self._inspect_input, arrival)
+        timeouts = self._context.settings.timeouts
+        if seconds := timeouts.tls_handshake if arrival.trusts_header is None else timeouts.proxy_header:
+            arrival.timer = loop.call_later(seconds, self._close_arrival, arrival, TimeoutError())
+        self._enforce_limits()
+
+    def _stop_waiting(self, arrival: _Arrival) -> None:
+        if arrival in self._pending:
+            del self._pending[arrival]
+            self._context.loop.remove_reader(arrival.client.fileno())
+            if arrival.timer is not None:
+                arrival.timer.cancel()
+
+    def _close_arrival(self, arrival: _Arrival, error: Exception) -> None:
+        _log_rejection(error, arrival.peer)
+        self._stop_waiting(arrival)
+        arrival.client.close()
         self._listener.notify_if_drained()
 
-    async def _run_or_close(
-        self, client: socket.socket, peer: ClientAddress, coroutine: Coroutine[Any, Any, None]
-    ) -> None:
-        try:
-            await coroutine
-        except (OSError, TimeoutError, ProxyHeaderInvalid) as error:
-            # TCP health checks abort the handshake, so log those errors only at debug level.
-            log_event = _log.debug if isinstance(error, ssl.SSLError | ConnectionError) else _log.info
-            log_event("client connection rejected", reason=type(error).__name__, remote_address=peer[0])
-            client.close()
-        except asyncio.CancelledError:
-            client.close()
-            raise
+    # --- limits
 
-    async def _serve_proxied(self, client: socket.socket, peer: ClientAddress, *, is_trusted: bool) -> None:
-        async with asyncio.timeout(self._context.settings.timeouts.proxy_header or None):
-            source = await self._read_proxy_header(client)
-        if source is not None and is_trusted:
-            peer = source
-        if not self._offer_to_worker(client, peer):
-            await self._serve(client, peer)
+    def _enforce_limits(self) -> None:
+        settings = self._context.settings
+        pending_max = max(settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
+        socket_count = len(self._listener.connections) + len(self._pending) + len(self.handshakes)
+        is_full = socket_count > settings.connections_max + pending_max
+        if is_full and len(self.handshakes) > len(self._pending):
+            self.handshakes.evict()
+        elif (is_full or len(self._pending) > pending_max) and settings.needs_handshake:
+            self._cancel_oldest()
 
-    async def _serve(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
+    def _cancel_oldest(self) -> None:
+        oldest = next(iter(self._pending))
+        if isinstance(oldest, _Arrival):
+            self._close_arrival(oldest, ConnectionAbortedError())
+        else:
+            del self._pending[oldest]
+            oldest.cancel()
+
+    # --- handshakes
+
+    def _start_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
+        task = self._context.loop.create_task(self._connect(client, peer, is_internal=is_internal))
+        self._pending[task] = None
+        task.add_done_callback(partial(self._finish_connecting, client, peer))
+        self._enforce_limits()
+
+    async def _connect(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool) -> None:
         handshake_seconds, shutdown_seconds = (None, None) if is_internal else self._context.settings.tls_timeouts
         await self._context.loop.connect_accepted_socket(
             lambda: self._listener.create_connection(peer),
@@ -181,30 +243,14 @@ class Acceptor:
             ssl_shutdown_timeout=shutdown_seconds,
         )
 
-    async def _read_proxy_header(self, client: socket.socket) -> tuple[str, int] | None:
-        """Return the source address in the PROXY header, or None without a header or for a proxy's own connection.
-
-        SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
-        client that stops halfway costs nothing.
-        """
-        loop = self._context.loop
-        peeked_length = 0
-        while True:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, peeked_length + 1)
-            await _wait_until_readable(loop, client)
-            data = client.recv(_PEEK_BYTES, socket.MSG_PEEK)
-            if len(data) <= peeked_length:
-                raise ProxyHeaderInvalid("the connection was closed")
-            peeked_length = len(data)
-            try:
-                header = parse_proxy_header(data)
-            except NoProxyHeader:
-                header = None, 0
-            if header is not None:
-                client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
-                source, length = header
-                client.recv(length)
-                return source
+    def _finish_connecting(self, client: socket.socket, peer: ClientAddress, task: asyncio.Task[None]) -> None:
+        self._pending.pop(task, None)
+        if task.cancelled():
+            client.close()
+        elif (error := task.exception()) is not None:
+            _log_rejection(error, peer)
+            client.close()
+        self._listener.notify_if_drained()
 
 
 def _trusts_proxy(rule: ProxyProtocol, address: str) -> bool | None:
@@ -214,10 +260,30 @@ def _trusts_proxy(rule: ProxyProtocol, address: str) -> bool | None:
     return False if rule.behavior == "allow_authorized" else None
 
 
-async def _wait_until_readable(loop: asyncio.AbstractEventLoop, client: socket.socket) -> None:
-    ready = asyncio.Event()
-    loop.add_reader(client, ready.set)
+def _read_proxy_header(arrival: _Arrival, data: bytes) -> None:
+    """Consume the PROXY header at the start of the peeked `data`, if any. Raises BlockingIOError if it is incomplete.
+
+    SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
+    client that stops halfway costs nothing.
+    """
+    client = arrival.client
     try:
-        await ready.wait()
-    finally:
-        loop.remove_reader(client)
+        header = parse_proxy_header(data)
+    except NoProxyHeader:
+        header = None, 0
+    if header is None:
+        arrival.peeked_length = len(data)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, len(data) + 1)
+        raise BlockingIOError
+    if arrival.peeked_length:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
+    source, length = header
+    client.recv(length)
+    if source is not None and arrival.trusts_header:
+        arrival.peer = source
+
+
+def _log_rejection(error: BaseException, peer: ClientAddress) -> None:
+    # TCP health checks abort the handshake, and a client may connect ahead of a request that it never sends.
+    log_event = _log.debug if isinstance(error, ssl.SSLError | ConnectionError | TimeoutError) else _log.info
+    log_event("client connection rejected", reason=type(error).__name__, remote_address=peer[0])

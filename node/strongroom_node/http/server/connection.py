@@ -47,6 +47,9 @@ class ConnectionOwner(Protocol):
     def create_parser(self, connection: "HTTPConnection") -> RequestParser:
         """Connect aiohttp to a connection."""
 
+    def record_impatient_client(self, address: str) -> None:
+        """Record that a client has left before its response."""
+
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
         """Release what a request needs only while its client waits."""
 
@@ -113,6 +116,8 @@ class HTTPConnection(asyncio.Protocol):
             self._owner.abandon_request(self._task)
         if not self.is_busy:
             self.output.flush()
+        elif is_first_report:
+            self._owner.record_impatient_client(self.peer[0])
         return self.is_busy and is_first_report  # TLS reports again when it shuts down
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature

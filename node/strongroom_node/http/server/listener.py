@@ -12,10 +12,11 @@ from typing import Any, Final
 from aiohttp import web
 
 from strongroom_cluster.abandonment import abandon_task
-from strongroom_node.http.server.acceptor import Acceptor, ClientAddress, DispatchConnection
+from strongroom_node.http.server.acceptor import Acceptor, DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.handler import handle_request
+from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.http.server.protocol import APIProtocol
 from strongroom_node.http.server.responder import Responder
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
@@ -166,6 +167,16 @@ class Listener:
     def create_parser(self, connection: HTTPConnection) -> APIProtocol:
         """Connect aiohttp's server to a connection."""
         return APIProtocol(self._http_server, connection)
+
+    def record_impatient_client(self, address: str) -> None:
+        """Record that a client has left before its response."""
+        if self._acceptor is not None:
+            self._acceptor.handshakes.record_abandoned_request(address)
+
+    def record_rejection(self, queue: str, reason: str) -> None:
+        """Count a connection that was closed before its handshake."""
+        self.responder.components.metrics.record_overload_rejection(queue, reason)
+        self.notify_if_drained()
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
         """Drop a request's queued work and release its watch slot, because its client has disconnected."""

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from strongroom_node.http.settings import ListenerSettings
 
-BACKLOG: Final = 1024
+BACKLOG: Final = 4096
 _DEFAULT_SOCKET_MODE: Final = 0o600
 _EPHEMERAL_PORT_ATTEMPTS: Final = 8
 """Number of attempts to bind port 0. The ephemeral port chosen for one address may be in use on the next address."""

@@ -9,6 +9,7 @@ keeps losing items, because its clients disconnect or the queue is full. See ADR
 
 import math
 from collections import OrderedDict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, Generic, TypeVar
 
@@ -39,6 +40,9 @@ WAIT_LIMIT_SECONDS_MIN: Final = 0.25
 
 FULL_WAIT_LIMIT_SECONDS: Final = 2.0
 """The waiting limit if a full queue is the only evidence. It leaves time for the work within a timeout of 5 s."""
+
+EXPIRY_INTERVAL_SECONDS: Final = 0.1
+"""How often an owner calls `expire`."""
 
 
 @dataclass(slots=True)
@@ -84,7 +88,9 @@ class FairQueue(Generic[T]):
     The owner calls `expire` periodically, and `evict` when it considers the queue full. Times are monotonic seconds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, detects_by_group: bool = False) -> None:
+        """With `detects_by_group`, the sources of a group share one overload state, however large they are."""
+        self._overload_depth = 2 if detects_by_group else None
         self._root: _SourceNode[T] = _SourceNode()
         # Expiry often empties a small source, whose overload would otherwise have to be detected again.
         self._idle_states: dict[tuple[str, ...], _OverloadState] = {}
@@ -107,6 +113,11 @@ class FairQueue(Generic[T]):
         node = self._root.children.get(group)
         return 0 if node is None else len(node.tickets) - node.rejectable_count
 
+    def find_oldest(self, source: tuple[str, ...]) -> Ticket[T] | None:
+        """Return the ticket of a source's oldest item, if it has one."""
+        path = self._find_path(source)
+        return next(iter(path[-1].tickets)) if len(path) > len(source) else None
+
     def add(self, item: T, source: tuple[str, ...], now: float, *, is_rejectable: bool) -> Ticket[T]:
         """Queue an item behind the others of its source."""
         ticket = Ticket(item, source, now, is_rejectable)
@@ -117,6 +128,7 @@ class FairQueue(Generic[T]):
         for node in path:
             node.tickets[ticket] = None
             node.rejectable_count += is_rejectable
+        for node in path[: self._overload_depth]:
             if node.overload is None and len(node.tickets) >= BACKLOG_ITEMS:
                 node.overload = _OverloadState()
         return ticket
@@ -175,12 +187,7 @@ class FairQueue(Generic[T]):
     def expire(self, now: float) -> list[Ticket[T]]:
         """Remove the rejectable items that have exceeded the waiting limit of an overloaded source."""
         self._idle_states = {key: state for key, state in self._idle_states.items() if now < state.recovers_at}
-        expired_tickets = []
-        for ticket in self._root.tickets:
-            overload = self._find_overload_state(ticket) if ticket.is_rejectable else None
-            if overload is not None and ticket.queued_at + overload.wait_limit_seconds < now < overload.recovers_at:
-                overload.recovers_at = now + RECOVERY_SECONDS
-                expired_tickets.append(ticket)
+        expired_tickets = list(_find_expired(self._root, None, now))
         for ticket in expired_tickets:
             self.remove(ticket)
         return expired_tickets
@@ -196,3 +203,18 @@ class FairQueue(Generic[T]):
 
     def _find_overload_state(self, ticket: Ticket[T]) -> _OverloadState | None:
         return next((node.overload for node in reversed(self._find_path(ticket.source)) if node.overload), None)
+
+
+def _find_expired(node: _SourceNode[T], overload: _OverloadState | None, now: float) -> Iterator[Ticket[T]]:
+    """Yield the expired tickets below a node. The cost grows with the sources and the expired items, not the others."""
+    overload = node.overload or overload
+    for child in node.children.values():
+        yield from _find_expired(child, overload, now)
+    if node.children or overload is None:
+        return
+    for ticket in node.tickets:
+        if not ticket.queued_at + overload.wait_limit_seconds < now < overload.recovers_at:
+            return
+        if ticket.is_rejectable:
+            overload.recovers_at = now + RECOVERY_SECONDS
+            yield ticket

@@ -1,0 +1,137 @@
+"""Start TLS handshakes after requests, fairly between clients, and only for clients that are still connected.
+
+A handshake costs several reads, and a client that times out reconnects. Without this queue, handshakes for clients that
+have left displace all requests, and so cause further timeouts. See ADR 0104.
+"""
+
+import asyncio
+import socket
+import time
+from collections.abc import Callable
+from typing import Final
+
+from strongroom_node.sdk.concurrency._fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue, Ticket
+
+ClientAddress = tuple[str, int]
+"""A client's address and port; empty and 0 for a Unix socket."""
+
+IDLE_ITERATION_CPU_SECONDS: Final = 0.0001
+"""A loop iteration that took less has served no request, so the next handshake may start."""
+
+BUSY_CPU_SECONDS_PER_HANDSHAKE: Final = 0.008
+"""A loop that is never idle starts one handshake in this time. A handshake takes 1 to 3 ms of it."""
+
+HANDSHAKES_PER_ITERATION_MAX: Final = 4
+
+GROUPS_PER_ADDRESS_MAX: Final = 4
+"""Further programs at an address share one group, so a client gains few turns by varying its ClientHello."""
+
+_ADDRESSES_MAX: Final = 16384
+_SKIPS_PER_ITERATION: Final = 128
+_RECORD_HEADER_BYTES: Final = 5
+_TCP_ESTABLISHED: Final = b"\x01"  # the first byte of Linux's `tcp_info`
+_QUEUE_NAME: Final = "handshakes"
+
+
+class HandshakeQueue:
+    """Sockets whose ClientHello has arrived. They take turns by client program, and then by address.
+
+    The length of a ClientHello tells most programs apart before any TLS work. A load balancer's check and an operator's
+    CLI thus get their turns beside a thousand instances of an application, and also if all share one address.
+    """
+
+    def __init__(
+        self,
+        start_handshake: Callable[[socket.socket, ClientAddress], None],
+        record_rejection: Callable[[str, str], None],
+        monotonic: Callable[[], float] = time.monotonic,
+        read_cpu_seconds: Callable[[], float] = time.thread_time,
+    ) -> None:
+        """Create the queue. `record_rejection` receives its name and the reason, after a socket was closed."""
+        self._start_handshake = start_handshake
+        self._record_rejection = record_rejection
+        self._monotonic = monotonic
+        self._read_cpu_seconds = read_cpu_seconds
+        self._last_start_cpu_seconds = 0.0
+        self._queue: FairQueue[socket.socket] = FairQueue(detects_by_group=True)
+        self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
+        self._groups_by_address: dict[str, set[str]] = {}
+        self._is_batch_scheduled = False
+        self._next_expiry_at = 0.0
+
+    def __len__(self) -> int:
+        """Return the number of waiting sockets."""
+        return len(self._waiting)
+
+    def add(self, client: socket.socket, peer: ClientAddress, first_bytes: bytes) -> None:
+        """Queue a socket, whose unread input starts with `first_bytes`."""
+        if not self._waiting or len(self._groups_by_address) >= _ADDRESSES_MAX:
+            self._groups_by_address.clear()
+        groups = self._groups_by_address.setdefault(peer[0], set())
+        group = first_bytes[:_RECORD_HEADER_BYTES].hex()
+        if group not in groups and len(groups) >= GROUPS_PER_ADDRESS_MAX:
+            group = ""
+        groups.add(group)
+        self._waiting[client] = self._queue.add(client, (group, peer[0]), self._monotonic(), is_rejectable=True), peer
+        self._schedule_batch()
+
+    def record_abandoned_request(self, address: str) -> None:
+        """Count a request whose client has left as a loss of the handshakes that wait for the same address.
+
+        Go's client keeps dialing after a timeout, so its waiting sockets show no loss. Its requests have waited as long
+        as those sockets when they get a connection, which their timeout then closes.
+        """
+        for group in self._groups_by_address.get(address, ()):
+            if (ticket := self._queue.find_oldest((group, address))) is not None:
+                self._queue.record_disconnect(ticket, self._monotonic())
+
+    def evict(self) -> None:
+        """Close the oldest socket of the largest source. There must be one."""
+        self._reject(self._queue.evict(self._monotonic()).item, "full")
+
+    def close(self) -> None:
+        """Close all waiting sockets."""
+        self._waiting.clear()
+        while self._queue:
+            self._queue.take().close()
+
+    def _schedule_batch(self) -> None:
+        if self._waiting and not self._is_batch_scheduled:
+            self._is_batch_scheduled = True
+            asyncio.get_running_loop().call_soon(self._start_batch, self._read_cpu_seconds())
+
+    def _start_batch(self, previous_cpu_seconds: float) -> None:
+        self._is_batch_scheduled = False
+        cpu_seconds = self._read_cpu_seconds()
+        was_idle = cpu_seconds - previous_cpu_seconds < IDLE_ITERATION_CPU_SECONDS
+        due_count = int((cpu_seconds - self._last_start_cpu_seconds) / BUSY_CPU_SECONDS_PER_HANDSHAKE)
+        batch = min(max(due_count, was_idle), HANDSHAKES_PER_ITERATION_MAX)
+        now = self._monotonic()
+        if now >= self._next_expiry_at:
+            self._next_expiry_at = now + EXPIRY_INTERVAL_SECONDS
+            for ticket in self._queue.expire(now):
+                self._reject(ticket.item, "timeout")
+        started_count = skipped_count = 0
+        while self._waiting and started_count < batch and skipped_count < _SKIPS_PER_ITERATION:
+            client = self._queue.take()
+            if _is_connected(client):
+                started_count += 1
+                self._last_start_cpu_seconds = cpu_seconds
+                self._start_handshake(client, self._waiting.pop(client)[1])
+            else:
+                skipped_count += 1
+                self._queue.record_disconnect(self._waiting[client][0], now)
+                self._reject(client, "disconnected")
+        self._schedule_batch()
+
+    def _reject(self, client: socket.socket, reason: str) -> None:
+        del self._waiting[client]
+        client.close()
+        self._record_rejection(_QUEUE_NAME, reason)
+
+
+def _is_connected(client: socket.socket) -> bool:
+    try:
+        return client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == _TCP_ESTABLISHED
+    except OSError:  # a Unix socket
+        return True

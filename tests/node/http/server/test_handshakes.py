@@ -1,0 +1,145 @@
+"""Which TLS handshakes start first, and which sockets are closed without one."""
+
+import asyncio
+import select
+import socket
+import ssl
+from collections import Counter
+from contextlib import ExitStack
+
+import pytest
+import trustme
+from support.harness.edge import FakeCore, edge, message
+
+from strongroom_node.http.server import handshakes
+from strongroom_node.http.server.handshakes import GROUPS_PER_ADDRESS_MAX, HandshakeQueue
+from strongroom_node.http.settings import Timeouts, TLSSettings
+
+
+def build_hello(length=300):
+    return b"\x16\x03\x01" + length.to_bytes(2)
+
+
+class Sockets:
+    def __init__(self, stack):
+        self.stack = stack
+        self.server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        self.now = self.cpu_seconds = 0.0
+        self.started = []
+        self.rejections = Counter()
+        self.queue = HandshakeQueue(
+            lambda client, _peer: self.started.append(client),
+            lambda _queue, reason: self.rejections.update([reason]),
+            lambda: self.now,
+            lambda: self.cpu_seconds,
+        )
+
+    def add(self, address="app", length=300, has_left=False):
+        client = self.stack.enter_context(socket.create_connection(self.server.getsockname()))
+        accepted = self.stack.enter_context(self.server.accept()[0])
+        if has_left:
+            client.close()
+            poll = select.poll()
+            poll.register(accepted, select.POLLIN)
+            poll.poll()
+        self.queue.add(accepted, (address, 0), build_hello(length))
+        return accepted
+
+    async def drain(self):
+        while self.queue:
+            await asyncio.sleep(0)
+
+
+@pytest.fixture
+def sockets():
+    with ExitStack() as stack:
+        yield Sockets(stack)
+
+
+@pytest.mark.parametrize(
+    ("flood", "probe", "position"),
+    [
+        (lambda _: ("app", 300), ("probe", 300), 1),
+        (lambda _: ("app", 300), ("app", 517), 1),
+        (lambda number: (f"app{number}", 300), ("probe", 517), 1),
+        (lambda number: ("app", number), ("probe", 517), GROUPS_PER_ADDRESS_MAX + 1),
+    ],
+    ids=["own address", "shared address", "fleet", "varying hello"],
+)
+async def test_probe_overtakes_a_flood(sockets, flood, probe, position):
+    for number in range(30):
+        sockets.add(*flood(number))
+    probe_socket = sockets.add(*probe)
+    await sockets.drain()
+    assert sockets.started.index(probe_socket) == position
+
+
+@pytest.mark.parametrize(("iteration_seconds", "count"), [(0, 10), (0.0017, 2), (1, 40)])
+async def test_handshakes_use_idle_time_and_a_share_of_busy_time(sockets, iteration_seconds, count):
+    for _ in range(50):
+        sockets.add()
+    for _ in range(10):
+        sockets.cpu_seconds += iteration_seconds
+        await asyncio.sleep(0)
+    assert len(sockets.started) == count
+    sockets.queue.close()
+
+
+async def test_client_that_has_left_gets_no_handshake(sockets):
+    closed = sockets.add(has_left=True)
+    waiting = sockets.add()
+    await sockets.drain()
+    assert (sockets.started, closed.fileno(), sockets.rejections) == ([waiting], -1, {"disconnected": 1})
+
+
+@pytest.mark.parametrize("evidence", ["closed sockets", "abandoned requests", "another address", "none"])
+async def test_sockets_expire_only_if_their_clients_give_up(sockets, evidence):
+    for number in range(60):
+        sockets.add(f"app{number % 5}", has_left=evidence == "closed sockets" and number % 3)
+    patient = [sockets.add("batch", 517) for _ in range(30)]
+    while sockets.queue:
+        sockets.now += 0.5
+        sockets.queue.record_abandoned_request({"abandoned requests": "app0", "another address": "b"}.get(evidence, ""))
+        await asyncio.sleep(0)
+    assert (sockets.rejections["timeout"] > 20) == (evidence in {"closed sockets", "abandoned requests"})
+    assert set(patient) <= set(sockets.started)
+
+
+@pytest.fixture(scope="module")
+def tls(tmp_path_factory):
+    ca = trustme.CA()
+    file = tmp_path_factory.mktemp("tls") / "server.pem"
+    ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(file)
+    return TLSSettings(file, file), ssl.create_default_context(cadata=ca.cert_pem.bytes().decode())
+
+
+async def test_listener_reports_only_clients_that_leave_during_a_request(tls, monkeypatch):
+    reports = []
+    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda _queue, address: reports.append(address))
+    async with edge(FakeCore(lambda _request: asyncio.Event().wait()), tls=tls[0]) as server:
+        unused = await server.connect(ssl=tls[1])
+        await server.connection()
+        unused.writer.close()
+        await server.until(lambda: not server.listener.connections)
+        assert not reports
+        impatient = await server.connect(ssl=tls[1])
+        impatient.send(message("GET", "/v1/a"))
+        await server.until(lambda: server.core.requests)
+        impatient.writer.transport.abort()
+        await server.until(lambda: reports)
+    assert reports == ["127.0.0.1"]
+
+
+async def test_waiting_sockets_count_toward_the_connection_limit(tls, monkeypatch):
+    monkeypatch.setattr(handshakes, "HANDSHAKES_PER_ITERATION_MAX", 0)
+    async with edge(tls=tls[0], connections_max=2) as server:
+        for _ in range(2 + 128 + 1):
+            (await server.connect()).send(build_hello())
+        with pytest.raises(ConnectionResetError):
+            await server.clients[0].rest()
+        assert server.core.rejections == [("handshakes", "full")]
+
+
+async def test_client_that_sends_no_hello_times_out(tls):
+    async with edge(tls=tls[0], timeouts=Timeouts(tls_handshake=0.01)) as server:
+        assert await (await server.connect()).is_closed()
