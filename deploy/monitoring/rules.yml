@@ -73,6 +73,17 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+      - alert: StrongroomRecoveryDrillFailed
+        expr: max by (job) (vault_autosnapshots_drill_failed) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "the last recovery drill failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
+      - alert: StrongroomRecoveryDrillOverdue
+        # A monthly drill may be a few days late, and a new archive has a day for its first.
+        expr: time() - max by (job) (vault_autosnapshots_drill_last_time) > 35 * 86400
+        for: 1d
+        labels: {severity: warning}
+        annotations: {summary: "no recovery drill has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
       - alert: StrongroomArchiveBehind
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_archive_lag) > 240
         for: 1m

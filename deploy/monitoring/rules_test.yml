@@ -162,6 +162,28 @@ tests:
         exp_alerts:
           - exp_labels: {job: strongroom, snapshot_config_name: daily, severity: warning}
             exp_annotations: {summary: "the log archive of the schedule daily is 7m 0s behind", runbook: runbooks/StrongroomArchiveBehind.md}
+  - interval: 5m
+    input_series:
+      - {series: 'vault_autosnapshots_drill_failed{job="strongroom", instance="one:8200"}', values: '1 1 0 0'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomRecoveryDrillFailed
+        exp_alerts:
+          - exp_labels: {job: strongroom, severity: warning}
+            exp_annotations: {summary: "the last recovery drill failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
+      - {eval_time: 15m, alertname: StrongroomRecoveryDrillFailed, exp_alerts: []}
+  - interval: 5m
+    input_series:
+      # The test's clock starts at 0, so these drills were 35 and 30 days ago.
+      - {series: 'vault_autosnapshots_drill_last_time{job="strongroom", instance="one:8200"}', values: '-3024000x300'}
+      - {series: 'vault_autosnapshots_drill_last_time{job="other", instance="two:8200"}', values: '-2592000x300'}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: StrongroomRecoveryDrillOverdue, exp_alerts: []}
+      - eval_time: 24h10m
+        alertname: StrongroomRecoveryDrillOverdue
+        exp_alerts:
+          - exp_labels: {job: strongroom, severity: warning}
+            exp_annotations: {summary: "no recovery drill has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
   - interval: 1m
     input_series:
       - {series: 'vault_autosnapshots_consecutive_errors{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '1+1x20 0x10'}

@@ -91,9 +91,15 @@ def test_on_call_policy_allows_the_runbook_commands():
     for_administrators = {
         ("secrets", "disable"),
         ("secrets", "restore"),
-        *(("operator", name) for name in ("seal", "change-seal", "generate-root")),
+        *(("operator", name) for name in ("seal", "change-seal", "drill", "generate-root")),
     }
-    for_anybody = {("status",), ("operator", "unseal"), ("operator", "diagnose"), ("print", "token")}
+    for_anybody = {
+        ("status",),
+        ("operator", "unseal"),
+        ("operator", "diagnose"),
+        ("operator", "recover"),
+        ("print", "token"),
+    }
     typed = "\n".join(file.read_text() for file in RUNBOOKS.glob("Strongroom*.md"))
     tried = 0
     for line in re.findall(r"(?:^|`|\()strongroom ([^#\n`)]+)", typed, re.MULTILINE):

@@ -5,11 +5,13 @@ from typing import Final
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
+from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.log_archive.service import LogArchiveService
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
+from strongroom_storage.barrier.barrier import Barrier
 
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
@@ -76,6 +78,7 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
         yield from _collect_member_readings(cluster, store)
     if not store.barrier.is_sealed:
         yield from collect_snapshot_metrics(cluster.auto_snapshots)
+        yield from collect_drill_metrics(cluster.auto_snapshots, store.barrier)
     yield from collect_archive_metrics(cluster.log_archives)
 
 
@@ -121,6 +124,14 @@ def collect_archive_metrics(archives: LogArchiveService) -> Iterable[MetricReadi
         labels = (("snapshot_config_name", name),)
         yield MetricReading("autosnapshots.archive.lag", lag_seconds, labels)
         yield MetricReading("autosnapshots.archive.last.gap.time", int(status.gap_time), labels)
+
+
+def collect_drill_metrics(schedules: AutoSnapshots, barrier: Barrier) -> Iterable[MetricReading]:
+    """Yield the result of the last recovery drill, if the cluster has a log archive, without which none can run."""
+    if any(schedule.archive_log for _, schedule in schedules.iter_schedules()):
+        result = RecoveryDrillStore(barrier).get_result()
+        yield MetricReading("autosnapshots.drill.failed", int(result is not None and bool(result.problems)))
+        yield MetricReading("autosnapshots.drill.last.time", 0 if result is None else int(result.end_time))
 
 
 def _get_latest_value(ring: ObservationRing) -> float:

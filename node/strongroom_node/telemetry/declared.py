@@ -55,6 +55,12 @@ DECLARED: Final = (
         "Automatic snapshots that failed since the last one was saved",
         (_SNAPSHOT_CONFIG_LABEL,),
     ),
+    MetricDeclaration("autosnapshots.drill.failed", "gauge", "1 if the last recovery drill failed"),
+    MetricDeclaration(
+        "autosnapshots.drill.last.time",
+        "gauge",
+        "Unix time of the last recovery drill, or 0, if a schedule archives the log",
+    ),
     MetricDeclaration(
         "autosnapshots.last.success.time",
         "gauge",

@@ -33,7 +33,7 @@ from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.telemetry.consensus import collect_archive_metrics, collect_snapshot_metrics
+from strongroom_node.telemetry.consensus import collect_archive_metrics, collect_drill_metrics, collect_snapshot_metrics
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary
 from strongroom_storage.errors import StorageError
@@ -395,6 +395,11 @@ class DatabaseBackend(ClusterComponents):
                 MetricReading("raft.apply.waiting", self.store.group_commit.queued_count),
                 MetricReading(f"{self.store.settings.dialect.name}.log.bytes", self.log.log_bytes),
                 *(() if self.store.barrier.is_sealed else collect_snapshot_metrics(self.auto_snapshots)),
+                *(
+                    ()
+                    if self.store.barrier.is_sealed
+                    else collect_drill_metrics(self.auto_snapshots, self.store.barrier)
+                ),
                 *collect_archive_metrics(self.log_archives),
             ]
         )
