@@ -8,6 +8,7 @@ import { Properties } from "../../components/table.js";
 import { formatTime } from "../../format.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
+import { Timeline } from "./timeline.js";
 
 export const RECOVERY_DRILL = "sys/drill/recovery";
 
@@ -22,22 +23,46 @@ export const dependsOnOneKey = (seals) =>
 const Stack = (items) => h("div", { class: "stack tight" }, items);
 const Help = (...content) => h("p", { class: "help" }, content);
 
-function Period({ name, status }) {
-	const error = status.last_archive_error;
+function StateBadge(config, status) {
+	if (status.recovery_result === "bad") return Badge("danger", "Not recoverable");
+	if (status.last_archive_error) return Badge("danger", "Not archiving");
+	if (status.recovery_result === "not_verified") return Badge("warning", "Not checked");
+	return config.archive_log ? Badge("ok", "Archiving") : Badge("", "Snapshots only");
+}
+
+/** Return the recoverable periods. A node of an earlier release reports only what it has uploaded. */
+const listPeriods = (status) =>
+	status.recoverable_periods ??
+	(status.archived_time ? [{ from: status.recoverable_from, to: status.archived_time }] : []);
+
+function Period({ name, config, status }) {
+	const periods = listPeriods(status);
+	const problems = new Set([status.recovery_error, status.last_archive_error, ...(status.gaps ?? [])].filter(Boolean));
+	const isCurrent = config.archive_log && status.recovery_result === "good" && !status.last_archive_error;
 	return h(
 		"div",
 		null,
-		Badge(error ? "danger" : "ok", error ? "Not archiving" : "Archiving"),
+		StateBadge(config, status),
 		` ${name}`,
-		status.archived_time && `: ${formatTime(status.recoverable_from)} to ${formatTime(status.archived_time)}`,
-		error && Help(error),
+		periods.length > 0 && [
+			`: ${formatTime(periods[0].from)} to ${formatTime(periods.at(-1).to)}`,
+			config.archive_log && periods.length > 1 && `, in ${periods.length} separate periods`,
+			Timeline(periods, isCurrent),
+		],
+		[...problems].map((problem) => Help(problem)),
+		status.last_defect &&
+			!problems.has(status.last_defect) &&
+			Help("A defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
 		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
+		status.recovery_command && CodeBlock(status.recovery_command, "command"),
 	);
 }
 
 function Periods(schedules) {
-	const archives = schedules.filter(({ config, status }) => config?.archive_log && status);
-	if (archives.length) return Stack(archives.map(Period));
+	const backups = schedules.filter(
+		({ config, status }) => config && status && (config.archive_log || listPeriods(status).length),
+	);
+	if (backups.length) return Stack(backups.map(Period));
 	if (schedules.some(({ config, status }) => !config || !status)) return Muted("Your token may not read the status.");
 	return schedules.length ? "Only the times of the snapshots. No schedule archives the log." : "None";
 }
