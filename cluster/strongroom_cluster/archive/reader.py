@@ -2,8 +2,8 @@
 
 import hashlib
 import zlib
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
 from strongroom_cluster.archive import layout
 from strongroom_cluster.archive.layout import ArchiveContents
@@ -66,6 +66,10 @@ class ArchiveReader:
                     self._consume_state(chunk)
             else:
                 self._files[name] += chunk
+
+    def peek_meta(self) -> Mapping[str, Any] | None:
+        """Return the unverified metadata, or None until the state has started. Raises ArchiveInvalid."""
+        return layout.decode_meta(bytes(self._files[layout.META_FILE])) if self._state_bytes else None
 
     def finish(self) -> ArchiveContents:
         """Verify completeness and checksums, and return the contents. Raises ArchiveInvalid."""

@@ -1,21 +1,38 @@
-"""The offline part of `operator drill recovery`: recover with one key, boot the result, and find the marker."""
+"""The offline part of `operator drill recovery`: recover the marker with one key, and check the retained period."""
 
+import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import closing
+from typing import NamedTuple
 
 from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
+from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.snapshots.verdict import GOOD
 from strongroom_node.config.load import load_seal_stanzas
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.recovery.errors import RecoveryFailed
+from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
+from strongroom_node.recovery.listing import find_default_backup
 from strongroom_node.recovery.options import RecoveryOptions
+from strongroom_node.recovery.period_check import PeriodChecker
 from strongroom_node.recovery.run import open_recovered_state
+from strongroom_node.recovery.unlock import RootKeyUnlocker
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.seals.seal_set import SealSet, list_members
 from strongroom_node.seals.shamir import ShamirSeal
 from strongroom_node.server.seals import create_offline_seals
 from strongroom_storage.seal.errors import SealConfigInvalid
 from strongroom_storage.seal.protocol import Seal
 
-__all__ = ["RecoveryFailed", "RecoveryOptions", "load_seals", "recover_marker"]
+__all__ = ["RecoveryFailed", "RecoveryOptions", "check_period", "load_seals", "recover_marker"]
+
+
+class PeriodResult(NamedTuple):
+    """A checked backup. `oldest_time` is its oldest snapshot's, and `is_default` means that it needs no `-backup`."""
+
+    periods: list[dict[str, str]]
+    oldest_time: float
+    problems: list[str]
+    is_default: bool
 
 
 def load_seals(config_paths: Sequence[str], environ: Mapping[str, str]) -> dict[str, Seal]:
@@ -38,3 +55,17 @@ def recover_marker(options: RecoveryOptions, seal: Seal | None, marker_id: str) 
                 " current, or this key opens only an earlier part of it"
             )
         return list(state.report["warnings"])
+
+
+def check_period(options: RecoveryOptions, seal: Seal | None) -> PeriodResult:
+    """Check every retained object of `options.backup`, with `seal` or else with key shares. Raises RecoveryFailed."""
+    unlocker = RootKeyUnlocker(seal or ShamirSeal(), None, options)
+    # Like the status, this ignores versions behind delete markers, which a lifecycle rule may remove at any time.
+    with translate_errors(), closing(open_object_store(options.source)) as store, asyncio.Runner() as runner:
+        checker = PeriodChecker(store, unlocker.unwrap, options.on_progress)
+        history, problems = runner.run(checker.check_backup(options.backup))
+        default_name = runner.run(find_default_backup(store))
+    periods = [
+        {"from": format_rfc3339(period.start_time), "to": format_rfc3339(period.end_time)} for period in history.periods
+    ]
+    return PeriodResult(periods, history.snapshots[0].started_at, problems, is_default=default_name == options.backup)

@@ -5,9 +5,10 @@ is therefore never valid on the recovered cluster, even on hold. Leases become d
 """
 
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
+from strongroom_cluster.command import decode_write
 from strongroom_cluster.shipping.local_keys import merge_replicated_operations
 from strongroom_node.backup.log_archive.errors import ArchiveGap
 from strongroom_node.lease_index.lease import decode_lease
@@ -19,7 +20,7 @@ from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sites.loss_replay import replay_lost_revocations
 from strongroom_node.sites.loss_report import LossReport, format_change
 from strongroom_node.sites.loss_scan import ChangedKeys, describe_lost_changes
-from strongroom_storage.entry import INDEX, NAMESPACE_PREFIX
+from strongroom_storage.entry import INDEX, NAMESPACE_PREFIX, is_bootstrap_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +28,14 @@ class LaterLog:
     """The keys that changed after the recovered time, up to a log index and a Unix time.
 
     `gap` says why the old cluster may have made further changes, and is empty if the archive was read to its end.
+    `key_changes` has the last payload of each changed record of the seals and key holders.
     """
 
     changed: ChangedKeys
     index: int
     time: float
     gap: str
+    key_changes: dict[bytes, bytes | None] = field(default_factory=dict, repr=False)
 
 
 async def read_later_log(rebuilt: RebuiltState, store: BufferedStore) -> LaterLog:
@@ -43,18 +46,25 @@ async def read_later_log(rebuilt: RebuiltState, store: BufferedStore) -> LaterLo
     if rebuilt.reader is None:
         return LaterLog(changed, index, time, "no archived log follows the snapshot")
     gap = "" if rebuilt.is_log_complete else "the archive continues with another history"
+    key_changes: dict[bytes, bytes | None] = {}
     try:
         async with aclosing(rebuilt.reader.read_later_entries()) as entries:
             async for entry in entries:
                 index = entry.index
                 time = max(time, entry.time)
                 changed.add_command(entry.command)
+                key_changes |= _extract_key_changes(entry.command)
                 operations = merge_replicated_operations([entry.command])
                 store.apply([(key, payload and INDEX.pack(index) + payload) for key, payload in operations])
     except ArchiveGap as error:
         gap = str(error)
     store.flush()
-    return LaterLog(changed, index, time, gap)
+    return LaterLog(changed, index, time, gap, key_changes)
+
+
+def _extract_key_changes(command: bytes) -> dict[bytes, bytes | None]:
+    items = decode_write(command)
+    return {key: payload for key, payload in zip(items[::2], items[1::2], strict=True) if key and is_bootstrap_key(key)}
 
 
 async def repeat_revocations(recovered: TargetStore, later: TargetStore, changed: ChangedKeys) -> dict[str, Any]:

@@ -14,19 +14,25 @@ from typing import BinaryIO, Final, cast
 from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_node.backup.log_archive.backups import choose_backup
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
+from strongroom_node.backup.log_archive.key_set import read_key_records
 from strongroom_node.backup.log_archive.keys import ArchiveKeys, unlock_archive
 from strongroom_node.backup.log_archive.reader import LogReader
 from strongroom_node.backup.log_archive.replay import has_root_key, install_keys, replay_log
 from strongroom_node.backup.log_archive.selection import RecoveryPlan
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
+from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, list_snapshots
+from strongroom_node.backup.snapshots.schedule import decode_schedule
 from strongroom_node.backup.snapshots.verdict import VerificationFailed
 from strongroom_node.recovery.errors import RecoveryFailed
+from strongroom_node.recovery.key_holders import ReplayedKeys
 from strongroom_node.recovery.options import RecoveryOptions
 from strongroom_node.recovery.scratch import FREE_BYTES_MIN, ScratchDirectory
 from strongroom_node.recovery.unlock import RootKeyUnlocker
 from strongroom_node.recovery.verification.checks import unseal_snapshot
 from strongroom_node.recovery.verification.scratch import ScratchStore
-from strongroom_node.sdk.errors import ObjectUnusable
+from strongroom_node.sdk.errors import ObjectUnusable, RequestError
+from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
+from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.errors import StoreCorrupt
 from strongroom_storage.seal.errors import SealError
 
@@ -50,6 +56,7 @@ class RebuiltState:
     reader: LogReader | None = None
     is_log_complete: bool = False
     is_rekeyed: bool = False
+    keys: ReplayedKeys | None = None
     warnings: tuple[str, ...] = ()
 
 
@@ -92,9 +99,15 @@ class StateBuilder:
         with self._create_store() as state, path.open("rb") as file:
             contents = self._load_snapshot(state, file, str(path))
             root_key = self._unlock_snapshot(state, contents, str(path))
+            warnings = tuple(_describe_unused_archives(state))
         time = datetime.fromisoformat(contents.meta["created"]).timestamp()
         return RebuiltState(
-            root_key=root_key, snapshot_url=str(path), contents=contents, index=contents.index, time=time
+            root_key=root_key,
+            snapshot_url=str(path),
+            contents=contents,
+            index=contents.index,
+            time=time,
+            warnings=warnings,
         )
 
     def build_from_backup(self, store: ObjectStore) -> RebuiltState:
@@ -108,36 +121,52 @@ class StateBuilder:
             return await anext(plans, None)
 
         while (plan := self._runner.run(find_next_plan())) is not None:
+            notes = [f"{rejection}; an earlier snapshot was used" for rejection in rejections]
             try:
-                skipped = (f"{rejection}; an earlier snapshot was used" for rejection in rejections)
-                state = self._follow_plan(store, plan, [*warnings, *skipped])
-                return replace(state, is_log_complete=False) if backup.is_superseded else state
+                state = self._follow_plan(store, plan, notes)
             except SnapshotRejected as error:
                 rejections.append(str(error))
-            except ArchiveError as error:
-                raise ArchiveError("; ".join([*rejections[:_LISTED_ERRORS_MAX], str(error)])) from error
+            except (ArchiveError, RecoveryFailed) as error:
+                raise RecoveryFailed("; ".join([*notes[-_LISTED_ERRORS_MAX:], str(error)])) from error
+            else:
+                last_index = max((each.last_index for each in (*plan.segments, *plan.later_segments)), default=0)
+                has_later_writes = backup.is_superseded or any(each.index > last_index for each in backup.snapshots)
+                is_log_complete = state.is_log_complete and not has_later_writes
+                return replace(state, is_log_complete=is_log_complete, warnings=(*warnings, *state.warnings))
         reasons = "".join(f"\n  {rejection}" for rejection in rejections[:_LISTED_ERRORS_MAX])
-        raise RecoveryFailed(f"no intact snapshot of {backup.name} leads to the target{reasons and ':'}{reasons}")
+        raise RecoveryFailed(
+            f"no intact snapshot of {backup.name} leads to the target; -list shows other times and backups{reasons}"
+        )
 
     def _follow_plan(self, store: ObjectStore, plan: RecoveryPlan, warnings: list[str]) -> RebuiltState:
+        """Build the state of one plan. `warnings` is extended even if that fails."""
         run = self._runner.run
         url = f"{store.url}/{plan.snapshot.name}"
         keys = None
         if plan.segments:  # first, so that wrong keys fail before a long download
-            with _translate_seal_errors(f"{store.url}/{plan.log_prefix}"):
-                keys = run(unlock_archive(store, plan, self._unlocker.unwrap))
-        reader = LogReader(partial(read_object, store), plan, None if keys is None else keys.keyring)
+            try:
+                with _translate_seal_errors(f"{store.url}/{plan.log_prefix}"):
+                    keys = run(unlock_archive(store, plan, self._unlocker.unwrap))
+            except ArchiveError as error:
+                warnings.append(f"{error}; the snapshot's own keys were used")
         with self._create_store() as state:
             with _ObjectFile(store.read(plan.snapshot.name), self._runner) as file:
                 contents = self._load_snapshot(state, cast("BinaryIO", file), url)
             series = plan.snapshot.series
             if series is not None and contents.meta.get("cluster_id") != series.cluster_id:
                 raise SnapshotRejected(f"the snapshot {url} was replaced by one of another cluster")
+            if keys is None:
+                root_key = self._unlock_snapshot(state, contents, url)
+                keyring = Keyring.decode(state.barrier.keys.require_keyring().encode())  # outlives the barrier's
+                time_micros = seconds_to_micros(plan.snapshot.started_at)
+                keys = ArchiveKeys(root_key, keyring, read_key_records(state.backend), time_micros)
+            reader = LogReader(partial(_read_segment, store), plan, keys.keyring)
             run(reader.verify_snapshot(contents))
-            root_key = self._unlock_snapshot(state, contents, url) if keys is None else keys.root_key
-        is_rekeyed, key_warnings = (False, []) if keys is None else self._replay_log(reader, keys)
+            if not plan.segments and plan.target.index is None:
+                warnings += _describe_unused_archives(state)
+        is_rekeyed, replayed_keys = self._replay_log(reader, keys) if plan.segments else (False, None)
         return RebuiltState(
-            root_key=root_key,
+            root_key=keys.root_key,
             snapshot_url=url,
             contents=contents,
             index=reader.reached_index,
@@ -145,21 +174,24 @@ class StateBuilder:
             reader=reader if plan.segments else None,
             is_log_complete=bool(plan.segments) and not plan.warnings,
             is_rekeyed=is_rekeyed,
-            warnings=(*warnings, *key_warnings, *plan.warnings, *reader.warnings),
+            keys=replayed_keys,
+            warnings=(*warnings, *plan.warnings, *plan.describe_shortfall(), *reader.warnings),
         )
 
-    def _replay_log(self, reader: LogReader, keys: ArchiveKeys) -> tuple[bool, list[str]]:
-        """Replay the log and install the keys. Return whether that replaced the root key, and warnings."""
+    def _replay_log(self, reader: LogReader, keys: ArchiveKeys) -> tuple[bool, ReplayedKeys]:
+        """Replay the log and install the keys. Return whether that replaced the root key, and the key records."""
 
         def show_progress(_fraction: float) -> None:
             self._options.on_progress("Replaying", reader.segments_read, len(reader.plan.segments))
 
         with closing(self._scratch.create_store(STORE_NAME)) as store:
+            at_snapshot = read_key_records(store)
             self._runner.run(replay_log(reader, store, show_progress))
             is_rekeyed = not has_root_key(store, keys.root_key)
-            warnings = install_keys(reader, store, keys)
+            replayed_keys = ReplayedKeys(keys, at_snapshot, read_key_records(store))
+            install_keys(reader, store, keys)
             store.flush()
-        return is_rekeyed, warnings
+        return is_rekeyed, replayed_keys
 
     @contextmanager
     def _create_store(self) -> Iterator[ScratchStore]:
@@ -171,7 +203,7 @@ class StateBuilder:
     def _load_snapshot(self, state: ScratchStore, file: BinaryIO, url: str) -> ArchiveContents:
         try:
             return state.load(file, lambda _read_bytes: self._options.on_progress("Reading", state.record_count, 0))
-        except (VerificationFailed, ObjectUnusable) as error:
+        except (VerificationFailed, RequestError) as error:
             raise SnapshotRejected(f"the snapshot {url} cannot be used: {error}") from error
 
     def _unlock_snapshot(self, state: ScratchStore, contents: ArchiveContents, url: str) -> bytes:
@@ -183,6 +215,26 @@ class StateBuilder:
         except (VerificationFailed, StoreCorrupt) as error:
             raise SnapshotRejected(f"the snapshot {url} cannot be used: {error}") from error
         return state.barrier.keys.root_key()
+
+
+async def _read_segment(store: ObjectStore, name: str, bytes_max: int) -> bytes:
+    """Read a segment. Raises ObjectUnusable, which is a gap, only if the store still responds to other requests."""
+    try:
+        return await read_object(store, name, bytes_max)
+    except RequestError as error:
+        await list_snapshots(store)  # an outage must not cost later writes and revocations
+        raise ObjectUnusable(*error.messages) from error
+
+
+def _describe_unused_archives(state: ScratchStore) -> Iterator[str]:
+    """Yield a warning for each log archive that an unsealed snapshot's own schedules promise."""
+    schedules = state.barrier.view(SCHEDULE_PREFIX)
+    for name in schedules.walk():
+        if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.archive_log:
+            yield (
+                f'every write after the snapshot is missing: the schedule "{name}" has archive_log=true, but no log'
+                f" follows the snapshot here; look for log/ below its path_prefix, {schedule.path_prefix}"
+            )
 
 
 @contextmanager

@@ -8,20 +8,16 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-import lmdb
-
-from strongroom_cluster.errors import ClusterError
-from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
-from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.recovery.destination import Destination, DiskSpace, measure_free_bytes
 from strongroom_node.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
-from strongroom_node.recovery.errors import RecoveryFailed
+from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
+from strongroom_node.recovery.key_holders import install_latest_key_holders
 from strongroom_node.recovery.later import LaterLog, read_later_log, repeat_rekey, repeat_revocations
 from strongroom_node.recovery.options import RecoveryOptions
 from strongroom_node.recovery.rebuild import STORE_NAME, RebuiltState, StateBuilder
@@ -30,13 +26,10 @@ from strongroom_node.recovery.target import TargetStore
 from strongroom_node.recovery.unlock import RootKeyUnlocker
 from strongroom_node.recovery.verification.checks import check_store
 from strongroom_node.recovery.verification.scratch import ScratchStore
-from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.server.seals import create_offline_seals
 from strongroom_storage.backends.lmdb import DATA_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
-from strongroom_storage.errors import StorageError
-from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import Seal
 
 __all__ = ["RecoveryFailed", "RecoveryOptions", "RecoveryTarget", "open_recovered_state", "recover"]
@@ -72,7 +65,7 @@ class RecoveryResult:
 
 def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_target: bool) -> RecoveryResult:
     """Recover into the configured storage, or without `write_target` discard the result. Raises RecoveryFailed."""
-    with _translate_errors():
+    with translate_errors():
         destination = Destination(config_paths, options.environ)
         asyncio.run(destination.require_empty(is_plan=not write_target))
         seal, old_seal = create_offline_seals(destination.config.seals)
@@ -102,7 +95,7 @@ def open_recovered_state(
     disabled seal, which may decrypt the backup but gets no key.
     """
     with ExitStack() as stack:
-        with _translate_errors():
+        with translate_errors():
             parent = options.environ.get("TMPDIR") or None
             path = Path(stack.enter_context(TemporaryDirectory(prefix="strongroom-recovery-", dir=parent)))
             free_bytes = measure_free_bytes(str(path))
@@ -144,6 +137,7 @@ class _Recovery:
         rebuilt, later_log = self._read_source()
         report = _build_report(rebuilt, later_log)
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
+            report["warnings"] += self._update_key_holders(state, rebuilt, later_log)
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
             seal_warnings = run(wrap_for_new_seal(state, self._seal, self._unlocker.seal, combined_key))
             if not self._options.is_drill:  # a drill omits the other seals on purpose
@@ -157,6 +151,18 @@ class _Recovery:
             run(TakeoverHold(state.barrier).start(report, self._options.now(), is_recovery=True))
             state.finish()
             return rebuilt, report, state.index
+
+    def _update_key_holders(self, state: TargetStore, rebuilt: RebuiltState, later_log: LaterLog | None) -> list[str]:
+        if rebuilt.keys is None:
+            return []
+        changes = {} if later_log is None else later_log.key_changes
+        end_time = (later_log or rebuilt).time
+        warning = self._runner.run(
+            install_latest_key_holders(state.barrier, rebuilt.keys, changes, end_time, self._unlocker)
+        )
+        if warning and self._options.is_drill:  # retention will delete the key set that was opened
+            raise RecoveryFailed(warning)
+        return [warning] if warning else []
 
     def _read_source(self) -> tuple[RebuiltState, LaterLog | None]:
         options = self._options
@@ -222,13 +228,3 @@ def _verify_state(store: ScratchStore, options: RecoveryOptions, report: dict[st
         report["warnings"].append(f"the recovered state fails verification: {failure}")
     report["recovered"] |= {"records": verdict.records, "secrets": verdict.secrets, "mounts": verdict.mounts}
     return verdict
-
-
-@contextmanager
-def _translate_errors() -> Iterator[None]:
-    try:
-        yield
-    except (ArchiveError, ClusterError, ConfigInvalid, RequestError, SealError, StorageError, lmdb.Error) as error:
-        raise RecoveryFailed(str(error)) from error
-    except OSError as error:
-        raise RecoveryFailed(f"{error.filename}: {error.strerror}" if error.filename else str(error)) from error

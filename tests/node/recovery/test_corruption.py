@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 from support.samples.snapshot import SEAL_KEY
-from support.takeover.recovery import format_seal
+from support.takeover.recovery import format_seal, list_objects
 
 from strongroom_node.backup.log_archive.names import parse_segment_name
 
@@ -20,10 +20,6 @@ async def create_backup(rig, name="old", address=None, **schedule):
             if step == "take_snapshot" or schedule.get("archive_log", True):
                 await getattr(node, step)()
         return node, index
-
-
-def list_objects(directory, suffix=""):
-    return sorted((path for path in directory.rglob(f"*{suffix}") if path.is_file()), key=lambda path: path.name)
 
 
 def flip_bit(path, _foreign):

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shlex
 import shutil
 from contextlib import asynccontextmanager
 
@@ -9,7 +10,7 @@ import pytest
 from support.fakes.vault import FakeResponse, FakeVault, running_fake
 from support.harness.clusters.log_archive import running_archiving_node
 from support.samples.snapshot import create_static_seal
-from support.takeover.recovery import open_shared_store, run_cli
+from support.takeover.recovery import format_seal, list_objects, open_shared_store, replace_recovery_keys, run_cli
 
 from strongroom_node.backup.log_archive.drill import MARKERS_MAX, RecoveryDrillStore
 from strongroom_node.backup.snapshots.verdict import FailureReason, VerificationFailed
@@ -17,6 +18,7 @@ from strongroom_node.cli.commands.recovery_drill import POLICY
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.seals.seal_set import NamedSeal, SealSet
+from strongroom_node.telemetry.consensus import collect_drill_metrics
 
 pytestmark = pytest.mark.integration
 
@@ -169,3 +171,65 @@ async def test_result_needs_a_retained_marker_and_valid_figures(api):
     ):
         assert message in str(await node.expect_error("update", RESULT, **valid | changes))
     assert await api.read_latest() is None
+
+
+async def test_replaced_recovery_keys_fail_the_drill(api):
+    old_share = await replace_recovery_keys(api.node)
+    await api.node.archive()
+    await replace_recovery_keys(api.node)
+    code, out, _ = await api.run_drill("-recovery-keys", "-yes", keys={}, share=old_share)
+    assert (code, "does not open the current key set" in out) == (1, True), out
+
+
+@pytest.mark.parametrize(
+    ("suffix", "position", "is_deleted", "message"),
+    [
+        (".seg", 1, True, "is missing"),
+        (".seg", 1, False, "failed authentication"),
+        (".snap", 0, True, "no snapshot is that old"),
+        (".snap", 0, False, "cannot be used"),
+    ],
+)
+async def test_defect_before_the_latest_snapshot_fails_the_drill(api, suffix, position, is_deleted, message):
+    for name in "abc":
+        await api.node.put(name)
+        await api.node.archive()
+    api.node.clock.advance(3600)
+    await api.node.take_snapshot()
+    path = list_objects(api.rig.backup, suffix)[position]
+    path.write_bytes(path.read_bytes()[:-1])
+    if is_deleted:
+        path.unlink()
+    code, out, _ = await api.run_drill("-yes", keys={"main": KEYS["main"]})
+    assert (code, "recovered the marker" in out, message in out) == (1, True, True), out
+
+
+async def test_printed_command_recovers_the_cluster_from_a_shared_prefix(api):
+    async with api.rig.run_source("other"):
+        pass
+    await api.node.restore(await api.node.save())  # a second period is no defect
+    await api.node.take_snapshot()
+    code, out, _ = await api.run_drill("-yes", "-format=json", keys={"main": KEYS["main"]})
+    report = json.loads(out)
+    assert (code, len(report["periods"])) == (0, 2), out
+    seal = format_seal(KEYS["main"]).replace("{", '{\nname = "main"')
+    recovered = await api.rig.recover(*shlex.split(report["recovery_command"])[4:], seal=seal)
+    assert recovered["source"]["cluster_id"] == api.node.core.components.settings.cluster_id()
+
+
+async def test_metrics_have_the_last_result_while_a_drill_is_possible(api):
+    node = api.node
+
+    def read_metrics():
+        return [reading.value for reading in collect_drill_metrics(node.cluster.auto_snapshots, node.store.barrier)]
+
+    assert read_metrics() == [0, 0]
+    marker_id = (await node.request("update", f"{RESULT}/marker")).data["id"]
+    for problems in ([], ["a gap"]):
+        snapshot = await node.save()
+        await node.request("update", RESULT, id=marker_id, recovered_with=["unseal keys"], problems=problems)
+        assert read_metrics() == [len(problems), int(node.clock())]
+    await node.restore(snapshot)
+    assert read_metrics()[0] == 1
+    await node.configure(archive_log=False)
+    assert read_metrics() == []

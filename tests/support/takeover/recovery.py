@@ -30,6 +30,19 @@ def format_time(seconds):
     return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
+async def replace_recovery_keys(node):
+    """Give a node one new recovery key that unseals, and return it."""
+    path = "sys/rekey-recovery-key/"
+    started = await node.request("update", path + "init", secret_shares=1, secret_threshold=1, recovery_unseal=True)
+    done = await node.request("update", path + "update", key=node.share, nonce=started.data["nonce"])
+    [node.share] = done.data["keys_base64"]
+    return node.share
+
+
+def list_objects(directory, suffix=""):
+    return sorted((path for path in directory.rglob(f"*{suffix}") if path.is_file()), key=lambda path: path.name)
+
+
 def run_cli(words, environment, stdin=b""):
     out, err = io.StringIO(), io.StringIO()
     code = run(words, environment, Streams(io.BytesIO(stdin), out, err))

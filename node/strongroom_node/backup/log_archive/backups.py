@@ -8,6 +8,7 @@ from typing import Final
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.backup.object_stores.store import ObjectStore
+from strongroom_node.backup.snapshots.download import read_snapshot_meta
 from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, group_by_backup, list_snapshots
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 
@@ -51,6 +52,7 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
     """
     all_backups = _group_snapshots(await list_snapshots(store))
     backups = await _select_by_name(store, all_backups, name_part)
+    backups = await _resolve_converted_schedules(store, backups, target)
     if len({backup.series.cluster_id if backup.series else backup.name for backup in backups}) > 1:
         raise await _build_choice_error(store, f"{store.url} has backups that may be of different clusters", backups)
     usable = [backup for backup in backups if target.includes(0, seconds_to_micros(backup.first_time))]
@@ -70,6 +72,24 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
         for other in schedules
         if other.gap is not None and other is not best and target.index is None
     ]
+
+
+async def _resolve_converted_schedules(
+    store: ObjectStore, backups: list[Backup], target: RecoveryTarget
+) -> list[Backup]:
+    """Choose between a local schedule's files and the series that it started when it got `archive_log`."""
+    remaining = list(backups)
+    for files in (backup for backup in backups if backup.series is None):
+        last = files.snapshots[-1]
+        for backup in backups:
+            first = backup.snapshots[0]
+            if backup.series is None or first.started_at < last.started_at or first.index < last.index:
+                continue
+            if (await read_snapshot_meta(store, last.name)).get("cluster_id") == backup.series.cluster_id:
+                unused = files if target.includes(first.index, seconds_to_micros(first.started_at)) else backup
+                if backup.series.origin is None and unused in remaining:  # a copy may lack writes of the files
+                    remaining.remove(unused)
+    return remaining
 
 
 def _rank_candidate(candidate: _Candidate, target: RecoveryTarget) -> tuple[bool, int, float]:

@@ -16,8 +16,6 @@ from typing import BinaryIO, Final
 
 import msgspec
 
-from strongroom_cluster.archive.reader import ArchiveReader
-from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_node.backup.log_archive.backups import choose_backup
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
 from strongroom_node.backup.log_archive.names import parse_segment_name
@@ -26,8 +24,8 @@ from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
-from strongroom_node.backup.snapshots.restorer import UPLOAD_BYTES_MAX
-from strongroom_node.sdk.errors import ObjectUnusable, RequestError
+from strongroom_node.backup.snapshots.download import download_snapshot
+from strongroom_node.sdk.errors import RequestError
 
 MAGIC: Final = b"Strongroom log bundle 1\n"
 """Its first byte differs from that of a snapshot, which is a gzip file."""
@@ -67,7 +65,12 @@ async def _download_first_intact(
             except SnapshotRejected as error:
                 warnings.append(str(error))
             else:
-                return bool(plan.segments), [*warnings, *plan.warnings, *plan.clock_warnings]
+                return bool(plan.segments), [
+                    *warnings,
+                    *plan.warnings,
+                    *plan.describe_shortfall(),
+                    *plan.clock_warnings,
+                ]
     raise ArchiveError("; ".join([f"no intact snapshot of {backup.name} leads to that time", *warnings]))
 
 
@@ -86,16 +89,11 @@ async def _write_log(
 async def _write_snapshot(
     store: ObjectStore, plan: RecoveryPlan, file: BinaryIO, on_progress: Callable[[int], None]
 ) -> None:
-    checker = ArchiveReader(lambda _state: None, UPLOAD_BYTES_MAX)
-    try:
-        async with aclosing(store.read(plan.snapshot.name)) as chunks:
-            async for chunk in chunks:
-                checker.feed(chunk)
-                file.write(chunk)
-                on_progress(file.tell())
-        checker.finish()
-    except (ArchiveInvalid, ObjectUnusable) as error:
-        raise SnapshotRejected(f"the snapshot {store.url}/{plan.snapshot.name} cannot be used: {error}") from error
+    def write_chunk(chunk: bytes) -> None:
+        file.write(chunk)
+        on_progress(file.tell())
+
+    await download_snapshot(store, plan.snapshot.name, write_chunk)
 
 
 def _write_frame(file: BinaryIO, data: bytes) -> None:

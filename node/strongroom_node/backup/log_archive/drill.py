@@ -11,7 +11,7 @@ MARKERS_MAX: Final = 32
 """The markers that are retained. A drill writes two, so that sixteen drills can run at the same time."""
 
 _MARKERS_KEY: Final = "core/raft/drill-markers"
-_RESULT_KEY: Final = "core/drill-recovery"  # unlike the markers, a recovered cluster does not inherit it
+DRILL_RESULT_KEY: Final = "core/drill-recovery"  # unlike the markers, a recovered cluster does not inherit it
 
 
 class RecoveryDrillResult(Struct, frozen=True, kw_only=True):
@@ -44,7 +44,7 @@ class RecoveryDrillStore:
 
     def get_result(self) -> RecoveryDrillResult | None:
         """Return the result of the latest drill, if there was one."""
-        packed = self._view.get(_RESULT_KEY)
+        packed = self._view.get(DRILL_RESULT_KEY)
         return None if packed is None else msgpack.decode(packed, type=RecoveryDrillResult)
 
     async def put_result(self, marker_id: str, result: RecoveryDrillResult) -> None:
@@ -52,7 +52,7 @@ class RecoveryDrillStore:
         with self._view.transaction() as tx:
             if marker_id not in _decode_markers(tx.get(_MARKERS_KEY)):
                 raise BadRequest('"id" is not the marker of a recent recovery drill')
-            tx.put(_RESULT_KEY, msgpack.encode(result))
+            tx.put(DRILL_RESULT_KEY, msgpack.encode(result))
         await tx.commit()
 
 

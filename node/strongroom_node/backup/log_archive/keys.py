@@ -10,7 +10,7 @@ from strongroom_node.backup.log_archive.names import KEY_SETS, KeySetName, Segme
 from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX, decrypt_segment
 from strongroom_node.backup.log_archive.selection import RecoveryPlan
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
-from strongroom_node.sdk.errors import ObjectUnusable
+from strongroom_node.sdk.errors import RequestError
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.entry import KEYRING_KEY
 from strongroom_storage.errors import StoreCorrupt
@@ -22,12 +22,16 @@ RootKeyUnwrapper = Callable[[Callable[[str], bytes | None]], Awaitable[bytes]]
 
 @dataclass(frozen=True, slots=True)
 class ArchiveKeys:
-    """An unlocked key set. `records` has the payloads of the keyring's and the seals' records at `time_micros`."""
+    """An unlocked key set. `records` has the payloads of the keyring's and the seals' records at `time_micros`.
+
+    `is_replaced` means that the caller's key does not open a later key set.
+    """
 
     root_key: bytes = field(repr=False)
     keyring: Keyring = field(repr=False)
     records: dict[bytes, bytes] = field(repr=False)
     time_micros: int
+    is_replaced: bool = False
 
 
 async def unlock_archive(store: ObjectStore, plan: RecoveryPlan, unwrap: RootKeyUnwrapper) -> ArchiveKeys:
@@ -62,7 +66,7 @@ async def _read_probes(
     """Read segments that show whether a keyring fits."""
     probes = []
     for name in dict.fromkeys(filter(None, names)):
-        with suppress(ObjectUnusable):  # the reader reports it, with the last reachable time
+        with suppress(RequestError):  # the reader reports it, with the last reachable time
             probes.append((name, await read_object(store, plan.log_prefix + name.path, SEGMENT_BYTES_MAX)))
     return probes
 
@@ -94,7 +98,7 @@ class _KeySetUnlocker:
                 continue
             try:
                 keys = await self._unlock(name)
-            except (ArchiveError, ObjectUnusable, StoreCorrupt) as error:  # an earlier copy may be intact
+            except (ArchiveError, RequestError, StoreCorrupt) as error:  # an earlier copy may be intact
                 self.errors.append(ArchiveError(f"the key set {self._prefix}{name.path} cannot be used: {error}"))
                 continue
             tried_fingerprints.add(name.fingerprint)
@@ -115,8 +119,8 @@ class _KeySetUnlocker:
             later_keyring = later_set.decrypt_keyring(root_key)
             if later_keyring is not None and later_keyring.extends(keyring):
                 records = key_set.records | {KEYRING_KEY: later_set.records[KEYRING_KEY]}
-                return ArchiveKeys(root_key, later_keyring, records, name.time_micros)
-        return ArchiveKeys(root_key, keyring, key_set.records, name.time_micros)
+                return ArchiveKeys(root_key, later_keyring, records, name.time_micros, is_replaced=True)
+        return ArchiveKeys(root_key, keyring, key_set.records, name.time_micros, is_replaced=bool(self._locked_sets))
 
     async def _unwrap_once(self, key_set: KeySet) -> bytes | None:
         seal_records = key_set.seal_records

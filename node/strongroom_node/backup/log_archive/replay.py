@@ -9,7 +9,6 @@ from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.key_set import KeySet, read_key_records
 from strongroom_node.backup.log_archive.keys import ArchiveKeys
 from strongroom_node.backup.log_archive.reader import LogReader
-from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
 from strongroom_storage.backend import Backend
 from strongroom_storage.entry import APPLIED_KEY, INDEX, KEYRING_KEY
 
@@ -39,8 +38,8 @@ def has_root_key(backend: Backend, root_key: bytes) -> bool:
     return KeySet("", 0, read_key_records(backend)).decrypt_keyring(root_key) is not None
 
 
-def install_keys(reader: LogReader, backend: Backend, keys: ArchiveKeys) -> list[str]:
-    """Replace the key records of a replayed state, so that `keys.root_key` unseals it. Return warnings."""
+def install_keys(reader: LogReader, backend: Backend, keys: ArchiveKeys) -> None:
+    """Replace the key records of a replayed state, so that `keys.root_key` unseals it."""
     own_set = KeySet("", 0, read_key_records(backend))
     new_set = KeySet("", 0, dict(keys.records))
     own_keyring = own_set.decrypt_keyring(keys.root_key)
@@ -51,7 +50,3 @@ def install_keys(reader: LogReader, backend: Backend, keys: ArchiveKeys) -> list
         [(key, None) for key in own_set.records if key not in new_set.records]
         + [(key, index + payload) for key, payload in new_set.records.items() if payload != own_set.records.get(key)]
     )
-    if own_set.seal_records == new_set.seal_records or keys.time_micros >= seconds_to_micros(reader.reached_time):
-        return []
-    time = format_micros(keys.time_micros)
-    return [f"the recovered cluster has the seals and key holders of {time}, because no later ones were unlocked"]

@@ -72,6 +72,14 @@ class RecoveryPlan(msgspec.Struct, frozen=True):
         tag = compute_snapshot_tag(self.snapshot.name)
         return next((segment for segment in self.segments if segment.snapshot_tag == tag), None)
 
+    def describe_shortfall(self) -> list[str]:
+        """Return a warning if the objects end before the target time. An idle cluster looks like an outage."""
+        end_micros = self.segments[-1].time_micros if self.segments else seconds_to_micros(self.snapshot.started_at)
+        if self.target.time is None or end_micros >= seconds_to_micros(self.target.time):
+            return []
+        subject = "the archived log ends at" if self.segments else "the closest snapshot is of"
+        return [f"the target was not reached: {subject} {format_micros(end_micros)}, so any later write is missing"]
+
 
 async def find_plans(
     store: ObjectStore, snapshots: Sequence[StoredSnapshot], target: RecoveryTarget

@@ -30,6 +30,7 @@ from strongroom_cluster.snapshots.staging import (
 )
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.backup.io_thread import IOThread
+from strongroom_node.backup.log_archive.drill import DRILL_RESULT_KEY
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, SCHEDULE_PREFIX, SERIES_KEY, STATUS_PREFIX
 from strongroom_node.backup.snapshots.restore_keys import explain_mismatch, read_cluster_keys, require_unchanged_keys
@@ -422,7 +423,7 @@ class SnapshotRestorer:
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
-        for path in (SITE_STATE_KEY.decode(), *site_paths):
+        for path in (SITE_STATE_KEY.decode(), *site_paths, DRILL_RESULT_KEY):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that

@@ -1,5 +1,6 @@
 """`operator recover`: rebuild a cluster from its backups, into the storage of a new node."""
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Final
 
@@ -8,7 +9,7 @@ from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, im
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.formats.recovery import describe_plan, describe_report, describe_success
+from strongroom_node.cli.formats.recovery import describe_backups, describe_plan, describe_report, describe_success
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.times import parse_time_flag
@@ -20,24 +21,48 @@ BACKUP: Final = Flag("backup", "If -from holds several backups: the one to use, 
 
 def _run_recover(context: Context) -> int:
     flags = context.flags
+    if flags.get_bool("list"):
+        return _list_backups(context)
     if not flags.get_list("config") or not flags.get_string("from"):
         raise UsageFailed("Specify -config and -from")
     offline_run = OfflineRun(context, "recovery", _STEPS, is_recovery_key=flags.get_bool("recovery-keys"))
     result = _recover(context, offline_run)
     duration = offline_run.format_duration()
     is_table = context.format == "table"
-    if is_table:
-        for line in describe_report(result.report):
-            context.streams.print_line(escape_controls(line))
-    else:
-        print_value(context, result.report)
-    for warning in result.report["warnings"]:
-        context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
+    _print_report(context, result.report, describe_report(result.report))
     is_confirmed = flags.get_bool("yes")
     print_note = context.streams.print_line if is_table else context.streams.print_stderr
     for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
         print_note(line)
     return OK if is_confirmed else PENDING
+
+
+def _list_backups(context: Context) -> int:
+    flags = context.flags
+    if not flags.get_string("from"):
+        raise UsageFailed("Specify -from")
+    for name in ("recovery-keys", "to-index", "to-time", "yes"):
+        if flags.is_provided(name):
+            raise UsageFailed(f"-{name} does not apply to -list")
+    listing = import_server_module("strongroom_node.recovery.listing")
+    try:
+        report = listing.list_backups(flags.get_string("from"), flags.get_string("backup"))
+    except listing.RecoveryFailed as error:
+        raise CommandFailed(f"Error listing the backups: {escape_lines(str(error))}", EXIT_FAILED) from error
+    if flags.get_list("config"):
+        report["warnings"].append("-list does not read -config, so its seals were not tried")
+    _print_report(context, report, describe_backups(report["backups"]))
+    return OK
+
+
+def _print_report(context: Context, report: dict[str, Any], lines: Iterable[str]) -> None:
+    if context.format == "table":
+        for line in lines:
+            context.streams.print_line(escape_controls(line))
+    else:
+        print_value(context, report)
+    for warning in report["warnings"]:
+        context.streams.print_stderr(escape_controls(f"WARNING! {warning}."))
 
 
 def _parse_target(context: Context) -> tuple[float | None, int | None]:
@@ -86,6 +111,10 @@ RECOVER: Final = Command(
 new node. The recovered cluster changes no external system until it is activated. Unseal or
 recovery keys are prompted for, or read one per line from standard input.
 
+List each history with its periods, gaps and keys. This needs no key:
+
+    $ vault operator recover -list -from=s3://bucket/prefix
+
 Print the plan, which writes nothing:
 
     $ vault operator recover -config=server.hcl -from=s3://bucket/prefix
@@ -98,7 +127,7 @@ Recover an earlier state. Later revocations are repeated, and the other later ch
 
     $ vault operator recover -config=server.hcl -from=/backup -to-time=2030-01-02T09:14:00Z -yes
 
-Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
+Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
     _run_recover,
     flags=(
         FORMAT,
@@ -114,6 +143,7 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is sti
             "A schedule's path_prefix: a directory, or an s3://, az:// or gs:// address with that cloud's usual "
             "environment variables. Or one snapshot file.",
         ),
+        Flag("list", "List the backups in -from, and recover nothing.", kind="bool"),
         Flag(
             "recovery-keys",
             "Decrypt the backup with the recovery keys instead of its seal. The configured seal then wraps the keys.",

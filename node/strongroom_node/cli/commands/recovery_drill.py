@@ -1,6 +1,9 @@
-"""`operator drill recovery`: write a marker, and recover it from the backups with each key."""
+"""`operator drill recovery`: recover a new marker with each key, and check the backup's whole period."""
 
+import shlex
 import time
+from contextlib import suppress
+from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from strongroom_client.common.durations import SECOND
@@ -9,7 +12,13 @@ from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.drill.recovery_report import RecoveryAttempt, build_report, format_plan, format_report
+from strongroom_node.cli.drill.recovery_report import (
+    PeriodCheck,
+    RecoveryAttempt,
+    build_report,
+    format_plan,
+    format_report,
+)
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
@@ -33,6 +42,7 @@ path "sys/storage/raft/snapshot-auto/status/*" {
 POLL_INTERVAL_SECONDS: Final = 0.1
 _STEPS: Final = ("Reading", "Replaying", "Decrypting", "Checking versions", "Starting mounts")
 _RESULT_FIELDS: Final = ("schedule", "loss_window_seconds", "recovery_seconds", "recovered_with")
+_PROBLEMS_MAX: Final = 8  # the server's limit
 _PROBLEM_CHARACTERS_MAX: Final = 500
 _RECOVERY_KEYS: Final = "recovery keys"
 _UNSEAL_KEYS: Final = "unseal keys"
@@ -52,6 +62,7 @@ class RecoveryDrill:
     def __init__(self, context: Context, client: SyncClient) -> None:
         self._context = context
         self._client = client
+        self._shares: dict[int, str] = {}
         self._archive = self._choose_archive()
         self._offline = import_server_module("strongroom_node.recovery.drill")
         self._seals, untested_keys = self._choose_keys()
@@ -72,9 +83,11 @@ class RecoveryDrill:
             if not error:  # a write just after an upload waits longest, so the second marker measures the worst case
                 marker_id, seconds, error = self._archive_marker()
         attempts = [] if error else [self._recover_marker(key, seal, marker_id) for key, seal in self._seals.items()]
-        report = build_report(self.plan, seconds, error, attempts)
+        working_key = next((attempt.key for attempt in attempts if not attempt.error), None)
+        period = PeriodCheck() if working_key is None else self._check_period(working_key)
+        report = build_report(self.plan, seconds, error, attempts, period)
         result = {name: report[name] for name in _RESULT_FIELDS}
-        problems = [problem[:_PROBLEM_CHARACTERS_MAX] for problem in report["problems"]]
+        problems = [problem[:_PROBLEM_CHARACTERS_MAX] for problem in report["problems"][:_PROBLEMS_MAX]]
         try:
             self._client.call("POST", RESULT_PATH, {**result, "id": marker_id, "problems": problems})
         except ClientError as client_error:
@@ -162,21 +175,48 @@ class RecoveryDrill:
 
     def _recover_marker(self, key: str, seal: Any, marker_id: str) -> RecoveryAttempt:
         offline_run = OfflineRun(self._context, "drill", _STEPS, is_recovery_key=key == _RECOVERY_KEYS)
-        options = self._offline.RecoveryOptions(
-            source=self.plan["source"],
-            backup=self._archive.backup,
-            environ=self._context.environment,
-            read_share=offline_run.read_share,
-            use_recovery_keys=key == _RECOVERY_KEYS,
-            on_progress=offline_run.show_phase,
-            is_drill=True,
-        )
+        options = self._build_options(key, offline_run)
         try:
             with offline_run.supervise():
                 warnings = self._offline.recover_marker(options, seal, marker_id)
         except self._offline.RecoveryFailed as error:
             return RecoveryAttempt(key, offline_run.duration_seconds, " ".join(str(error).split()))
         return RecoveryAttempt(key, offline_run.duration_seconds, warnings=tuple(warnings))
+
+    def _check_period(self, key: str) -> PeriodCheck:
+        offline_run = OfflineRun(self._context, "drill", ("Replaying",), is_recovery_key=key == _RECOVERY_KEYS)
+        try:
+            with offline_run.supervise():
+                result = self._offline.check_period(self._build_options(key, offline_run), self._seals[key])
+        except self._offline.RecoveryFailed as error:
+            return PeriodCheck(problems=(f"the retained period cannot be checked: {error}",))
+        problems = list(result.problems)
+        with suppress(ClientError):  # a listing cannot show that its oldest snapshots are missing
+            promised = self._read_status(self._archive.schedule)["recoverable_from"]
+            if promised and datetime.fromisoformat(promised).timestamp() < result.oldest_time:
+                problems.append(f"the status promises a recovery from {promised} on, but no snapshot is that old")
+        words = [self._context.program, "operator", "recover", "-config=server.hcl", f"-from={self.plan['source']}"]
+        if not result.is_default:
+            words.append(f"-backup={self._archive.backup}")
+        if key == _RECOVERY_KEYS:
+            words.append("-recovery-keys")
+        return PeriodCheck(tuple(result.periods), tuple(problems), shlex.join(words))
+
+    def _build_options(self, key: str, offline_run: OfflineRun) -> Any:
+        def read_share_once(number: int, threshold: int) -> str:
+            if number not in self._shares:
+                self._shares[number] = offline_run.read_share(number, threshold)
+            return self._shares[number]
+
+        return self._offline.RecoveryOptions(
+            source=self.plan["source"],
+            backup=self._archive.backup,
+            environ=self._context.environment,
+            read_share=read_share_once,
+            use_recovery_keys=key == _RECOVERY_KEYS,
+            on_progress=offline_run.show_phase,
+            is_drill=True,
+        )
 
 
 def _format_seal(name: str) -> str:

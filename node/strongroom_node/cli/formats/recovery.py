@@ -1,4 +1,4 @@
-"""The text that `operator recover` prints: its report, and the next steps."""
+"""The text that `operator recover` prints: the list of backups, its report, and the next steps."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -14,6 +14,29 @@ _SECTIONS: Final = {
     "unrevoked_leases": "Later leases whose mount is missing; delete their accounts in the external system",
     "later_changes": "Later changes that the recovered state lacks",
 }
+
+
+def describe_backups(backups: list[dict[str, Any]]) -> Iterator[str]:
+    """Yield each history with its periods, gaps and keys, and then how to select one."""
+    for backup in backups:
+        yield f"Backup:    {backup['name']}{' (default)' if backup['default'] else ''}"
+        yield f"Cluster:   {backup['cluster_name'] or '(unnamed)'} ({backup['cluster_id']})"
+        if origin := backup["copy_of"]:
+            yield f"Copy of:   the series {origin['series']}, as of index {origin['index']} or later"
+        for period in backup["periods"]:
+            if period["from"] == period["to"]:
+                yield f"Snapshot:  {period['from']}, index {period['last_index']}"
+            else:
+                indexes = f"{period['first_index']} to {period['last_index']}"
+                yield f"Period:    {period['from']} to {period['to']}, index {indexes}"
+        yield from (f"Gap:       {gap}" for gap in backup["gaps"])
+        yield from (f"Keys:      {' or '.join(keys['opens_with'])}, since {keys['since']}" for keys in backup["keys"])
+        if backup["error"]:
+            yield f"Problem:   {backup['error']}"
+        yield ""
+    if not any(backup["default"] for backup in backups):
+        yield "A recovery needs -backup, with a name or a unique part of one."
+    yield "Nothing was decrypted. To test a recovery, replace -list with -config."
 
 
 def describe_report(report: dict[str, Any]) -> Iterator[str]:

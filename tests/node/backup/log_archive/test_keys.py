@@ -84,7 +84,7 @@ async def test_either_seal_recovers_every_time_around_a_seal_change(node):
         recovery = await recover(node.bucket, create_unwrapper(seal), index=index)
         assert (recovery.state, bool(recovery.decrypt())) == (node.states[index], True)
         assert await StoredKeys.from_backend(recovery.backend.get).unwrap_with_seal(seal) == recovery.root_key
-        assert bool(recovery.warnings) == (seal is old_seal and index == after)
+        assert recovery.is_key_replaced == (seal is old_seal)
     with pytest.raises(SealError):
         await recover(node.bucket, create_unwrapper(create_static_seal(3)))
 

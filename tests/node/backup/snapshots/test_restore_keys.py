@@ -8,6 +8,7 @@ import pytest
 from support.harness.polling import wait_until
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.seal_sets import create_static_seals
+from support.takeover.recovery import replace_recovery_keys
 
 from strongroom_node.backup.snapshots.restore_keys import REKEYED_PATHS, read_cluster_keys
 from strongroom_node.core.ceremonies.bodies import RekeyBody, UnsealBody
@@ -40,13 +41,6 @@ async def change_seals(node, *names):
     node.core.seal_manager.stage_seal(create_static_seals(*names))
     ceremony = node.core.seal_manager.seal_change
     await ceremony.submit_share(base64.b64decode(node.share), (await ceremony.start())["nonce"])
-
-
-async def replace_recovery_keys(node):
-    path = "sys/rekey-recovery-key/"
-    started = await node.request("update", path + "init", secret_shares=1, secret_threshold=1, recovery_unseal=True)
-    done = await node.request("update", path + "update", key=node.share, nonce=started.data["nonce"])
-    [node.share] = done.data["keys_base64"]
 
 
 async def add_keys(node):

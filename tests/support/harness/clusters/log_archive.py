@@ -191,6 +191,7 @@ class Recovery:
     reader: LogReader
     warnings: list[str]
     rejections: list[str]
+    is_key_replaced: bool
 
     @property
     def state(self) -> dict[bytes, bytes]:
@@ -230,8 +231,11 @@ async def _recover_plan(store, unwrap, plan, rejections) -> Recovery:
     reader = LogReader(partial(read_object, store), plan, keys and keys.keyring)
     await reader.verify_snapshot(contents)
     await replay_log(reader, backend)
-    warnings = install_keys(reader, backend, keys) if keys else []
-    return Recovery(backend, root_key, reader, [*plan.warnings, *reader.warnings, *warnings], rejections)
+    if keys:
+        install_keys(reader, backend, keys)
+    return Recovery(
+        backend, root_key, reader, [*plan.warnings, *reader.warnings], rejections, bool(keys and keys.is_replaced)
+    )
 
 
 @dataclass

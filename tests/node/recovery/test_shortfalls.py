@@ -1,0 +1,139 @@
+"""A recovery uses whatever is intact, and warns if it returns less than was requested, or with outdated keys."""
+
+import base64
+import io
+import shutil
+from asyncio import to_thread
+
+import pytest
+from support.takeover.recovery import format_time, list_objects, replace_recovery_keys
+
+from strongroom_node.backup.log_archive.bundle import download_backup
+from strongroom_node.backup.object_stores.directory import DirectoryObjectStore
+from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
+
+pytestmark = pytest.mark.integration
+
+
+async def create_backup(rig):
+    """Write two snapshots, each followed by an archived write. Return the node and the last write's index."""
+    async with rig.run_source() as node:
+        await node.put("a")
+        await node.archive()
+        await node.take_snapshot()
+        index = await node.put("b")
+        await node.archive()
+    return node, index
+
+
+async def read_undo_warnings(rig, time=None):
+    return (await to_thread(download_backup, str(rig.backup), "", time, io.BytesIO(), bool))[1]
+
+
+def fail_reads(monkeypatch, path, error_type):
+    read = DirectoryObjectStore.read
+
+    async def fail(name):
+        yield b""
+        raise error_type(f"cannot read {name}")
+
+    monkeypatch.setattr(
+        DirectoryObjectStore, "read", lambda store, name: fail(name) if name.endswith(path.name) else read(store, name)
+    )
+
+
+async def test_target_after_the_end_of_the_log_is_reported(rig):
+    node, _ = await create_backup(rig)
+    assert (await rig.recover(f"-to-time={format_time(node.clock())}"))["warnings"] == []
+    [warning] = (await rig.recover(f"-to-time={format_time(node.clock() + 1)}"))["warnings"]
+    assert "the target was not reached" in warning
+    assert await read_undo_warnings(rig, node.clock() + 1) == [warning]
+
+
+async def test_snapshot_without_the_log_that_its_schedule_archives_is_reported(rig):
+    await create_backup(rig)
+    shutil.rmtree(rig.backup / "log")
+    for source in (rig.backup, list_objects(rig.backup, ".snap")[-1]):
+        assert '"daily" has archive_log=true' in (await rig.recover(source=source))["warnings"][0]
+
+
+async def test_later_changes_are_incomplete_if_a_snapshot_follows_the_end_of_the_log(rig):
+    node, _ = await create_backup(rig)
+    for path in list_objects(rig.backup, ".seg")[2:]:
+        path.unlink()
+    assert not (await rig.recover(f"-to-index={min(node.times)}"))["later"]["exact"]
+
+
+@pytest.mark.parametrize(
+    ("suffix", "error_type"), [(".snap", SystemUnreachable), (".snap", SystemRejected), (".keys", SystemUnreachable)]
+)
+async def test_earlier_object_replaces_one_that_the_store_does_not_serve(rig, monkeypatch, suffix, error_type):
+    _, index = await create_backup(rig)
+    path = list_objects(rig.backup, suffix)[-1]
+    fail_reads(monkeypatch, path, error_type)
+    report = await rig.recover()
+    assert report["recovered"]["index"] >= index
+    for warnings in (report["warnings"], await read_undo_warnings(rig)):
+        assert (path.name in str(warnings)) == (suffix == ".snap")
+
+
+async def test_error_for_a_segment_that_the_store_does_not_serve_names_a_reachable_time(rig, monkeypatch):
+    await create_backup(rig)
+    fail_reads(monkeypatch, list_objects(rig.backup, ".seg")[-1], SystemUnreachable)
+    assert "the last time that can be reached" in (await rig.command())[2]
+
+
+async def test_outage_does_not_end_the_later_log(rig, monkeypatch):
+    node, _ = await create_backup(rig)
+    read = DirectoryObjectStore.read
+    segment_name = list_objects(rig.backup, ".seg")[-2].name
+
+    def fail(*_arguments, **_options):
+        raise SystemUnreachable("the connection was refused")
+
+    def read_until_outage(store, name):
+        if name.endswith(segment_name):
+            monkeypatch.setattr(DirectoryObjectStore, "list", fail)
+            fail()
+        return read(store, name)
+
+    monkeypatch.setattr(DirectoryObjectStore, "read", read_until_outage)
+    code, _, err = await rig.command("-yes", f"-to-index={min(node.times)}")
+    assert (code, "the connection was refused" in err) == (1, True), err
+
+
+async def test_snapshots_own_keys_replace_missing_key_sets(rig):
+    _, index = await create_backup(rig)
+    for path in list_objects(rig.backup, ".keys"):
+        path.unlink()
+    report = await rig.recover()
+    assert (report["recovered"]["index"] >= index, "has no key set" in report["warnings"][0]) == (True, True)
+
+
+async def create_backup_with_new_key_holders(rig):
+    """Return the node, the index of a write, and the recovery key that was replaced after that write."""
+    async with rig.run_source() as node:
+        former_share = await replace_recovery_keys(node)
+        index = await node.put("a")
+        await node.archive()
+        await replace_recovery_keys(node)
+        await node.archive()
+    return node, index, former_share
+
+
+@pytest.mark.parametrize(("deleted", "is_latest"), [(".keys", False), (".keys", True), (".seg", True)])
+async def test_current_key_holders_stay_if_either_the_key_set_or_the_log_has_them(rig, deleted, is_latest):
+    old, index, _ = await create_backup_with_new_key_holders(rig)
+    list_objects(rig.backup, deleted)[-1].unlink()
+    report = await rig.recover(*([] if is_latest else [f"-to-index={index}"]))
+    assert ("the latest key set is missing" in str(report["warnings"])) == (deleted == ".keys")
+    async with rig.run_recovered(old) as new:
+        await new.core.seal_manager.key_store.check_recovery_key(base64.b64decode(old.share))
+
+
+@pytest.mark.parametrize("deleted", [".keys", ".seg"])
+async def test_recovery_with_replaced_keys_is_reported(rig, deleted):
+    _, index, former_share = await create_backup_with_new_key_holders(rig)
+    list_objects(rig.backup, deleted)[-1].unlink()
+    report = await rig.recover(f"-to-index={index}", "-recovery-keys", keys=[former_share])
+    assert "has the former seals and key holders" in str(report["warnings"])
