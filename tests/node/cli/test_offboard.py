@@ -18,6 +18,7 @@ HOLDINGS = {
 }
 PLAN = {"entity_id": "e1", "name": "ann", "state": "none", "is_self": False, "holdings": HOLDINGS}
 REPORT = {
+    "next_steps": ["Rotate 1 secret that they know."],
     "secrets_to_rotate": [{"path": "kv/data/\x1bdb", "last_time": "2030-01-02T03:04:05Z", "updated_time": None}],
     "surviving_credentials": [],
     "limitations": ["No audit device."],
@@ -44,6 +45,7 @@ def test_plan_is_printed_and_nothing_is_written_without_yes(vault, strongroom, f
     assert (outcome.code, list_writes(vault)) == (code, [])
     assert "Revoke 1 token, 0 child tokens, 2 leased secrets" in outcome.out
     assert "Withdraw any shares" in outcome.out
+    assert ("1. Rotate 1 secret that they know.\n\nSecrets to rotate" in outcome.out) == bool(flags)
     assert ("Secrets to rotate" in outcome.out, "\x1b" in outcome.out) == (bool(flags), False)
 
 

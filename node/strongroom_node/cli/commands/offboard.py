@@ -126,11 +126,14 @@ def _apply_plan(context: Context, path: str, plan: Body) -> int:
 
 
 def _print_report(context: Context, report: Body) -> None:
+    if steps := report.get("next_steps"):  # release 0.5.0 lacks the field
+        lines = (f"\n  {number}. {escape_controls(step)}" for number, step in enumerate(steps, 1))
+        context.streams.print_line("\nWhat to do:" + "".join(lines))
     secrets = [
-        [row["path"], format_time(row["last_time"]), _format_optional_time(row["updated_time"])]
+        [row["path"], _format_status(row), format_time(row["last_time"]), _format_optional_time(row["updated_time"])]
         for row in report["secrets_to_rotate"]
     ]
-    _print_section(context, "Secrets to rotate", ("Path", "Last Access", "Last Changed"), secrets)
+    _print_section(context, "Secrets to rotate", ("Path", "Status", "Last Access", "Last Changed"), secrets)
     credentials = [
         [row["kind"], row["path"], format_time(row["last_time"]), row["lease_id"] or "n/a"]
         for row in report["surviving_credentials"]
@@ -141,6 +144,11 @@ def _print_report(context: Context, report: Body) -> None:
         _print_section(context, "Requests to review", ("Operation", "Path", "Last Request"), rows)
     limitations = "".join(f"\n  - {escape_controls(text)}" for text in report["limitations"])
     context.streams.print_line(f"\nWhat this report cannot see:{limitations}")
+
+
+def _format_status(row: Body) -> str:
+    known_keys = f" (known: {', '.join(row['keys'])})" if row.get("keys") else ""
+    return f"{row.get('status', 'unknown')}{known_keys}"
 
 
 def _format_optional_time(value: Any) -> str:

@@ -66,7 +66,10 @@ PATHS: Final = allow_in_namespaces(
                 "The numbers of tokens, child_tokens, leases, wrapped_responses, shares, requests and approvals; "
                 "null for those that the caller may not see."
             ),
-            "secrets_to_rotate": AnyValue("Static secrets that the person knows, with path, last_time, updated_time."),
+            "next_steps": StringList("What to do."),
+            "secrets_to_rotate": AnyValue(
+                "Static secrets that the person may know, with path, status, keys, last_time and updated_time."
+            ),
             "surviving_credentials": AnyValue(
                 "Credentials that the person created, with kind, path, last_time, lease_id and expire_time."
             ),

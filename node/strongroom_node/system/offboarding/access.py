@@ -63,6 +63,10 @@ class Access:
         is_root_namespace = self.components.namespace.is_root
         return is_root_namespace and self._may_use_tool(Operation.UPDATE, "sys/audit-find", AUDIT_SEARCH_PARAMETERS)
 
+    def may_read_version(self, path: str, version: int) -> bool:
+        """Return whether the caller may read the data of a KV secret's version."""
+        return self._may_use_tool(Operation.READ, path, {"version": str(version)})
+
     def may_revoke_owner(self, owner: Owner) -> bool:
         """Return whether the caller may revoke the tokens and leases of an owner."""
         return self._may_use_tool(Operation.UPDATE, f"sys/leases/revoke-owner/{owner.id}")

@@ -10,18 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from strongroom_node.core.denied_objects import locate_secret
 from strongroom_node.core.offboarding.holdings import Person
-from strongroom_node.engines.kv.catalog import has_secret, read_secret_metadata
-from strongroom_node.policy.visibility import Visibility
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
-from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.sdk.path import Exposure
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.system.audit.find import ENTRIES_MAX, find_entries
 from strongroom_node.system.offboarding.access import AUDIT_SEARCH_PARAMETERS, Access
 from strongroom_node.system.offboarding.exposure import EXPOSING_OPERATIONS, classify_request
+from strongroom_node.system.offboarding.known_values import SecretState, find_secret_state
 from strongroom_node.system.offboarding.plan import Plan
 from strongroom_node.system.usage.query import UsageQuery, format_time, iter_cooperatively
 from strongroom_node.usage.rollup import RETENTION_SECONDS
@@ -42,9 +38,7 @@ _WILDCARD: Final = "*"
 _HARMLESS: Final = frozenset({Exposure.NOTHING, Exposure.LEASE, Exposure.TRANSIENT})
 
 _ALWAYS_UNSEEN: Final = (
-    "A secret counts as changed once it has a newer version, even if some of its keys kept their values.",
-    "Secrets that were moved or removed since, and requests by tokens without the entity, are not listed.",
-    "The person's entities in other auth methods or namespaces, and any unseal or recovery keys, are not covered.",
+    "Not covered: the person's other entities, tokens without the entity, copies of secrets, unseal and recovery keys."
 )
 
 
@@ -76,11 +70,14 @@ class Report:
             self._limitations.append("Paths and namespaces that your token may not see are omitted, and not counted.")
         token_paths = {row["path"] for row in plan.surviving_tokens}
         credentials = [row for path, row in self._credentials.items() if path not in token_paths]
+        credentials = [*plan.surviving_tokens, *credentials]
+        secrets = list(self._secrets.values())
         return {
-            "secrets_to_rotate": self._select_latest(list(self._secrets.values()), "secrets"),
-            "surviving_credentials": self._select_latest([*plan.surviving_tokens, *credentials], "credentials"),
+            "next_steps": _list_next_steps(secrets, len(credentials), len(self._unclassified)),
+            "secrets_to_rotate": self._select_latest(secrets, "secrets"),
+            "surviving_credentials": self._select_latest(credentials, "credentials"),
             "requests_to_review": self._select_latest(self._unclassified, "requests to review"),
-            "limitations": [*self._limitations, *_ALWAYS_UNSEEN],
+            "limitations": [*self._limitations, _ALWAYS_UNSEEN],
         }
 
     def _select_latest(self, rows: list[dict[str, Any]], noun: str) -> list[dict[str, Any]]:
@@ -145,15 +142,7 @@ class Report:
                 break
         if cursor:
             self._limitations.append("The audit search reached its time limit; sys/audit-find can search further back.")
-        for node_id, node in sorted(nodes.items()):
-            outcome = (
-                f"was not searched: {node['error']}"
-                if node["error"]
-                else f"was searched back to {node['searched_from'] or 'its start'}"
-            )
-            self._limitations.append(
-                f"The current audit file of {f'node {node_id}' if node_id else 'this node'} {outcome}."
-            )
+        self._limitations += _describe_audit_coverage(nodes)
 
     async def _classify_requests(self) -> None:
         descendants = self._home.components.descendants
@@ -166,9 +155,11 @@ class Report:
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 access = await Access.load(components, self._request)
                 async for each in iter_cooperatively(self._engine, requests):
-                    self._classify_request(access, *each)
+                    await self._classify_request(access, *each)
 
-    def _classify_request(self, access: Access, path: str, relative_path: str, operation: str, last_time: int) -> None:
+    async def _classify_request(
+        self, access: Access, path: str, relative_path: str, operation: str, last_time: int
+    ) -> None:
         route = access.authorizer.find_route(relative_path)
         row = {"path": path, "last_time": format_time(last_time)}
         exposure = None
@@ -178,27 +169,40 @@ class Report:
             self._unclassified.append({**row, "operation": operation})
         elif exposure is Exposure.STATIC_SECRET:
             is_kv_secret = not path.endswith(_WILDCARD) and access.components.usage.resolve_secret(relative_path)
-            written_at = _find_write_time(access, route.mount, relative_path) if is_kv_secret else 0
-            if written_at is not None and written_at <= last_time:
-                self._secrets[path] = {**row, "updated_time": format_time(written_at)}
+            state = SecretState("unknown")
+            if is_kv_secret:
+                run_blocking = self._engine.system.run_blocking
+                state = await find_secret_state(access, route.mount, relative_path, last_time, run_blocking)
+            if state.status == "missing":  # it was moved or deleted, which rotates nothing, or it never existed
+                self._unclassified.append({**row, "operation": operation})
+            elif state.status != "rotated":
+                updated_time = format_time(state.written_at)
+                self._secrets[path] = {**row, "updated_time": updated_time, "status": state.status, "keys": state.keys}
         elif exposure not in _HARMLESS:
             self._credentials[path] = {"kind": exposure.value, **row, "lease_id": None, "expire_time": None}
 
 
-def _find_write_time(access: Access, mount: Mount, path: str) -> int | None:
-    """Return when a KV secret got its current value, in Unix seconds; 0 if that is unknown, or None if it is gone.
+def _list_next_steps(secrets: list[dict[str, Any]], credential_count: int, request_count: int) -> list[str]:
+    known_count = sum(row["status"] in {"unknown", "unchanged", "partly changed"} for row in secrets)
+    steps = (
+        (known_count, "Rotate {} secret{} that they know."),
+        (len(secrets) - known_count, "Check whether {} changed secret{} really got new values."),
+        (credential_count, "Revoke or replace {} credential{} that they created."),
+        (
+            request_count,
+            "Review {} other request{} for access left behind, and for secrets that were moved or deleted.",
+        ),
+    )
+    return [text.format(count, "" if count == 1 else "s") for count, text in steps if count]
 
-    The time is unknown in KV version 1, and to a caller that may not read the metadata. Omitting a changed or missing
-    secret would reveal the same metadata.
-    """
-    secret_filter, name = locate_secret(access.authorizer, mount, path)
-    if access.is_locked() or secret_filter.check_requested_secret(name) is not Visibility.METADATA:
-        return 0
-    view = access.components.scope.view(mount.storage_prefix)
-    if not has_secret(view, name):
-        return None
-    secret = read_secret_metadata(view, name)
-    version = None if secret is None else secret.get_version(secret.current_version)
-    if version is None:
-        return 0
-    return (version.created if version.origin is None else version.origin[1]) // MICROSECONDS  # an undo restores data
+
+def _describe_audit_coverage(nodes: dict[str, dict[str, Any]]) -> list[str]:
+    """Return a line for each distinct error, and one for the period that all other nodes' files cover."""
+    node_ids_by_error: dict[str, list[str]] = {}
+    for node_id, node in sorted(nodes.items()):
+        node_ids_by_error.setdefault(node["error"] or "", []).append(node_id)
+    starts = [nodes[node_id]["searched_from"] or "" for node_id in node_ids_by_error.pop("", [])]
+    lines = [f"The current audit files were searched back to {max(starts) or 'their start'}."] if starts else []
+    for error, node_ids in node_ids_by_error.items():
+        lines.append(f"The audit log of {', '.join(node_ids) or 'this node'} was not searched: {error}.")
+    return lines

@@ -152,3 +152,46 @@ async def test_read_of_a_mount_that_was_disabled_since_is_not_listed(people):
     await people.node.request("read", "kv/data/db", people.ann.client_token)
     await people.node.request("delete", "sys/mounts/kv")
     assert await list_secrets(people) == []
+
+
+async def read_statuses(people, rules=None):
+    rows = (await read_report(people, rules))["secrets_to_rotate"]
+    return {row["path"].removeprefix("kv/data/"): (row["status"], *row["keys"]) for row in rows}
+
+
+async def test_secret_stays_listed_after_any_change_that_is_no_rotation(people):
+    node = people.node
+    old = {"password": "hunter2", "tls": True}
+    new = {"password": "correct-horse", "tls": True}
+    later_versions = {
+        "patched": [{**old, "owner": "billing"}],
+        "rolled-back": [new, old],
+        "nested": [{"db": {"passwords": ["hunter2"]}}],
+        "embedded": [{"url": "postgres://app:hunter2@db/shop"}],
+        "trimmed": [old] * 10,
+        **{name: [new] for name in ("destroyed", "deleted", "rotated")},
+        **{name: [] for name in ("removed", "recreated")},
+    }
+    for name in later_versions:
+        await people.write(f"kv/data/{name}", data=old)
+        await node.request("read", f"kv/data/{name}", people.ann.client_token)
+    await node.core.components.usage.process_counters.flush_all_nodes()
+    node.time += 600
+    for name, versions in later_versions.items():
+        for data in versions:
+            await people.write(f"kv/data/{name}", data=data)
+    await people.write("kv/destroy/destroyed", versions=[1])
+    await people.write("kv/delete/deleted", versions=[1])
+    for name in ("removed", "recreated"):
+        await node.request("delete", f"kv/metadata/{name}")
+    await people.write("kv/data/recreated", data=old)
+    assert await read_statuses(people) == {
+        **dict.fromkeys(("patched", "rolled-back"), ("partly changed", "password")),
+        "nested": ("partly changed", "db"),
+        "embedded": ("changed since; check", "url"),
+        **dict.fromkeys(("trimmed", "destroyed", "deleted", "recreated"), ("changed since; check",)),
+    }
+    assert [row["path"] for row in (await read_report(people))["requests_to_review"]] == ["kv/data/removed"]
+    assert (await read_report(people))["next_steps"][0] == "Rotate 3 secrets that they know."
+    without_values = await read_statuses(people, WHO | {"kv/metadata/*": "read list"})
+    assert without_values["patched"] == without_values["rotated"] == ("changed since; check",)
