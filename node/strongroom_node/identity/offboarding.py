@@ -43,6 +43,12 @@ class Offboarder(Protocol):
     async def finish(self, entity_id: str) -> bool:
         """Run a pending revocation for a limited time. Return whether it is complete."""
 
+    async def build_indexes(self) -> None:
+        """Index the tokens and leases by entity, so that an offboarding reads only the person's own."""
+
+    async def find_token_expiry(self, entity_id: str) -> float:
+        """Return when an entity's last valid service token expires: 0 if it has none, and infinity for never."""
+
 
 def get(source: StorageView | Transaction, entity_id: str) -> Offboarding | None:
     """Return the latest offboarding of exactly this ID from a view of `identity/`, or None."""

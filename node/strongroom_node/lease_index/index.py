@@ -21,6 +21,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.lease_index.entity_index import EntityIndex
 from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease, encode_lease, shorten_lease_id
 from strongroom_node.lease_index.time_slices import TimeSliceRateLimiter
 from strongroom_node.sdk.token import TokenEntry
@@ -100,6 +101,7 @@ class LeaseIndex:
     def __init__(self, scope: Scope, rate_limiter: TimeSliceRateLimiter | None = None) -> None:
         """Create the index without reading anything. `rate_limiter` is shared by all namespaces."""
         self.view = scope.view("lease/")
+        self.entities = EntityIndex(self.view)
         self.rate_limiter = rate_limiter or TimeSliceRateLimiter()
         self._listener: Callable[[float], None] | None = None
 
@@ -137,6 +139,7 @@ class LeaseIndex:
         for key, value in new_records.items():
             if old_records.get(key) != value:
                 index_tx.put(key, value)
+        self.entities.put(tx, lease)
         if lease.due:
             self.notify_due(lease.due)
 
@@ -145,6 +148,7 @@ class LeaseIndex:
         index_tx = tx.for_view(self.view)
         for key in list_storage_keys(lease):
             index_tx.delete(key)
+        self.entities.delete(tx, lease)
 
     async def retry_irrevocable_leases(self, is_selected: Callable[[Lease], bool], now: float) -> None:
         """Make the selected irrevocable leases due immediately, because the cause may have been fixed."""

@@ -177,6 +177,7 @@ class TokenTree:
         entry = decode_entry(packed)
         salt = tx.get("salt") or b""
         tx.delete("id/" + key)
+        self._index.entities.delete(tx, entry)
         if entry.accessor:
             tx.delete("accessor/" + ids.hash_accessor(salt, entry.accessor))
         if entry.parent:

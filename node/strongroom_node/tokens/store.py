@@ -350,6 +350,7 @@ class TokenStore:
             tx.put(f"parent/{entry.parent}/{key}", b"")
         tx.put("id/" + key, encode_entry(entry))
         tx.put("accessor/" + ids.hash_accessor(self._salt, accessor), encode_accessor(AccessorEntry(accessor, key)))
+        self._index.entities.put(tx, entry)
         if entry.lease_id:
             self._index.put_token_lease(tx, entry)
         self._index.set_due(tx, build_expiration_index_id(entry), 0.0, entry.due, key)

@@ -1,22 +1,16 @@
-"""Find what a person holds in one namespace: tokens, leases, wrapped responses, shares, requests and approvals.
-
-No index leads from an entity to its tokens, because every login would pay for it. The scans bypass the record cache,
-and decode only the records that contain one of the person's IDs.
-"""
+"""Find what a person holds in one namespace: tokens, leases, wrapped responses, shares, requests and approvals."""
 
 import math
-from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from strongroom_node.core.approvals.records import Participant, PendingRequest
 from strongroom_node.core.approvals.step import ApprovalStep
+from strongroom_node.core.offboarding.search import iter_records
 from strongroom_node.core.shares import Share
 from strongroom_node.core.wrapping import ResponseWrapper
-from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_node.expiration.leases import LeaseStore
-from strongroom_node.lease_index.lease import DECODE_ERRORS, Lease, decode_lease
+from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.token import TokenEntry
@@ -24,9 +18,6 @@ from strongroom_node.tokens.policies import RESPONSE_WRAPPING_POLICY
 from strongroom_node.tokens.record import decode_entry
 from strongroom_node.tokens.store import TokenStore
 from strongroom_storage.scope import Scope
-from strongroom_storage.view import StorageView
-
-T = TypeVar("T")
 
 
 class NamespaceStores(Protocol):
@@ -108,7 +99,7 @@ async def find_holdings(stores: NamespaceStores, person: Person) -> Holdings:
     """Search one namespace, and add to `person.token_keys`. Search a namespace before its descendants."""
     holdings = Holdings()
     await _find_tokens(stores, person, holdings)
-    async for lease in _iter_records(stores.scope.view("lease/id/"), person, decode_lease):
+    async for lease in iter_records(stores.scope, "lease", person.entity_ids, decode_lease):
         if _is_batch_lease_of(person, stores.namespace, lease) and lease.issue_time <= person.until:
             holdings.batch_leases.append(lease)
     found_keys = {entry.key for entry, _ in holdings.shares}
@@ -128,7 +119,7 @@ async def find_holdings(stores: NamespaceStores, person: Person) -> Holdings:
 
 async def _find_tokens(stores: NamespaceStores, person: Person, holdings: Holdings) -> None:
     created_tokens = []
-    async for entry in _iter_records(stores.tokens.view.sub_view("id/"), person, decode_entry):
+    async for entry in iter_records(stores.scope, "token", person.entity_ids, decode_entry):
         if person.owns_token(entry):
             holdings.tokens.append(entry)
         elif not any(person.is_entity(*creator) for creator in entry.creators):
@@ -159,14 +150,3 @@ def _is_batch_lease_of(person: Person, namespace: Namespace, lease: Lease) -> bo
         return person.is_entity(*lease.guest_entity)
     origin = lease.batch_token_origin
     return origin is not None and person.is_entity(namespace.token_namespace_id, origin[0])
-
-
-async def _iter_records(view: StorageView, person: Person, decode: Callable[[bytes], T]) -> AsyncIterator[T]:
-    """Yield the records that mention one of the person's IDs. A corrupt record must not stop an offboarding."""
-    needles = [entity_id.encode() for entity_id in person.entity_ids]
-    async for keys in iter_key_pages(view, "", FOREGROUND_DELAY_FACTOR):
-        for key in keys:
-            with suppress(*DECODE_ERRORS):
-                packed = view.get(key) or b""
-                if any(needle in packed for needle in needles):
-                    yield decode(packed)

@@ -1,6 +1,7 @@
 """Offboard an entity: one transaction invalidates its tokens, and a resumable revocation removes what it holds."""
 
 import asyncio
+import math
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
@@ -9,6 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from strongroom_node.core.dependencies import DescendantAccess
+from strongroom_node.core.offboarding import search
 from strongroom_node.core.offboarding.holdings import Holdings, NamespaceStores, Person, find_holdings
 from strongroom_node.identity import offboarding
 from strongroom_node.identity.offboarding import Offboarding
@@ -17,6 +19,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.tasks import Task
+from strongroom_node.tokens.record import decode_entry, is_alive
 from strongroom_storage.transaction import Transaction
 
 TASK_KIND: Final = "offboard"
@@ -96,6 +99,22 @@ class OffboardingService:
                 offboarding.put(tx, entity_id, replace(record, is_pending=False))
         if await tx.commit():
             _log.info("entity offboarded", entity=entity_id, tokens=len(own_token_keys))
+
+    async def build_indexes(self) -> None:
+        """Index the tokens and leases by entity, here and in the descendants that lack the index."""
+        async for namespace_id in self._descendants.iter_subtree_ids():
+            with suppress(NotFound), self._descendants.keep_open(namespace_id) as stores:
+                await search.build_index(stores.scope)
+
+    async def find_token_expiry(self, entity_id: str) -> float:
+        """Return when an entity's last valid service token expires: 0 if it has none, and infinity for never."""
+        expiry = 0.0
+        with self._descendants.keep_open(self._namespace.id) as stores:
+            async for entry in search.iter_records(stores.scope, "token", [entity_id], decode_entry):
+                is_own = entry.entity_id == entity_id and self._identity.is_current(entity_id, entry.entity_generation)
+                if is_own and is_alive(entry, self._now()):
+                    expiry = max(expiry, entry.expire_time or math.inf)
+        return expiry
 
     def _build_person(self, entity_id: str, record: Offboarding) -> Person:
         entity_ids = frozenset((entity_id, *record.merged_ids))
