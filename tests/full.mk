@@ -147,8 +147,8 @@ full-newest: ## Test the newest allowed libraries on the newest Python, with dep
 	@$(NEWEST_PYTEST) -m "not slow and integration" $(ARGS) $(CORE_TESTS) tests/compat/test_hvac.py
 
 .PHONY: full-scim
-full-scim: $(READY) ## Run scim2-tester on three nodes with TLS, and SCIM through a failover and on a secondary site
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/identity/scim/test_cluster.py
+full-scim: $(READY) ## Run scim2-tester on three nodes with TLS, and SCIM through an upgrade, a failover and on a secondary site
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/identity/scim/test_cluster.py tests/node/engines/identity/scim/test_company.py
 
 .PHONY: full-seals
 full-seals: $(READY) ## Test several seals and recovery unseal on three nodes: transit, SoftHSM, each storage and two sites

@@ -155,6 +155,14 @@ groups:
           )
         labels: {severity: warning}
         annotations: {summary: "the webhook {{ $labels.webhook }} has lost events", runbook: runbooks/StrongroomWebhookLostEvents.md}
+      - alert: StrongroomSCIMFailing
+        # The check runs hourly. The series appears with the first problem, which `increase` does not count.
+        expr: |-
+          sum by (job, client, problem) (
+            increase(vault_scim_problems[70m]) > 0 or (vault_scim_problems unless vault_scim_problems offset 70m)
+          )
+        labels: {severity: warning}
+        annotations: {summary: "the SCIM client {{ $labels.client }} may not offboard people: {{ $labels.problem }}", runbook: runbooks/StrongroomSCIMFailing.md}
       - alert: StrongroomOnHold
         expr: max by (job) (vault_core_on_hold) == 1
         for: 1h

@@ -251,6 +251,16 @@ tests:
       - {eval_time: 50m, alertname: StrongroomWebhookLostEvents, exp_alerts: []}
   - interval: 1m
     input_series:
+      - {series: 'vault_scim_problems{job="strongroom", instance="one:8200", client="okta", problem="token"}', values: '_x10 1x59 2x90'}
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: StrongroomSCIMFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, client: okta, problem: token, severity: warning}
+            exp_annotations: {summary: "the SCIM client okta may not offboard people: token", runbook: runbooks/StrongroomSCIMFailing.md}
+      - {eval_time: 150m, alertname: StrongroomSCIMFailing, exp_alerts: []}
+  - interval: 1m
+    input_series:
       - {series: 'vault_seal_unreachable_time{job="strongroom", instance="one:8200"}', values: '0 0 3600001x30'}
     alert_rule_test:
       - eval_time: 5m

@@ -61,7 +61,10 @@ _KV_METADATA = CommandGroup(
 _IDENTITY = CommandGroup(
     "Interact with entities",
     "Manages the entities that represent people and applications.",
-    {"offboard": _create_leaf("offboard:OFFBOARD", "Disables a person and revokes what they hold")},
+    {
+        "link-scim": _create_leaf("link_scim:LINK_SCIM", "Links existing people and groups to a SCIM client"),
+        "offboard": _create_leaf("offboard:OFFBOARD", "Disables a person and revokes what they hold"),
+    },
 )
 _KV = CommandGroup(
     "Interact with key-value storage",

@@ -205,6 +205,13 @@ def _register_identity_engine(
     def schedule(tx: Transaction, entity_id: str, task: Task) -> None:
         tasks.put(tx, build_task_key(mounts.all()["sys/"].accessor, TASK_KIND, entity_id), task)
 
+    metrics = node.metrics
+    # Tenants choose the names of their clients and namespaces, so those must not create series.
+    tenant = deps.namespace.path.partition("/")[0]
+
+    def count_scim_problem(client: str, problem: str) -> None:
+        metrics.counter("scim.problems", client=f"{tenant}/" if tenant else client, problem=problem).add()
+
     offboarding = OffboardingService(deps.namespace, identity, deps.descendants, schedule, node.now)
     list_auth_types = partial(plugins.list_names, "auth")
     plugins.register(
@@ -216,6 +223,7 @@ def _register_identity_engine(
             offboarding,
             services.policies,
             partial(Authorizers.load, weakref.proxy(authorizers)),  # weak, as in `_build_engine_services`
+            count_scim_problem,
         )
     )
     return offboarding

@@ -164,19 +164,31 @@ class LoginProcessor:
         existing_aliases = (
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
         )
+        alias_name = next(existing_aliases, login.alias)
+        self._require_admission(route.mount, alias_name, login.former_aliases)
         entity_id = await identity.ensure_entity(
             route.mount,
-            next(existing_aliases, login.alias),
+            alias_name,
             login.alias_metadata,
             login.groups or (),
             is_user_input="{username}" in route.type.login_path or route.type.is_case_insensitive,
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
         )
+        if login.former_aliases:  # the alias with a former name may have been another caller's
+            self._require_admission(route.mount, alias_name, ())
         if not identity.is_active(entity_id):
             note_failure("The credential is valid, but its entity is disabled.", f"Enable the entity {entity_id}.")
             raise PermissionDenied
         return entity_id
+
+    def _require_admission(self, mount: Mount, alias_name: str, former_names: tuple[str, ...]) -> None:
+        if not self._components.identity.is_login_admitted(mount.accessor, alias_name, former_names):
+            note_failure(
+                "The credential is valid, but a SCIM client rejects the logins of users that are not provisioned.",
+                "Assign the person at the provider, and compare the client's alias_attribute with the login's name.",
+            )
+            raise PermissionDenied("your identity provider has not provisioned this user")
 
     async def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
         """Return the enforcements that match a login, by their targets and the entity's groups at the same moment.

@@ -27,6 +27,10 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether a takeover carried the name. It then matches in any case, as it did in Vault, which does not record the
     case that the auth method reports."""
 
+    def has_spelling(self, name: str) -> bool:
+        """Return whether a name that equals the alias's, ignoring case, also has the expected case."""
+        return self.is_carried or (self.exact_case_name or self.name) == name
+
 
 class Entity(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One caller across all auth methods. An entity has at most one alias per mount.

@@ -8,6 +8,9 @@ resource/<kind>/<client ID>/<id>            `SCIMResource`
 owner/<kind>/<id>                           name of the client that manages the entity or group
 external-id/<kind>/<client ID>/<hash>/<id>  the resources that have an `externalId`
 deactivated/<entity>                        ID of the client that disabled the entity, and the offboarding's generation
+required/<accessor>                         IDs of the clients that reject the unprovisioned logins on a mount
+
+The `external-id` index also has the `displayName` of each linked group.
 """
 
 from hashlib import sha256
@@ -18,16 +21,23 @@ import msgspec
 
 from strongroom_node.identity import keys, offboarding
 from strongroom_node.identity.groups import RecordReader
-from strongroom_node.identity.records import Entity, Group, encode
+from strongroom_node.identity.records import Alias, Entity, Group, encode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 Kind = Literal["user", "group"]
 
 PREFIX: Final = "scim/"
 CLIENT: Final = "scim/client/"
 _PRINCIPAL: Final = "scim/principal/"
-_DEACTIVATED: Final = "scim/deactivated/"
+DEACTIVATED: Final = "scim/deactivated/"
+_REQUIRED: Final = "scim/required/"
+
+LINK_FORMAT: Final = 6
+"""Older nodes would ignore a client's newer settings, and rename its linked groups."""
+MAX_SILENCE_SECONDS_DEFAULT: Final = 30 * 86400
+"""Providers send only changes, and a small company has none for weeks."""
 
 
 class SCIMClient(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -39,13 +49,24 @@ class SCIMClient(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     alias_mount_accessor: str = ""
     deletion: Literal["", "delete", "unlink"] = ""
     """What happens to the resources of a client that is being deleted."""
+    alias_attribute: str = "userName"
+    rejects_unprovisioned_logins: bool = False
+    max_silence_seconds: int = MAX_SILENCE_SECONDS_DEFAULT
+
+    def select_alias_name(self, user_name: str, attributes: dict[str, Any]) -> str:
+        """Return the name under which a user logs in, or "" if the user lacks the attribute."""
+        return user_name if self.alias_attribute == "userName" else str(attributes.get("externalId", ""))
 
 
-class SCIMResource(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes of a user or group that its entity or group does not hold. No access depends on them."""
+class SCIMResource(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The attributes of a user or group that its entity or group does not hold."""
 
     attributes: dict[str, Any]
     updated: int
+    is_unconfirmed: bool = False
+    """Whether an administrator has linked the object, and the provider has not written it since."""
+    display_name: str = ""
+    """The provider's name for a linked group. The group keeps its own, to which policies may refer."""
 
 
 _decode_client: Final = msgspec.msgpack.Decoder(SCIMClient).decode
@@ -78,12 +99,47 @@ def put_client(tx: Transaction, before: SCIMClient | None, after: SCIMClient) ->
         tx.delete(_PRINCIPAL + before.principal)
     tx.put(_PRINCIPAL + after.principal, after.name.encode())
     tx.put(CLIENT + keys.encode_name(after.name), encode(after))
+    _set_requirement(tx, after, is_required=after.rejects_unprovisioned_logins and not after.deletion)
 
 
 def delete_client(tx: Transaction, client: SCIMClient) -> None:
     """Delete a client that has no resources."""
     tx.delete(_PRINCIPAL + client.principal)
     tx.delete(CLIENT + keys.encode_name(client.name))
+    _set_requirement(tx, client, is_required=False)
+
+
+def _set_requirement(tx: Transaction, client: SCIMClient, *, is_required: bool) -> None:
+    if not client.alias_mount_accessor:
+        return
+    key = _REQUIRED + client.alias_mount_accessor
+    stored_ids = set((tx.get(key) or b"").decode().split())
+    if client_ids := stored_ids | {client.id} if is_required else stored_ids - {client.id}:
+        tx.put(key, " ".join(sorted(client_ids)).encode())
+    elif stored_ids:
+        tx.delete(key)
+
+
+def is_provisioning_required(source: RecordReader, accessor: str) -> bool:
+    """Return whether a client rejects the unprovisioned logins on a mount."""
+    return source.get_cached(_REQUIRED + accessor, bytes) is not None
+
+
+def is_provisioned(source: RecordReader, entity_id: str) -> bool:
+    """Return whether an entity is the user or the principal of any client."""
+    return (get_owner(source, "user", entity_id) or get_client_by_principal(source, entity_id)) is not None
+
+
+def is_unconfirmed(source: RecordReader, client: SCIMClient, kind: Kind, resource_id: str) -> bool:
+    """Return whether an administrator has linked an object to this client, which has not written it since."""
+    resource = get_resource(source, client, kind, resource_id)
+    return resource is not None and resource.is_unconfirmed
+
+
+def awaits_first_login(source: RecordReader, alias: Alias) -> bool:
+    """Return whether a client manages an alias whose letter case no login has determined yet."""
+    owner = None if alias.exact_case_name else get_owner(source, "user", alias.owner)
+    return owner is not None and owner.alias_mount_accessor == alias.mount_accessor
 
 
 def build_resource_prefix(client: SCIMClient, kind: Kind) -> str:
@@ -95,6 +151,18 @@ def build_external_id_prefix(client: SCIMClient, kind: Kind, external_id: str) -
     """Return the prefix that lists the IDs of a client's users or groups with this `externalId`."""
     digest = sha256(normalize("NFC", external_id).encode("utf-8", "surrogatepass")).hexdigest()
     return f"scim/external-id/{kind}/{client.id}/{digest}/"
+
+
+def build_display_name_prefix(client: SCIMClient, display_name: str) -> str:
+    """Return the prefix that lists the ID of the client's linked group with this `displayName`."""
+    return build_external_id_prefix(client, "group", f"\0{keys.lowercase_name(display_name)}")
+
+
+def _list_index_prefixes(client: SCIMClient, kind: Kind, resource: SCIMResource) -> list[str]:
+    prefixes = [build_display_name_prefix(client, resource.display_name)] if resource.display_name else []
+    if external_id := resource.attributes.get("externalId"):
+        prefixes.append(build_external_id_prefix(client, kind, external_id))
+    return prefixes
 
 
 def _build_owner_prefix(kind: Kind) -> str:
@@ -112,8 +180,8 @@ def put_resource(tx: Transaction, client: SCIMClient, kind: Kind, resource_id: s
     delete_resource(tx, client, kind, resource_id)
     tx.put(build_resource_prefix(client, kind) + resource_id, encode(resource))
     tx.put(_build_owner_prefix(kind) + resource_id, client.name.encode())
-    if external_id := resource.attributes.get("externalId"):
-        tx.put(build_external_id_prefix(client, kind, external_id) + resource_id, keys.PRESENT)
+    for prefix in _list_index_prefixes(client, kind, resource):
+        tx.put(prefix + resource_id, keys.PRESENT)
 
 
 def delete_resource(tx: Transaction, client: SCIMClient, kind: Kind, resource_id: str) -> None:
@@ -123,30 +191,30 @@ def delete_resource(tx: Transaction, client: SCIMClient, kind: Kind, resource_id
         return
     tx.delete(build_resource_prefix(client, kind) + resource_id)
     tx.delete(_build_owner_prefix(kind) + resource_id)
-    if external_id := resource.attributes.get("externalId"):
-        tx.delete(build_external_id_prefix(client, kind, external_id) + resource_id)
+    for prefix in _list_index_prefixes(client, kind, resource):
+        tx.delete(prefix + resource_id)
 
 
 def record_deactivation(tx: Transaction, client: SCIMClient, entity_id: str) -> None:
     """Record that a client has just offboarded an entity that was enabled."""
-    tx.put(_DEACTIVATED + entity_id, _describe_deactivation(tx, client, entity_id))
+    tx.put(DEACTIVATED + entity_id, _describe_deactivation(tx, client, entity_id))
 
 
-def is_deactivated_by(tx: Transaction, client: SCIMClient, entity_id: str) -> bool:
+def is_deactivated_by(tx: StorageView | Transaction, client: SCIMClient, entity_id: str) -> bool:
     """Return whether this client disabled an entity, and may undo that because no later offboarding followed."""
-    marker = tx.get(_DEACTIVATED + entity_id) if keys.is_id(entity_id) else None
+    marker = tx.get(DEACTIVATED + entity_id) if keys.is_id(entity_id) else None
     return marker == _describe_deactivation(tx, client, entity_id)
 
 
-def _describe_deactivation(tx: Transaction, client: SCIMClient, entity_id: str) -> bytes:
+def _describe_deactivation(tx: StorageView | Transaction, client: SCIMClient, entity_id: str) -> bytes:
     latest = offboarding.get(tx, entity_id)
     return f"{client.id}/{0 if latest is None else latest.generation}".encode()
 
 
 def clear_deactivation(tx: Transaction, entity_id: str) -> None:
     """Record that no client may enable an entity again, or reuse its name."""
-    if tx.get(_DEACTIVATED + entity_id) is not None:
-        tx.delete(_DEACTIVATED + entity_id)
+    if tx.get(DEACTIVATED + entity_id) is not None:
+        tx.delete(DEACTIVATED + entity_id)
 
 
 def describe_owner(source: RecordReader, kind: Kind, resource_id: str) -> dict[str, str]:
@@ -179,7 +247,7 @@ def check_entity_change(tx: Transaction, before: Entity | None, after: Entity | 
 
 def _identify_alias(entity: Entity, client: SCIMClient) -> tuple[str, str] | None:
     alias = entity.get_alias(client.alias_mount_accessor)
-    return None if alias is None else (alias.id, alias.name)
+    return None if alias is None else (alias.id, keys.lowercase_name(alias.name))
 
 
 def check_group_change(

@@ -10,11 +10,12 @@ import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import alias_index, entities, groups, keys, offboarding
+from strongroom_node.identity import alias_index, entities, groups, keys, offboarding, scim
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied, TooManyRequests
+from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import lower_case
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
@@ -205,6 +206,14 @@ class IdentityStore:
             await wait_for_seen_writes()
         return entity.id
 
+    def is_login_admitted(self, accessor: str, alias_name: str, former_names: Sequence[str]) -> bool:
+        """Return False if a SCIM client rejects the unprovisioned logins on a mount, and this login is one."""
+        if not scim.is_provisioning_required(self.view, accessor):
+            return True
+        holders = (self.get_entity_by_alias(accessor, name) for name in (alias_name, *former_names))
+        entity = next(filter(None, holders), None)
+        return entity is not None and scim.is_provisioned(self.view, entity.id)
+
     async def _reindex_alias(self, alias: Alias) -> None:
         with suppress(TooManyRequests):  # the login must work in a namespace that has no space left for a longer key
             with self.view.transaction() as tx:
@@ -231,14 +240,19 @@ class IdentityStore:
         """Rename a caller's alias to the current name, unless an alias with that name exists.
 
         An alias under one of `former_names` is the caller's if its metadata matches, ignoring case. Otherwise a user
-        could escape their entity's deny policies by typing their name in a different case.
+        could escape their entity's deny policies by typing their name in a different case. A `jwt` role declares the
+        former name itself.
         """
-        if entities.get_by_alias(tx, mount.accessor, name) is not None:
-            return
+        current = entities.get_by_alias(tx, mount.accessor, name)
         for former_name in former_names:
             entity = entities.get_by_alias(tx, mount.accessor, former_name)
             alias = None if entity is None else entity.get_alias(mount.accessor)
-            if entity is not None and alias is not None and _is_same_caller(alias, metadata):
+            if entity is None or alias is None:
+                continue
+            is_declared = mount.type in JWT_MOUNT_TYPES and alias.has_spelling(former_name)
+            if is_declared and current is not None and entity.disabled:
+                raise PermissionDenied  # a new user claim must not readmit a person who was offboarded
+            if current is None and (is_declared or _is_same_caller(alias, metadata)):
                 now = self.now()
                 renamed = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
                 entities.put_alias(tx, entity, renamed, now)
@@ -262,7 +276,7 @@ class IdentityStore:
         if alias is None:
             alias = entities.build_alias(entity.id, mount.accessor, mount.type, name, now)
             alias = msgspec.structs.replace(alias, local=mount.local)
-        elif exact_case_name and not alias.is_carried and (alias.exact_case_name or alias.name) != exact_case_name:
+        elif exact_case_name and not alias.has_spelling(exact_case_name) and not scim.awaits_first_login(tx, alias):
             # Names are case-insensitive, as in Vault. If an auth method distinguishes callers by case, one of them
             # would get the other's permissions. Until the first login, the operator's spelling is the expected one.
             _log.warning(
@@ -295,6 +309,10 @@ class IdentityStore:
                     if group is not None:
                         groups.put(tx, group, msgspec.structs.replace(group, alias=None, updated=self.now()))
             await tx.commit()
+
+    def get_mount_view(self, mount: Mount) -> StorageView:
+        """Return an auth method's storage, to check how it names its aliases."""
+        return self._scope.view(mount.storage_prefix)
 
     def count_entities(self) -> int:
         """Return the number of entities."""

@@ -275,6 +275,9 @@ DECLARED: Final = (
     MetricDeclaration("runtime.sys_bytes", "gauge", "Address space of all processes of the node"),
     MetricDeclaration("runtime.total_gc_pause_ns", "gauge", "Nanoseconds spent in garbage collection"),
     MetricDeclaration("runtime.total_gc_runs", "gauge", "Garbage collection runs"),
+    MetricDeclaration(
+        "scim.problems", "counter", "Hourly checks that found a problem of a SCIM client", ("client", "problem")
+    ),
     MetricDeclaration("seal.decrypt", "counter", "Calls to the seal to unwrap a key"),
     MetricDeclaration("seal.decrypt.error", "counter", "Failed calls to the seal to unwrap a key"),
     MetricDeclaration("seal.decrypt.time", "summary", "Milliseconds for the seal to unwrap a key"),

@@ -12,10 +12,10 @@ JWT_CONFIG = {"jwt_validation_pubkeys": _KEY.as_pem(private=False).decode(), "de
 JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "token_policies": "ci"}
 
 
-def sign_jwt(subject="job", now=None):
+def sign_jwt(subject="job", now=None, **claims):
     issued_at = int(now or time.time())
     return jwt.encode(
-        {"alg": "ES256"}, {"sub": subject, "aud": "vault", "iat": issued_at, "exp": issued_at + 3600}, _KEY
+        {"alg": "ES256"}, {"sub": subject, "aud": "vault", "iat": issued_at, "exp": issued_at + 3600, **claims}, _KEY
     )
 
 

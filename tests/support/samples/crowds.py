@@ -379,7 +379,7 @@ CROWDS = {
     "group-hierarchy": Crowd(fill_hierarchy, count=4000, unpaced=("update identity/group",)),
     "conditional-rules": Crowd(fill_conditional_rules, count=4000),
     "disabled-mounts": Crowd(fill_trash),
-    "scim-users": Crowd(fill_scim_users, count=3000),
+    "scim-users": Crowd(fill_scim_users, [("update", "identity/scim/client/model/link", {})], count=3000),
     "secret-ids": Crowd(repeat("auth/approle/role/model/secret-id", {}, APPROLE[0], ("auth/approle/role/model", {}))),
     "kv1-secrets": Crowd(repeat("v1/s{}", {"a": "b"}, ("sys/mounts/v1", {"type": "kv"})), [("list", "v1")]),
     "password-policies": Crowd(

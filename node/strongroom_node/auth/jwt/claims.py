@@ -9,6 +9,7 @@ import msgspec
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
 from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.jwt.claims import (
     LEEWAY_SECONDS,
     SKEW_SECONDS,
@@ -148,6 +149,7 @@ def build_login(claims: Claims, role_name: str, role: Role, provider: str = "") 
             metadata[target] = value if isinstance(value, str) else msgspec.json.encode(value).decode()
     return Login(
         alias=user,
+        former_aliases=(metadata[PREVIOUS_ALIAS_KEY],) if metadata.get(PREVIOUS_ALIAS_KEY) else (),
         alias_metadata=metadata,
         groups=_read_groups(claims, role.groups_claim, provider) if role.groups_claim else [],
         display_name=user,

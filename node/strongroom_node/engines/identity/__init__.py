@@ -25,6 +25,11 @@ PATHS = (
 )
 
 
+async def _run_periodic_work(engine: IdentityEngine) -> float:
+    await scim.schedule_missing_tasks(engine)
+    return await run_periodic_work(engine)
+
+
 def declare_identity_engine(
     store: IdentityStore,
     find_mount: Callable[[str], Mount | None],
@@ -33,6 +38,7 @@ def declare_identity_engine(
     offboarder: Offboarder | None = None,
     policies: PolicyStore | None = None,
     load_authorizer: LoadAuthorizer | None = None,
+    count_scim_problem: Callable[[str, str], None] = lambda _client, _problem: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
 
@@ -43,11 +49,19 @@ def declare_identity_engine(
         name="identity",
         summary="Manages the entities, aliases and groups that identify callers.",
         create=lambda context: IdentityEngine(
-            context, store, find_mount, auth_types, find_vault_grant, offboarder, policies, load_authorizer
+            context,
+            store,
+            find_mount,
+            auth_types,
+            find_vault_grant,
+            offboarder,
+            policies,
+            load_authorizer,
+            count_scim_problem,
         ),
         paths=PATHS,
         tasks=scim.TASKS,
-        periodic=run_periodic_work,
+        periodic=_run_periodic_work,
         periodic_during_takeover_hold=run_periodic_cleanup,
         built_in_mount_only=True,
         help="A login creates an entity with an alias. Operators assign names, metadata and policies to "

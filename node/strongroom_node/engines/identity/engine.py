@@ -8,6 +8,7 @@ from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pa
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.policy.permission import Decision
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
@@ -16,7 +17,7 @@ from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import format_micros
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_storage.transaction import Transaction
@@ -37,6 +38,11 @@ class EquivalentAuthorizer(Protocol):
     @property
     def is_root(self) -> bool:
         """Return whether the caller has the root policy."""
+
+    async def load_decision(
+        self, operation: Operation, path: str, parameters: dict[str, Any] | None = None
+    ) -> Decision:
+        """Return the pipeline's decision on a request."""
 
     def has_same_rules_for_children(self, folder: str) -> bool:
         """Return True only if the same rule applies to all direct children of a folder."""
@@ -70,6 +76,7 @@ class IdentityEngine(Engine):
         offboarder: Offboarder | None,
         policies: PolicyStore | None,
         load_authorizer: LoadAuthorizer | None,
+        count_scim_problem: Callable[[str, str], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
         super().__init__(context)
@@ -80,6 +87,7 @@ class IdentityEngine(Engine):
         self._offboarder = offboarder
         self._policies = policies
         self._load_authorizer = load_authorizer
+        self.count_scim_problem = count_scim_problem
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
         """Return the authorizer of a request's caller."""
@@ -99,13 +107,15 @@ class IdentityEngine(Engine):
 
         Call `finish_offboarding` after the commit. The entity may be deleted in the same transaction.
         """
-        return self._require_offboarder().start(tx, entity)
+        return self.offboarder.start(tx, entity)
 
     async def finish_offboarding(self, entity_id: str) -> bool:
         """Revoke what an offboarded entity still holds. Return False if that takes too long; a task then continues."""
-        return await self._require_offboarder().finish(entity_id)
+        return await self.offboarder.finish(entity_id)
 
-    def _require_offboarder(self) -> Offboarder:
+    @property
+    def offboarder(self) -> Offboarder:
+        """Return the service that finds and revokes what entities hold."""
         if self._offboarder is None:
             raise Internal("the identity engine runs without a token store, and cannot offboard")
         return self._offboarder

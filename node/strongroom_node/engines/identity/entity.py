@@ -193,7 +193,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 _FIELDS: Final[dict[str, Field]] = {
     "external_id": Ignored("external identifiers are a feature of Vault Enterprise; use metadata."),
-    "scim_client_id": Ignored("a SCIM client manages only the entities that it created."),
+    "scim_client_id": Ignored("use identity/scim/client/NAME/link."),
     "name": Text("Name of the entity.", common=True),
     "metadata": KeyValue("Metadata of the entity, also available to policy templates."),
     "policies": StringList(

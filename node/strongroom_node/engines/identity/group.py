@@ -329,7 +329,7 @@ async def list_names(engine: IdentityEngine, request: Request) -> Response | Non
 
 
 _FIELDS: Final[dict[str, Field]] = {
-    "scim_client_id": Ignored("a SCIM client manages only the groups that it created."),
+    "scim_client_id": Ignored("use identity/scim/client/NAME/link."),
     "name": Text("Name of the group.", common=True),
     "type": Text(
         "Type of the group: internal or external. Cannot be changed.", options=("internal", "external"), common=True

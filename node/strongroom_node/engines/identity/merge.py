@@ -46,7 +46,7 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
             sources.append(source)
         merged_ids = [source.id for source in sources]
         if engine.store.ancestors:
-            _enforce_tenant_limit(tx, merged_ids)
+            enforce_tenant_limit(tx, merged_ids)
         engine.store.mfa.merge_entities(tx, target_id, merged_ids, keep_target_secrets=request.get("force", False))
         for entity in (target, *sources):
             scim.check_entity_change(tx, entity, None)
@@ -55,7 +55,8 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
     return None
 
 
-def _enforce_tenant_limit(tx: Transaction, source_ids: list[str]) -> None:
+def enforce_tenant_limit(tx: Transaction, source_ids: list[str]) -> None:
+    """Raise BadRequest if a merge in a namespace would move too many records."""
     record_count = len(source_ids)
     for source_id in source_ids:
         record_count += len(groups.list_direct_groups(tx, source_id))

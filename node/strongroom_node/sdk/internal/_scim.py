@@ -40,6 +40,8 @@ class SCIMWrite(msgspec.Struct, frozen=True, omit_defaults=True):
     id: str
     active: bool | None = None
     """The value that the request assigned to a user's `active`, or None."""
+    unmatched: bool = False
+    """Whether the request deactivated a user whose logins, if there are any, belong to another entity."""
 
 
 def is_scim_request(request: Request) -> bool:

@@ -23,6 +23,7 @@ class IdentityProvider:
     token: str
     principal: str
     accessor: str
+    client_path: str
 
     async def send(self, method, path, body=None, /, *, content_type="application/scim+json; charset=utf-8", **query):
         target = f"/v1/{self.prefix}identity/scim/v2/{path}" + (f"?{urlencode(query)}" if query else "")
@@ -67,9 +68,22 @@ class IdentityProvider:
     async def list_members(self, group_id):
         return {member["value"] for member in (await self.get(f"Groups/{group_id}"))["members"]}
 
-    async def log_in(self, name):
+    async def configure(self, **settings):
+        await self.node.request("update", self.client_path, **settings)
+
+    async def link(self, token="root", **fields):
+        """Request a plan as an administrator, apply it, and return its actions by the ID of their objects."""
+        path = f"{self.client_path}/link"
+        plan = (await self.node.request("update", path, token, **fields)).data
+        await self.node.request("update", path, token, plan_id=plan["plan_id"], **fields)
+        return {step["id"]: step["action"] for step in plan["steps"]}
+
+    async def read_status(self):
+        return (await self.node.request("read", f"{self.client_path}/status")).data
+
+    async def log_in(self, name, **claims):
         """Log in as a user of the client's auth method, and return the `auth` block."""
-        jwt = sign_jwt(name, self.node.now())
+        jwt = sign_jwt(name, self.node.now(), **claims)
         return (await self.node.request("update", f"{self.prefix}auth/jwt/login", "", jwt=jwt)).auth
 
 
@@ -91,7 +105,7 @@ async def register_provider(node, server, name="okta", prefix=""):
     await write("auth/token/roles/scim", allowed_entity_aliases="*", orphan=True)
     token = (await write("auth/token/create/scim", entity_alias=name, policies=["scim"])).auth.client_token
     await write(f"identity/scim/client/{name}", access_grant_principal=principal, alias_mount_accessor=accessor)
-    return IdentityProvider(node, server, prefix, token, principal, accessor)
+    return IdentityProvider(node, server, prefix, token, principal, accessor, f"{prefix}identity/scim/client/{name}")
 
 
 def describe_failure(reply):

@@ -116,8 +116,11 @@ async def prepare_scim(site):
         client_needs += [base, f"{base}/id/*", f"{base}/name/new"]
     client = "identity/scim/client/okta"
     principal = {"access_grant_principal": (await site.write("identity/entity", name="successor")).data["id"]}
+    existing_id = (await site.write("identity/entity", name="existing")).data["id"]
+    link_needs = ("identity/entity", "identity/entity-alias", "identity/entity/id/*", "identity/entity/name/*")
     return [
         *cases,
+        Case(f"update {client}/link", {"entity_ids": [existing_id]}, link_needs, ("sys/offboard/*",)),
         Case(f"update {client}", principal, (*client_needs, "identity/entity-alias/id/*"), ("sys/offboard/*",)),
         Case(f"delete {client}", {"delete-linked-resources": True}, (*client_needs, "sys/offboard/*")),
     ]

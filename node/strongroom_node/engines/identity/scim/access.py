@@ -7,34 +7,36 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from strongroom_node.engines.identity.engine import EquivalentAuthorizer, IdentityEngine
+from strongroom_node.engines.identity.scim.logins import iter_names
 from strongroom_node.engines.identity.scim.messages import Change
 from strongroom_node.identity import entities, groups, scim
 from strongroom_node.identity.records import Entity, Group
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
-from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
 
-_PAGE_SIZE: Final = 1000
 _KINDS: Final[tuple[Kind, ...]] = ("user", "group")
 _BASE_PATHS: Final = {"user": "identity/entity", "group": "identity/group"}
 _ALIAS_PATH: Final = "identity/entity-alias"
 _OFFBOARD_PREFIX: Final = "sys/offboard/"
 _OBJECT_PREFIXES: Final = {
     "user": ("identity/entity/id/", "identity/entity/name/", f"{_ALIAS_PATH}/id/", _OFFBOARD_PREFIX),
-    "group": ("identity/group/id/", "identity/group/name/"),
+    "group": ("identity/group-alias/id/", "identity/group/id/", "identity/group/name/"),
 }
-_ANY_CHANGE: Final = Change(WILDCARD_ONLY_NAME, {}, active=False, members={WILDCARD_ONLY_NAME: True})
+_ANY_CHANGE: Final = Change(
+    WILDCARD_ONLY_NAME, {"externalId": WILDCARD_ONLY_NAME}, active=False, members={WILDCARD_ONLY_NAME: True}
+)
 """Sets everything that a principal can set, to values that no `allowed_parameters` lists."""
 
 
 async def authorize_write(
-    engine: IdentityEngine, request: Request, client: SCIMClient, kind: Kind, change: Change
+    engine: IdentityEngine, request: Request, client: SCIMClient, kind: Kind, record_id: str, change: Change
 ) -> None:
-    """Raise PolicyDenied if the caller's policies restrict this change of the request's user or group."""
+    """Raise PolicyDenied if the caller's policies restrict this change of a user or group."""
     authorizer = await engine.load_authorizer(request)
-    record = _get_record(engine, kind, request.fields.get("id", ""))
+    record = _get_record(engine, kind, record_id)
     await authorizer.require_equivalents(request, _list_writes(client, kind, record, change))
 
 
@@ -52,9 +54,46 @@ async def authorize_new_principal(engine: IdentityEngine, request: Request, clie
     """
     authorizer = await engine.load_authorizer(request)
     async for kind, record in _iter_distinct_records(engine, authorizer, client):
-        await authorizer.require_equivalents(request, _list_writes(client, kind, record, _ANY_CHANGE))
-        removals = [_build_offboarding(record)] if kind == "user" else _list_deletions(client, kind, record)
-        await authorizer.require_equivalents(request, removals, needs_grants=False)
+        await _authorize_management(authorizer, request, client, kind, record)
+
+
+async def _authorize_management(
+    authorizer: EquivalentAuthorizer, request: Request, client: SCIMClient, kind: Kind, record: Entity | Group
+) -> None:
+    await authorizer.require_equivalents(request, _list_writes(client, kind, record, _ANY_CHANGE))
+    removals = [_build_offboarding(record)] if kind == "user" else _list_deletions(client, kind, record)
+    await authorizer.require_equivalents(request, removals, needs_grants=False)
+
+
+async def authorize_link(
+    authorizer: EquivalentAuthorizer, request: Request, client: SCIMClient, record: Entity | Group
+) -> None:
+    """Raise PermissionDenied unless the caller may read an object, and itself make every change that a client can.
+
+    Restrictions alone would not do: an existing grant on `identity/scim/client/*` must not reach every entity.
+    """
+    if authorizer.is_root:
+        return
+    kind: Kind = "user" if isinstance(record, Entity) else "group"
+    path = _list_record_paths(kind, record)[0]
+    await require_grant(authorizer, request, Operation.READ, path)
+    for query in _list_writes(client, kind, record, _ANY_CHANGE):
+        if "/id/" in query.path and "/name/" not in query.path:
+            await require_grant(authorizer, request, Operation.UPDATE, query.path, dict(query.parameters))
+    await _authorize_management(authorizer, request, client, kind, record)
+
+
+async def require_grant(
+    authorizer: EquivalentAuthorizer,
+    request: Request,
+    operation: Operation,
+    path: str,
+    parameters: dict[str, Any] | None = None,
+) -> None:
+    """Raise PermissionDenied unless the caller may send another request."""
+    if not (await authorizer.load_decision(operation, path, parameters)).is_allowed_with(request.met_conditions):
+        request.is_allowed = False
+        raise PermissionDenied(f"permission denied: this needs {operation.value} on {path}")
 
 
 async def authorize_release(engine: IdentityEngine, request: Request, client: SCIMClient, *, deletes: bool) -> None:
@@ -77,15 +116,12 @@ async def _iter_distinct_records(
     for kind in () if authorizer.is_root else _KINDS:
         has_same_rules = all(map(authorizer.has_same_rules_for_children, _OBJECT_PREFIXES[kind]))
         is_represented = False
-        prefix = scim.build_resource_prefix(client, kind)
-        after = ""
-        while page := engine.store.view.list_page(prefix, after, _PAGE_SIZE):
-            after = page[-1]
-            async for record_id in iter_time_sliced(page):
-                record = _get_record(engine, kind, record_id)
-                if record is not None and (not is_represented or "/" in record.name):  # which is no direct child
-                    is_represented |= has_same_rules and "/" not in record.name
-                    yield kind, record
+        async for record_id in iter_names(engine.store.view, scim.build_resource_prefix(client, kind)):
+            record = _get_record(engine, kind, record_id)
+            has_alias = isinstance(record, Group) and record.alias is not None  # which most groups lack
+            if record is not None and (not is_represented or has_alias or "/" in record.name):  # no direct child
+                is_represented |= has_same_rules and "/" not in record.name
+                yield kind, record
 
 
 def _get_record(engine: IdentityEngine, kind: Kind, record_id: str) -> Entity | Group | None:
@@ -105,11 +141,25 @@ def _list_writes(client: SCIMClient, kind: Kind, record: Entity | Group | None, 
     if record is not None:
         writes |= dict.fromkeys(_list_record_paths(kind, record), parameters)
         writes[base_path] = {**parameters, "id": record.id}
-    if kind == "user" and client.alias_mount_accessor and "name" in parameters:
-        writes[_ALIAS_PATH] = {"name": change.name, "mount_accessor": client.alias_mount_accessor}
-        if isinstance(record, Entity) and (alias := record.get_alias(client.alias_mount_accessor)):
-            writes[f"{_ALIAS_PATH}/id/{alias.id}"] = writes[_ALIAS_PATH]
+    writes |= _list_alias_writes(client, kind, record, change)
     return [Query((Operation.UPDATE,), path, data) for path, data in writes.items()]
+
+
+def _list_alias_writes(
+    client: SCIMClient, kind: Kind, record: Entity | Group | None, change: Change
+) -> dict[str, dict[str, Any]]:
+    accessor = client.alias_mount_accessor
+    alias = record.get_alias(accessor) if isinstance(record, Entity) else None if record is None else record.alias
+    name = change.name if kind == "group" else client.select_alias_name(change.name, change.attributes)
+    if not accessor or not name or (alias is not None and alias.name == name):
+        return {}
+    if kind == "group" and (alias is None or alias.name == change.attributes.get("externalId")):
+        return {}
+    if record is not None and record.name == name and client.alias_attribute == "userName" and kind == "user":
+        return {}
+    path = f"{_BASE_PATHS[kind]}-alias"
+    paths = [path] if alias is None else [path, f"{path}/id/{alias.id}"]
+    return {each: {"name": name, "mount_accessor": accessor} for each in paths}
 
 
 def _list_deletions(client: SCIMClient, kind: Kind, record: Entity | Group) -> list[Query]:

@@ -6,11 +6,11 @@ from typing import Any, Final, Literal
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import access, groups, users
+from strongroom_node.engines.identity.scim import access, groups, status, users
 from strongroom_node.identity import entities, scim
 from strongroom_node.identity.scim import SCIMClient
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Ignored, Name, Text, Unsupported
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Ignored, Name, Text, Unsupported
 from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
@@ -30,6 +30,9 @@ def _describe_client(client: SCIMClient) -> dict[str, Any]:
     return {
         "access_grant_principal": client.principal,
         "alias_mount_accessor": client.alias_mount_accessor,
+        "alias_attribute": client.alias_attribute,
+        "reject_unprovisioned_logins": client.rejects_unprovisioned_logins,
+        "max_silence": client.max_silence_seconds,
         "client_id": client.id,
         "client_name": client.name,
         "deleting": bool(client.deletion),
@@ -48,14 +51,13 @@ async def list_clients(engine: IdentityEngine, request: Request) -> Response | N
 
 
 async def write_client(engine: IdentityEngine, request: Request) -> Response | None:
-    """Create a client, or change its principal. Only a creation returns a response body."""
+    """Create a client, or change its settings. Only a creation returns a response body."""
     view = engine.store.view
     if not view.is_format_readable(_SCIM_FORMAT):
         raise BadRequest(view.explain_format_wait("SCIM", _SCIM_FORMAT))
     with view.transaction() as tx:  # sees the writes in flight, or this request could undo one without a check
         stored = scim.get_client(tx, request.fields["client_name"])
-    if stored is not None and request.get("access_grant_principal", stored.principal) != stored.principal:
-        await access.authorize_new_principal(engine, request, stored)
+    await _authorize_settings(engine, request, stored or _build_client(engine, request))
     with view.transaction() as tx:
         before = scim.get_client(tx, request.fields["client_name"])
         base = before or _build_client(engine, request)
@@ -63,11 +65,42 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
             raise BadRequest("the SCIM client is being deleted")
         if request.get("alias_mount_accessor", base.alias_mount_accessor) != base.alias_mount_accessor:
             raise BadRequest("alias_mount_accessor cannot be changed: the client's users have aliases on that mount")
-        client = msgspec.structs.replace(base, principal=request.get("access_grant_principal", base.principal))
+        client = _apply_settings(engine, request, base)
         _check_principal(tx, client)
         scim.put_client(tx, before, client)
+        status.schedule_tasks(engine, tx)
     await tx.commit()
-    return None if before is not None else Response(data=_describe_client(client))
+    if before is not None:
+        return None
+    mismatch = await status.describe_claim_mismatch(engine, client)
+    return Response(data=_describe_client(client), warnings=[mismatch] if mismatch else [])
+
+
+def _apply_settings(engine: IdentityEngine, request: Request, base: SCIMClient) -> SCIMClient:
+    client = msgspec.structs.replace(
+        base,
+        alias_attribute=request.get("alias_attribute") or base.alias_attribute,
+        rejects_unprovisioned_logins=request.get("reject_unprovisioned_logins", base.rejects_unprovisioned_logins),
+        max_silence_seconds=int(request.get("max_silence", base.max_silence_seconds)),
+    )
+    view = engine.store.view
+    if client != base and not view.is_format_readable(scim.LINK_FORMAT):
+        raise BadRequest(view.explain_format_wait("this setting of a SCIM client", scim.LINK_FORMAT))
+    if not client.alias_mount_accessor and (
+        client.rejects_unprovisioned_logins or client.alias_attribute != "userName"
+    ):
+        raise BadRequest("alias_attribute and reject_unprovisioned_logins need an alias_mount_accessor")
+    return msgspec.structs.replace(client, principal=request.get("access_grant_principal", base.principal))
+
+
+async def _authorize_settings(engine: IdentityEngine, request: Request, base: SCIMClient) -> None:
+    client = _apply_settings(engine, request, base)
+    if (client.principal, client.alias_attribute) != (base.principal, base.alias_attribute):
+        await access.authorize_new_principal(engine, request, base)
+    if client.rejects_unprovisioned_logins and not base.rejects_unprovisioned_logins:
+        # The setting locks out people whom the client does not manage.
+        path = f"sys/{engine.require_auth_mount(client.alias_mount_accessor).path}tune"
+        await access.require_grant(await engine.load_authorizer(request), request, Operation.UPDATE, path)
 
 
 def _build_client(engine: IdentityEngine, request: Request) -> SCIMClient:
@@ -187,10 +220,19 @@ PATHS = (
                 label="Auth method",
                 common=True,
             ),
+            "alias_attribute": Text(
+                "The attribute that equals the name of a user's logins: `userName` (the default), or `externalId` for "
+                "the user claims `sub` of Okta and `oid` of Entra ID.",
+                choices=("userName", "externalId"),
+                common=True,
+            ),
+            "reject_unprovisioned_logins": Bool("Reject the logins on the auth method that no SCIM client manages."),
+            "max_silence": Duration("Report a provider that changes nothing for this long: 30 days, or 0 for never."),
             "delete-linked-resources": Bool("On deletion, offboard the users and delete the groups.", query=True),
             "unlink-resources": Bool("On deletion, keep the users and groups as ordinary ones.", query=True),
             **dict.fromkeys(
-                ("allow_user_adoption", "allow_group_adoption"), Unsupported("a client manages only what it created.")
+                ("allow_user_adoption", "allow_group_adoption"),
+                Unsupported("an administrator uses identity/scim/client/NAME/link."),
             ),
             "allowed_extra_alias_mount_accessors": Unsupported("administrators add the aliases on other mounts."),
             **dict.fromkeys(

@@ -44,7 +44,8 @@ class Directory:
             group = store.get_group(resource_id)
             if group is None:
                 return None
-            return {**self._describe(group.id, resource, group.created, group.updated), "displayName": group.name}
+            display_name = resource.display_name or group.name
+            return {**self._describe(group.id, resource, group.created, group.updated), "displayName": display_name}
         entity = store.read_entity_uncached(resource_id)
         if entity is None:
             return None
@@ -72,9 +73,14 @@ class Directory:
     def _describe_memberships(self, entity_id: str) -> list[Document]:
         store = self.engine.store
         return [
-            {"value": group.id, "display": group.name, "$ref": build_location(self.engine, f"Groups/{group.id}")}
+            {
+                "value": group.id,
+                "display": resource.display_name or group.name,
+                "$ref": build_location(self.engine, f"Groups/{group.id}"),
+            }
             for group_id in groups.list_direct_groups(store.view, entity_id)
-            if scim.get_resource(store.view, self.client, "group", group_id) and (group := store.get_group(group_id))
+            if (resource := scim.get_resource(store.view, self.client, "group", group_id))
+            and (group := store.get_group(group_id))
         ]
 
     async def _read_all(self, resource_ids: list[str]) -> list[Document]:
@@ -131,7 +137,9 @@ class Directory:
             return [equalities["id"]]
         if name_attribute in equalities:
             index_entry = view.get(name_index + keys.encode_name(equalities[name_attribute]))
-            return [] if index_entry is None else [keys.unpack_pair(index_entry)[0]]
+            prefix = scim.build_display_name_prefix(self.client, equalities[name_attribute])
+            linked_ids = view.list_page(prefix, limit=1) if self.kind == "group" else []
+            return linked_ids or ([] if index_entry is None else [keys.unpack_pair(index_entry)[0]])
         if "externalid" in equalities:
             return view.list_page(scim.build_external_id_prefix(self.client, self.kind, equalities["externalid"]))
         return view.list_page(scim.build_resource_prefix(self.client, self.kind))

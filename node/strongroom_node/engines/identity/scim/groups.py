@@ -1,4 +1,4 @@
-"""Map a client's groups to internal identity groups."""
+"""Map a client's groups to identity groups. Those that it creates are internal; a linked one keeps its type."""
 
 import re
 from collections.abc import Iterable
@@ -7,9 +7,10 @@ from typing import Final
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim.messages import Change
+from strongroom_node.engines.identity.scim.messages import Change, build_conflict
 from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.groups import MemberChange, RecordReader
+from strongroom_node.identity.records import Group
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
@@ -23,6 +24,41 @@ _GROUP_NAME_MARKER: Final = re.compile(r"group_names|groups\.names", re.IGNORECA
 _TEMPLATE_GROUP_NAME: Final = re.compile(r"identity\.groups\.names\.([^.]*)\.")
 
 
+def find_linked_group(tx: Transaction, client: SCIMClient, change: Change) -> Group | None:
+    """Return the unconfirmed group that a creation means. Entra ID's claim has the `externalId`, Okta's the name."""
+    names = (change.attributes.get("externalId", ""), change.name) if client.alias_mount_accessor else ()
+    candidates = [*(_get_by_alias(tx, client, name) for name in names), groups.get_by_name(tx, change.name)]
+    return next((each for each in candidates if each and scim.is_unconfirmed(tx, client, "group", each.id)), None)
+
+
+def _get_by_alias(tx: Transaction, client: SCIMClient, name: str) -> Group | None:
+    index_entry = tx.get(f"{keys.GROUP_ALIAS_NAME}{client.alias_mount_accessor}/{keys.encode_name(name)}")
+    return None if index_entry is None else groups.get(tx, keys.unpack_pair(index_entry)[1])
+
+
+def is_display_name_taken(tx: Transaction, client: SCIMClient, name: str, group_id: str) -> bool:
+    """Return whether another of the client's groups has this `displayName`."""
+    if any(each != group_id for each in tx.list_page(scim.build_display_name_prefix(client, name), limit=2)):
+        return True
+    holder = groups.get_by_name(tx, name)
+    resource = None if holder is None or holder.id == group_id else scim.get_resource(tx, client, "group", holder.id)
+    return resource is not None and not resource.display_name
+
+
+def _follow_new_name(tx: Transaction, client: SCIMClient, group: Group, previous_name: str, change: Change) -> None:
+    """Rename a linked group's alias if the groups claim has names. Each login would otherwise end a membership."""
+    alias = group.alias
+    if alias is None or alias.mount_accessor != client.alias_mount_accessor:
+        return
+    if keys.lowercase_name(alias.name) != keys.lowercase_name(previous_name):
+        return
+    if alias.name in {change.name, change.attributes.get("externalId")} or keys.is_uuid(alias.name):
+        return
+    if (holder := _get_by_alias(tx, client, change.name)) is not None and holder.id != group.id:
+        raise SCIMConflict("displayName is already the name of another group's alias")
+    groups.put(tx, group, msgspec.structs.replace(group, alias=msgspec.structs.replace(alias, name=change.name)))
+
+
 def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group_id: str, change: Change) -> str:
     """Update a group that the client manages, or create one if `group_id` is empty. Return the group's ID.
 
@@ -31,12 +67,20 @@ def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group
     now = engine.store.now()
     before = groups.get(tx, group_id)
     group = before or groups.build_group(tx, now, change.name, "internal")
-    if before is None or before.name != change.name:
+    if is_display_name_taken(tx, client, change.name, group.id):
+        raise SCIMConflict("displayName is already the name of another group")
+    stored = scim.get_resource(tx, client, "group", group.id)
+    resource = SCIMResource(attributes=change.attributes, updated=now)
+    if stored is not None and stored.display_name:
+        resource = msgspec.structs.replace(resource, display_name=change.name)
+        if not (stored.is_unconfirmed and keys.lowercase_name(group.name) == keys.lowercase_name(change.name)):
+            _follow_new_name(tx, client, group, stored.display_name, change)
+    elif before is None or before.name != change.name:
         holder = groups.get_by_name(tx, change.name)
         if holder is not None and holder.id != group.id:
-            raise SCIMConflict("displayName is already the name of another group")
+            raise build_conflict(client, "displayName is already the name of another group")
         groups.put(tx, before, msgspec.structs.replace(group, name=change.name, updated=now))
-    scim.put_resource(tx, client, "group", group.id, SCIMResource(attributes=change.attributes, updated=now))
+    scim.put_resource(tx, client, "group", group.id, resource)
     return group.id
 
 

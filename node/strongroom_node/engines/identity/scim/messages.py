@@ -3,7 +3,9 @@
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from strongroom_node.sdk.internal._scim import SCIMInvalid
+from strongroom_node.engines.identity.engine import NAME_BYTES_MAX, is_printable_name
+from strongroom_node.identity.scim import SCIMClient
+from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
 
 Document = dict[str, Any]
 """A resource or message as JSON."""
@@ -45,6 +47,18 @@ class Change:
     """Whether each of these entities is a member of the group afterwards."""
     replaces_members: bool = False
     """Whether all other members are removed."""
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether a text can name an entity, an alias or a group."""
+    return bool(name.strip()) and is_printable_name(name) and len(name.encode()) <= NAME_BYTES_MAX
+
+
+def build_conflict(client: SCIMClient, reason: str) -> SCIMConflict:
+    """Return the error for a name that is in use. The provider's log shows it to an administrator."""
+    return SCIMConflict(
+        f"{reason}; to link existing people and groups, run: strongroom identity link-scim {client.name}"
+    )
 
 
 def check_expression(text: object, scim_type: str) -> str:

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from scim2_models import Context, Error, PatchOp, ResponseParameters, SCIMException, ScimFilter
 from scim2_models.path import CompareOperator, Comparison, FilterNode, LogicalExpr, LogicalOperator, Not, Path
 
-from strongroom_node.engines.identity.engine import NAME_BYTES_MAX, is_printable_name
+from strongroom_node.engines.identity.engine import NAME_BYTES_MAX
 from strongroom_node.engines.identity.scim import messages
 from strongroom_node.engines.identity.scim.messages import Change, Document, get_attribute
 from strongroom_node.engines.identity.scim.schemas import MODELS, POLICY, EnterpriseUser, build_discovery_documents
@@ -130,7 +130,7 @@ def _build_change(kind: Kind, resource: Any) -> Change:
     attributes = resource.model_dump(scim_ctx=Context.RESOURCE_CREATION_REQUEST)
     attributes = {name: value for name, value in attributes.items() if name not in _DISCARDED_ATTRIBUTES}
     name = attributes.pop(_NAME_ATTRIBUTES[kind], "")
-    if not name.strip() or not is_printable_name(name) or len(name.encode()) > NAME_BYTES_MAX:
+    if not messages.is_valid_name(name):
         raise SCIMInvalid("invalidValue", f"{_NAME_ATTRIBUTES[kind]} must be 1 to {NAME_BYTES_MAX} printable bytes")
     messages.check_values([attributes])
     if len(msgspec.json.encode(attributes)) > messages.USER_BODY_BYTES_MAX:

@@ -11,7 +11,7 @@ import msgspec
 import structlog
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import access, groups, users
+from strongroom_node.engines.identity.scim import access, groups, status, users
 from strongroom_node.engines.identity.scim.documents import Directory, build_location
 from strongroom_node.engines.identity.scim.messages import PAGE_SIZE_MAX, Change, Document, is_deactivation
 from strongroom_node.identity import entities, scim
@@ -19,8 +19,8 @@ from strongroom_node.identity import groups as identity_groups
 from strongroom_node.identity.groups import RecordReader
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.errors import NotFound, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMInvalid, SCIMWrite
+from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, Unavailable
+from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMWrite
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
@@ -43,9 +43,9 @@ async def call_parser(engine: IdentityEngine, call: Callable[[Any], T]) -> T:
     return await engine.system.run_blocking(lambda: call(importlib.import_module(f"{__package__}.parser")))
 
 
-def build_response(document: Document, status: int = 200, headers: dict[str, str] | None = None) -> Response:
+def build_response(document: Document, status_code: int = 200, headers: dict[str, str] | None = None) -> Response:
     """Return a SCIM response, which has no envelope."""
-    return Response(raw=EncodedResponse(status, msgspec.json.encode(document), MEDIA_TYPE), headers=headers or {})
+    return Response(raw=EncodedResponse(status_code, msgspec.json.encode(document), MEDIA_TYPE), headers=headers or {})
 
 
 def build_list_response(documents: list[Document], total: int, start_index: int = 1) -> Response:
@@ -81,7 +81,7 @@ def _require_state(tx: Transaction, client: SCIMClient, kind: Kind, resource_id:
     record = entities.get(tx, resource_id) if kind == "user" else identity_groups.get(tx, resource_id)
     if resource is None or record is None:
         raise _build_not_found_error(kind)
-    return Change(record.name, resource.attributes)
+    return Change(resource.display_name or record.name, resource.attributes)
 
 
 def _build_not_found_error(kind: Kind) -> NotFound:
@@ -135,7 +135,7 @@ async def write_resource(kind: Kind, engine: IdentityEngine, request: Request) -
     projection = await _parse_projection(engine, request, kind)
     try:
         write = await _write(directory, request, partial(_parse_change, engine, request, kind))
-    except (SCIMInvalid, SCIMConflict) as error:
+    except (BadRequest, SCIMConflict) as error:
         # A provider repeats a rejected request unchanged, so the person would keep their access.
         is_user_update = kind == "user" and request.fields.get("id")
         if not is_user_update or not is_deactivation(request.data, is_patch=request.operation is Operation.PATCH):
@@ -171,12 +171,21 @@ async def _try_write(directory: Directory, request: Request, build_change: _Buil
     with engine.store.view.transaction() as tx:
         state = _require_state(tx, client, kind, resource_id) if resource_id else None
     change = await build_change(state)
-    await access.authorize_write(engine, request, client, kind, change)
+    with engine.store.view.transaction() as tx:
+        linked_id = _find_linked_id(tx, directory, resource_id, change)
+        if linked_id and not resource_id:  # the creation confirms what an administrator has linked
+            state = _require_state(tx, client, kind, linked_id)
+            change = replace(change, replaces_members=False)  # providers create a group empty, and then fill it
+    for record_id in {resource_id or linked_id, linked_id or resource_id}:
+        await access.authorize_write(engine, request, client, kind, record_id, change)
     request.stores_input = change.active is False  # a namespace that is at its `max_bytes` must still offboard
     if kind == "group":
-        await _precheck_group(directory, state, change)
+        await _precheck_group(directory, resource_id or linked_id, state, change)
     with engine.store.view.transaction() as tx:
         _require_same_client(tx, request, client)
+        if _find_linked_id(tx, directory, resource_id, change) != linked_id:
+            return None
+        resource_id = resource_id or linked_id
         if resource_id and _require_state(tx, client, kind, resource_id) != state:
             return None
         put = users.put_user if kind == "user" else groups.put_group
@@ -193,7 +202,17 @@ async def _try_write(directory: Directory, request: Request, build_change: _Buil
         await tx.commit()
     if change.active is False:
         await _await_offboarding(engine, resource_id)
-    return SCIMWrite(resource_id, change.active)
+    is_unmatched = change.active is False and status.warn_if_unmatched(engine, client, resource_id)
+    return SCIMWrite(resource_id, change.active, is_unmatched)
+
+
+def _find_linked_id(tx: Transaction, directory: Directory, resource_id: str, change: Change) -> str:
+    """Return the ID of the unconfirmed user or group that a write would also change, or ""."""
+    if directory.kind == "group" and resource_id:
+        return ""
+    find = users.find_linked_user if directory.kind == "user" else groups.find_linked_group
+    record = find(tx, directory.client, change)
+    return "" if record is None else record.id
 
 
 async def _await_offboarding(engine: IdentityEngine, entity_id: str) -> None:
@@ -212,10 +231,12 @@ async def _parse_change(engine: IdentityEngine, request: Request, kind: Kind, st
     return replace(change, attributes={"active": True, **change.attributes}) if kind == "user" else change
 
 
-async def _precheck_group(directory: Directory, state: Change | None, change: Change) -> None:
+async def _precheck_group(directory: Directory, group_id: str, state: Change | None, change: Change) -> None:
     """Check a new name, and the members of a change that needs several transactions, before anything is written."""
     engine = directory.engine
-    if state is None or state.name != change.name:
+    resource = scim.get_resource(engine.store.view, directory.client, "group", group_id)
+    is_linked = resource is not None and resource.display_name  # and so keeps its own name
+    if not is_linked and (state is None or state.name != change.name):
         await groups.reject_name_used_by_policy(engine, change.name)
     if len(change.members) > groups.MEMBERSHIP_BATCH_SIZE or change.replaces_members:
         async for entity_id, is_member in iter_time_sliced(change.members.items()):
@@ -247,3 +268,4 @@ async def delete_resource(kind: Kind, engine: IdentityEngine, request: Request) 
         await tx.commit()
     if kind == "user":
         await _await_offboarding(engine, resource_id)
+        status.warn_if_unmatched(engine, client, resource_id)

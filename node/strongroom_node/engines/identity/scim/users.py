@@ -3,18 +3,39 @@
 import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim.messages import Change
+from strongroom_node.engines.identity.merge import enforce_tenant_limit
+from strongroom_node.engines.identity.scim.messages import Change, build_conflict, is_valid_name
 from strongroom_node.identity import entities, groups, scim
+from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
-from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
+from strongroom_node.sdk.internal._scim import SCIMInvalid
 from strongroom_storage.transaction import Transaction
+
+
+def find_linked_user(tx: Transaction, client: SCIMClient, change: Change) -> Entity | None:
+    """Return the unconfirmed user that logs in under the name which a change assigns, or None."""
+    if not client.alias_mount_accessor:
+        holder = entities.get_by_name(tx, change.name)
+    else:
+        alias_name = client.select_alias_name(change.name, change.attributes)
+        holder = entities.get_by_alias(tx, client.alias_mount_accessor, alias_name)
+    return holder if holder is not None and scim.is_unconfirmed(tx, client, "user", holder.id) else None
 
 
 def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_id: str, change: Change) -> str:
     """Update a user that the client manages, or create one if `user_id` is empty. Return the user's ID."""
     now = engine.store.now()
     before = entities.get(tx, user_id)
+    linked = find_linked_user(tx, client, change) if client.alias_mount_accessor else None
+    if (
+        before is not None
+        and linked is not None
+        and linked.id != before.id
+        and not (before.disabled or linked.disabled)
+    ):
+        # The person logged in under a new name before the provider sent it, and an administrator linked that entity.
+        before = merge_duplicate(engine, tx, client, before, linked, takes_alias=True)
     entity = before or entities.build_entity(tx, now, change.name)
     if change.active and entity.disabled:
         if not scim.is_deactivated_by(tx, client, entity.id):
@@ -22,10 +43,12 @@ def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_i
         scim.clear_deactivation(tx, entity.id)
         entity = msgspec.structs.replace(entity, disabled=False)
     _claim_entity_name(tx, client, change.name, entity.id, now)
-    entity = msgspec.structs.replace(entity, name=change.name)
     # A disabled user keeps the alias. Under a new name, a login with the old one would create an enabled entity.
     if before is None or not (entity.disabled or change.active is False):
-        entity = _set_alias(engine, tx, client, entity, now)
+        alias_name = client.select_alias_name(change.name, change.attributes)
+        if _needs_new_alias(tx, client, entity, alias_name):
+            entity = set_alias(engine, tx, client, entity, alias_name)
+    entity = msgspec.structs.replace(entity, name=change.name)
     if entity != before:
         entity = msgspec.structs.replace(entity, updated=now)
         entities.put(tx, before, entity)
@@ -35,22 +58,55 @@ def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_i
     return entity.id
 
 
-def _set_alias(engine: IdentityEngine, tx: Transaction, client: SCIMClient, entity: Entity, now: int) -> Entity:
-    """Return the entity with an alias of its own name on the client's auth method."""
-    accessor = client.alias_mount_accessor
-    alias = entity.get_alias(accessor)
-    if not accessor or (alias is not None and alias.name == entity.name):
-        return entity
-    mount = engine.find_mount(accessor)
+def _needs_new_alias(tx: Transaction, client: SCIMClient, entity: Entity, name: str) -> bool:
+    """Return whether to write the alias. It keeps the case of the logins, unless the provider has changed its own."""
+    alias = entity.get_alias(client.alias_mount_accessor)
+    resource = scim.get_resource(tx, client, "user", entity.id)
+    if alias is None or resource is None:
+        return bool(client.alias_mount_accessor)
+    if lowercase_name(alias.name) != lowercase_name(name):
+        return bool(name)
+    previous_name = client.select_alias_name(entity.name, resource.attributes)
+    return (
+        not resource.is_unconfirmed and previous_name != name and lowercase_name(previous_name) == lowercase_name(name)
+    )
+
+
+def set_alias(engine: IdentityEngine, tx: Transaction, client: SCIMClient, entity: Entity, name: str) -> Entity:
+    """Return the entity with an alias of this name on the client's auth method. The caller stores the entity."""
+    now = engine.store.now()
+    mount = engine.find_mount(client.alias_mount_accessor)
     if mount is None:
         raise SCIMInvalid("invalidValue", "the auth method of the client's alias_mount_accessor no longer exists")
-    _claim_alias_name(tx, client, entity.name, entity.id, now)
+    if not is_valid_name(name):
+        raise SCIMInvalid("invalidValue", f"{client.alias_attribute} must be the name under which the user logs in")
+    _claim_alias_name(tx, client, name, entity.id, now)
+    alias = entity.get_alias(mount.accessor)
     if alias is None:
-        alias = entities.build_alias(entity.id, accessor, mount.type, entity.name, now)
+        alias = entities.build_alias(entity.id, mount.accessor, mount.type, name, now)
     else:
-        alias = msgspec.structs.replace(alias, name=entity.name, exact_case_name="", updated=now)
+        alias = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
     other_aliases = (other for other in entity.aliases if other.id != alias.id)
     return msgspec.structs.replace(entity, aliases=(*other_aliases, alias))
+
+
+def merge_duplicate(
+    engine: IdentityEngine, tx: Transaction, client: SCIMClient, user: Entity, duplicate: Entity, *, takes_alias: bool
+) -> Entity:
+    """Merge a person's second entity into their user, whose ID the provider knows. Raises BadRequest.
+
+    If the client has deactivated the user, that now extends to the duplicate's tokens.
+    """
+    if engine.store.ancestors:
+        enforce_tenant_limit(tx, [duplicate.id])
+    alias = (duplicate if takes_alias else user).get_alias(client.alias_mount_accessor)
+    engine.store.mfa.merge_entities(tx, user.id, [duplicate.id], keep_target_secrets=True)
+    scim.delete_resource(tx, client, "user", duplicate.id)
+    user = entities.merge(tx, user, [duplicate], frozenset([alias.id] if alias else []), engine.store.now())
+    if scim.is_deactivated_by(tx, client, user.id):
+        user = engine.start_offboarding(tx, user)
+        scim.record_deactivation(tx, client, user.id)
+    return user
 
 
 def _claim_entity_name(tx: Transaction, client: SCIMClient, name: str, claimant_id: str, now: int) -> None:
@@ -59,7 +115,7 @@ def _claim_entity_name(tx: Transaction, client: SCIMClient, name: str, claimant_
     if holder is None or holder.id == claimant_id:
         return
     if scim.get_owner(tx, "user", holder.id) is not None or not scim.is_deactivated_by(tx, client, holder.id):
-        raise SCIMConflict("userName is already the name of another entity")
+        raise build_conflict(client, "userName is already the name of another entity")
     entities.put(tx, holder, msgspec.structs.replace(holder, name=f"deleted_{holder.id}", updated=now))
 
 
@@ -73,7 +129,7 @@ def _claim_alias_name(tx: Transaction, client: SCIMClient, name: str, claimant_i
     if holder is None or holder.id == claimant_id:
         return
     if not scim.is_deactivated_by(tx, client, holder.id):
-        raise SCIMConflict("userName is already the name of another entity's alias")
+        raise build_conflict(client, f"{client.alias_attribute} is already the name of another entity's alias")
     aliases = tuple(alias for alias in holder.aliases if alias.mount_accessor != client.alias_mount_accessor)
     entities.put(tx, holder, msgspec.structs.replace(holder, aliases=aliases, updated=now))
 

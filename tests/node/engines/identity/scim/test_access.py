@@ -9,7 +9,6 @@ from support.harness.namespaces import create_token
 from support.samples.rules import CONTROL_GROUP, allow, deny
 
 from strongroom_node.core.authorizer import Authorizer
-from strongroom_node.engines.identity.scim import access
 from strongroom_node.policy import query
 from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.sdk.errors import PolicyDenied
@@ -23,7 +22,7 @@ NO_MEMBERS = 'denied_parameters = { "member_entity_ids" = [] }'
 @pytest.fixture
 async def intruder(node, okta, monkeypatch):
     """Provision several pages of users and groups, and return the ID of another entity."""
-    monkeypatch.setattr(access, "_PAGE_SIZE", 2)
+    monkeypatch.setattr("strongroom_node.engines.identity.scim.logins._PAGE_SIZE", 2)
     for name in ("ann", "bob", "eu/eve"):
         await okta.create_group(f"{name}-admins", await okta.create_user(name))
     return (await node.request("update", "identity/entity", name="intruder")).data["id"]

@@ -1,4 +1,4 @@
-"""A client manages only what it created, and administrators change only what it does not manage."""
+"""A client manages NAME/link, and administrators change only what it does not manage."""
 
 from dataclasses import replace
 

@@ -225,7 +225,7 @@ async def test_audit_log_shows_which_user_was_created_deactivated_and_reactivate
     responses = [entry.get("response", {}) for entry in read_audit_entries(tmp_path / "audit.log")]
     assert [response["scim"] for response in responses if "scim" in response] == [
         {"id": user_id, "active": True},
-        {"id": user_id, "active": False},
+        {"id": user_id, "active": False, "unmatched": True},
         {"id": user_id},
         {"id": user_id, "active": True},
     ]
