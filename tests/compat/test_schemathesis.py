@@ -1,8 +1,8 @@
 """Schemathesis generates invalid requests from our OpenAPI document. A server error or a timeout fails the test.
 
-`make integration` runs a short, fixed form. `make fuzz` runs for `STRONGROOM_FUZZ_SECONDS` with random inputs, and
-prints the seed of a failure. `STRONGROOM_FUZZ_SEED` replays a seed; CI sets one, so that an older bug cannot fail an
-unrelated change. Only `make fuzz` limits the response time, because it also searches for costly inputs.
+`make fuzz` runs a fixed form, and then random inputs for `STRONGROOM_FUZZ_SECONDS`. It prints the seed of a failure.
+`STRONGROOM_FUZZ_SEED` replays a seed; CI sets one, so that an older bug cannot fail an unrelated change. Only the
+random form limits the response time, because it also searches for costly inputs.
 """
 
 import os
@@ -134,7 +134,7 @@ def run(server: Server, folder: Path, *options: str, seconds_max: float) -> None
     client.adapter.close()
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.timeout(620)
 def test_deterministic_inputs_pass_the_schemathesis_checks(target: Server, tmp_path: Path) -> None:
     run(

@@ -149,7 +149,7 @@ def assert_import_restores_state(terraform, resources):
     assert not differences, "\n".join(differences)
 
 
-IN_EVERY_CI_RUN = {"auth_approle", "auth_jwt", "database", "identity", "kv", "mounts", "pki_certificates", "system"}
+IN_EVERY_CI_RUN = {"identity", "kv", "system"}
 """Each configuration takes about six seconds of CPU time, so `.ci/run long` has the others."""
 
 
