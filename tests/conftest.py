@@ -158,6 +158,9 @@ def _no_real_clouds() -> Iterator[None]:
         patch.setenv("AZURE_AUTHORITY_HOST", address)
         patch.setenv("AZURE_MSI_ENDPOINT", f"http://{address}")  # obstore reads these two
         patch.setenv("AWS_METADATA_ENDPOINT", f"http://{address}")
+        patch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", f"http://{address}")
+        for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):  # a developer's profile may assume a role
+            patch.setenv(name, os.devnull)
         for name, value in build_google_environment(address).items():
             patch.setenv(name, value)
         yield

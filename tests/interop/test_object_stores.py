@@ -26,3 +26,13 @@ class TestCloudObjectStore(ObjectStoreSuite):
         for name, value in server.environment.items():
             monkeypatch.setenv(name, value)
         return open_object_store(f"{scheme}://{server.create_bucket()}/some/prefix/")
+
+    @pytest.mark.parametrize("has_versions", [False, True])
+    async def test_service_accepts_our_own_listing(self, store, has_versions):
+        for name in ("a/1", "a/2", "a/3", "ab"):
+            await store.create(name, b"xy")
+        entries = store._reader.iter_entries("a/", "a/1", is_recursive=True, has_versions=has_versions)
+        assert [(name, each.size, each.is_current) async for name, each in entries] == [
+            ("a/2", 2, True),
+            ("a/3", 2, True),
+        ]

@@ -15,6 +15,8 @@ from support.servers.buckets.seaweedfs import running_s3
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 from support.takeover.recovery import SECRET, create_rig, run_cli
 
+from strongroom_node.backup.log_archive.names import SEGMENTS
+
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
 SERVERS = {"s3": running_s3, "az": running_azurite, "gs": running_gcs}
@@ -43,6 +45,35 @@ async def test_cluster_is_recovered_from_a_bucket(rig, address):
     await rig.recover(f"-to-index={index}", source=address)
     async with rig.run_recovered(old) as new:
         assert await new.get("a") == SECRET
+
+
+async def test_locked_objects_are_recovered_with_a_profile_after_they_were_hidden(rig, monkeypatch, tmp_path):
+    with running_s3() as s3:
+        bucket = s3.create_bucket(ObjectLockEnabledForBucket=True)
+        lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+        s3.call("put_object_lock_configuration", Bucket=bucket, ObjectLockConfiguration=lock)
+        settings = (f"{name if 'KEY' in name else name[4:]} = {value}" for name, value in s3.environment.items())
+        (tmp_path / "aws").write_text("\n".join(("[profile rescue]", *settings)))
+        for name in s3.environment:
+            monkeypatch.delenv(name, raising=False)
+        monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "aws"))
+        monkeypatch.setenv("AWS_PROFILE", "rescue")
+        monkeypatch.setenv("AWS_ENDPOINT_URL_S3", s3.tls_address)  # never AWS, even if the profile were ignored
+        address = f"s3://{bucket}/prod"
+        async with rig.run_source(address=address) as old:
+            for name in "abc":
+                await old.put(name, SECRET)
+                await old.archive()
+        assert (await rig.recover(source=address))["warnings"] == []
+        keys = [entry["Key"] for entry in s3.call("list_objects_v2", Bucket=bucket)["Contents"]]
+        segments = sorted(key for key in keys if f"/{SEGMENTS}" in key)
+        for operation, hidden in (("delete_object", segments[-2:]), ("put_object", keys), ("delete_object", keys)):
+            for key in hidden:
+                s3.call(operation, Bucket=bucket, Key=key)
+            [warning] = (await rig.recover(source=address))["warnings"]
+            assert "read from their original versions" in warning
+            async with rig.run_recovered(old) as new:
+                assert await new.get("c") == SECRET
 
 
 @pytest.mark.parametrize("kind", ["postgres", "mariadb"])

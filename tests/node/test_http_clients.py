@@ -21,8 +21,8 @@ from strongroom_client.session import Session
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import follow_redirect
+from strongroom_node.backup.object_stores.address import open_bucket
 from strongroom_node.backup.object_stores.buckets import S3Bucket
-from strongroom_node.backup.object_stores.clients import open_bucket
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk import web
@@ -73,7 +73,12 @@ async def list_backups(address):
 
 async def list_old_storage(address):
     settings = {"bucket": "bucket", "endpoint": address, "access_key": "a", "secret_key": "s"}
-    await asyncio.to_thread(list, read_s3(settings, os.environ, None))
+
+    def read():
+        with asyncio.Runner() as runner:
+            return list(read_s3(settings, os.environ, runner))
+
+    await asyncio.to_thread(read)
 
 
 CLIENTS = {
@@ -85,7 +90,6 @@ CLIENTS = {
 }
 BUCKET_CLIENTS = {
     "strongroom_node/backup/object_stores/clients.py": list_backups,
-    "strongroom_node/takeover/sources/s3.py": list_old_storage,
 }
 OTHER_REDIRECT_READERS = {
     "strongroom_client/response.py": "only quotes the location in an error",
@@ -165,7 +169,7 @@ async def test_server_without_a_certificate_of_the_configured_ca_gets_no_request
     assert len(secured.requests) == 1
 
 
-@pytest.mark.parametrize("call", BUCKET_CLIENTS.values())
+@pytest.mark.parametrize("call", [*BUCKET_CLIENTS.values(), list_old_storage])
 async def test_redirect_of_a_bucket_to_plaintext_is_not_followed(call, secured, ca_file, monkeypatch):
     monkeypatch.setenv("AWS_CA_BUNDLE", str(ca_file))
     async with ScriptedServer() as plaintext:

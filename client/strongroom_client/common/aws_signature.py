@@ -1,4 +1,4 @@
-"""Request signing for the AWS Query APIs: STS, IAM and EC2.
+"""Request signing for the AWS Query APIs (STS, IAM and EC2), and for listings in S3.
 
 Source: https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html (Signature Version 4)
 """
@@ -35,17 +35,36 @@ def sign_request(
     extra_headers: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
     """Return all headers of a signed POST to a URL without path or query. Headers in `extra_headers` are signed too."""
+    headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, **(extra_headers or {})}
+    return _sign(keys, service, region, ("POST", "/", ""), headers, body, now)
+
+
+def sign_s3_get(keys: AWSKeys, region: str, url: str, now: float, extra_headers: Mapping[str, str]) -> dict[str, str]:
+    """Return all headers of a signed GET. The URL's query must be sorted, and percent-encoded as in RFC 3986."""
+    parts = urlsplit(url)
+    headers = {"Host": parts.netloc, "X-Amz-Content-Sha256": hashlib.sha256().hexdigest(), **extra_headers}
+    return _sign(keys, "s3", region, ("GET", parts.path or "/", parts.query), headers, b"", now)
+
+
+def _sign(
+    keys: AWSKeys,
+    service: str,
+    region: str,
+    target: tuple[str, str, str],
+    headers: dict[str, str],
+    body: bytes,
+    now: float,
+) -> dict[str, str]:
+    """Add the signature to `headers`, and return them. `target` has the canonical method, path and query."""
     timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
-    headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, "X-Amz-Date": timestamp, **(extra_headers or {})}
+    headers.setdefault("X-Amz-Date", timestamp)
     if keys.session_token:
         headers["X-Amz-Security-Token"] = keys.session_token
     canonical_headers = sorted((name.lower(), " ".join(value.split())) for name, value in headers.items())
     signed_headers = ";".join(name for name, _ in canonical_headers)
     canonical_request = "\n".join(
         (
-            "POST",
-            "/",
-            "",
+            *target,
             *(f"{name}:{value}" for name, value in canonical_headers),
             "",
             signed_headers,

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
+from strongroom_node.backup.object_stores.store import SourceReport
 from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.core.config import CoreConfig
@@ -130,12 +131,14 @@ class _Recovery:
         self._scratch = scratch
         self._runner = runner
         self._unlocker = RootKeyUnlocker(seal, old_seal, options)
+        self._source_report = SourceReport()
 
     def run(self) -> tuple[RebuiltState, dict[str, Any], int]:
         """Return the origin of the recovered store, the report, and the store's log index."""
         run = self._runner.run
         rebuilt, later_log = self._read_source()
         report = _build_report(rebuilt, later_log)
+        report["warnings"] += self._source_report.warnings
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
             report["warnings"] += self._update_key_holders(state, rebuilt, later_log)
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
@@ -173,7 +176,7 @@ class _Recovery:
             if options.backup or not is_latest:
                 raise RecoveryFailed("-backup, -to-time and -to-index need a directory or a bucket, not a file")
             return builder.build_from_file(Path(options.source)), None
-        with closing(open_object_store(options.source)) as source:
+        with closing(open_object_store(options.source, self._source_report)) as source:
             rebuilt = builder.build_from_backup(source)
             if is_latest:
                 return rebuilt, None

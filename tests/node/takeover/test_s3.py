@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from strongroom_node.takeover.errors import TakeoverFailed
-from strongroom_node.takeover.sources.s3 import build_client_config, create_client, read_s3
+from strongroom_node.takeover.sources.s3 import build_client_config, read_s3, resolve_storage
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ async def test_requests_have_the_credentials_of_one_source_and_the_stanzas_endpo
 def test_stanza_without_an_endpoint_ignores_that_of_the_shell(monkeypatch, region, domain):
     for name in ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"):
         monkeypatch.setenv(name, "http://shell.test")
-    config = create_client(build_client_config({"bucket": "b", "region": region, **KEYS}, {}), "", {}).config
+    config = resolve_storage({"bucket": "b", "region": region, **KEYS}, {}).create_client("").config
     assert [value for name, value in config.items() if "endpoint" in name] == [f"https://s3.{region}.{domain}"] * 2
 
 

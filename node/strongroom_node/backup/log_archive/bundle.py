@@ -23,7 +23,7 @@ from strongroom_node.backup.log_archive.reader import CONCURRENT_READS_MAX
 from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
-from strongroom_node.backup.object_stores.store import ObjectStore, read_object
+from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
 from strongroom_node.backup.snapshots.download import download_snapshot
 from strongroom_node.sdk.errors import RequestError
 
@@ -43,11 +43,15 @@ def download_backup(
 
     Return whether the file is a bundle and not a snapshot alone, and warnings. `on_progress` receives its size.
     """
+    report = SourceReport()
     try:
-        with closing(open_object_store(address)) as store:
-            return asyncio.run(_download_first_intact(store, name_part, RecoveryTarget(time=time), file, on_progress))
+        with closing(open_object_store(address, report)) as store:
+            is_bundle, warnings = asyncio.run(
+                _download_first_intact(store, name_part, RecoveryTarget(time=time), file, on_progress)
+            )
     except RequestError as error:
         raise ArchiveError(str(error)) from error
+    return is_bundle, [*warnings, *report.warnings]
 
 
 async def _download_first_intact(

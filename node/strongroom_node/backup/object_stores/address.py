@@ -6,7 +6,7 @@ from pathlib import Path
 
 from strongroom_node.backup.object_stores.buckets import Bucket
 from strongroom_node.backup.object_stores.directory import DirectoryObjectStore
-from strongroom_node.backup.object_stores.store import ObjectStore
+from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -16,11 +16,12 @@ def require_cloud_support() -> None:
         raise BadRequest('object storage needs the optional dependency group "backup": install strongroom[backup]')
 
 
-def open_object_store(address: str) -> ObjectStore:
+def open_object_store(address: str, report: SourceReport | None = None) -> ObjectStore:
     """Open `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or a directory. Raises BadRequest.
 
     No request is sent. The store uses the endpoint and identity of this process's environment, so
-    the address must come from the machine's operator.
+    the address must come from the machine's operator. With `report`, a bucket is the source of a recovery: it retries
+    for minutes, and includes the deleted objects whose versions remain.
     """
     scheme, separator, location = address.partition("://")
     if not separator or scheme == "file":
@@ -31,15 +32,15 @@ def open_object_store(address: str) -> ObjectStore:
     if scheme not in {"s3", "az", "gs"}:
         raise BadRequest("the address must be a directory, or start with s3://, az:// or gs://")
     require_cloud_support()
-    from strongroom_node.backup.object_stores import clients  # noqa: PLC0415 - optional dependency
+    from strongroom_node.backup.object_stores import providers  # noqa: PLC0415 - optional dependency
 
     bucket, _, prefix = location.partition("/")
-    return clients.open_from_environment(scheme, bucket, prefix)
+    return providers.open_from_environment(scheme, bucket, prefix, report)
 
 
 def open_bucket(bucket: Bucket, prefix: str) -> ObjectStore:
     """Open a configured bucket without sending a request. Blocks while the library loads. Raises BadRequest."""
     require_cloud_support()
-    from strongroom_node.backup.object_stores import clients  # noqa: PLC0415 - optional dependency
+    from strongroom_node.backup.object_stores import providers  # noqa: PLC0415 - optional dependency
 
-    return clients.open_bucket(bucket, prefix)
+    return providers.open_bucket(bucket, prefix)

@@ -1,94 +1,75 @@
 """An object store in S3, Azure Blob Storage or Google Cloud Storage. Importing it needs the extra `backup`."""
 
-import re
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
-from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import Final, NamedTuple
 
-from obstore import exceptions
-from obstore.store import AzureStore, GCSStore, S3Store
-
+from strongroom_node.backup.object_stores.clients import BucketAccess, Client
+from strongroom_node.backup.object_stores.failures import ForeignName, RequestUnsupported
+from strongroom_node.backup.object_stores.reader import BucketReader
+from strongroom_node.backup.object_stores.retries import Retrier
 from strongroom_node.backup.object_stores.store import (
+    PROBE_PREFIX,
     ObjectExists,
     ObjectMissing,
     StoredObject,
     is_valid_name,
     iter_chunks,
+    read_object,
     require_valid_name,
     require_valid_prefix,
 )
-from strongroom_node.sdk.errors import RequestError, SystemRejected, SystemThrottled, SystemUnreachable
-
-if TYPE_CHECKING:
-    from obstore.store import ClientConfig, RetryConfig
+from strongroom_node.sdk.errors import ObjectUnusable, RequestError
+from strongroom_storage.crypto.entropy import random_bytes
 
 PART_BYTES: Final = 16 << 20
 """The size of an uploaded part. S3 allows 10,000 parts, so the largest object has 156 GiB."""
 
 _CONCURRENT_PARTS_MAX: Final = 2
-_READ_CHUNK_BYTES: Final = 1 << 20
-_LIST_PAGE_OBJECTS: Final = 1000
+_PART_RETRIES: Final = 8
+"""obstore retries parts itself, because the stream cannot be read again."""
 
-_CLIENT_OPTIONS: Final["ClientConfig"] = {
-    "connect_timeout": timedelta(seconds=5),
-    "read_timeout": timedelta(seconds=120),  # covers sending a part, at 140 KB/s or more
-    "timeout": timedelta(hours=12),  # covers a whole download
-}
-RETRY_CONFIG: Final["RetryConfig"] = {
-    "max_retries": 3,
-    "retry_timeout": timedelta(seconds=30),
-    "backoff": {"init_backoff": timedelta(seconds=0.1), "max_backoff": timedelta(seconds=2), "base": 2},
-}
 
-_ADDRESS_VARIABLE: Final = re.compile(
-    r"AWS_ENDPOINT(_URL(_S3)?)?|AZURE_(STORAGE_)?(ENDPOINT|AUTHORITY_HOST)|GOOGLE_BASE_URL"
+class _WriteFeatures(NamedTuple):
+    is_conditional: bool
+    has_checksums: bool
+    """A bucket with object lock rejects an upload without a checksum."""
+
+
+_S3_FEATURES: Final = tuple(
+    _WriteFeatures(is_conditional, has_checksums) for is_conditional in (True, False) for has_checksums in (True, False)
 )
-_STATUS: Final = re.compile(r"status code: (\d{3})")
-_ERROR_CODE: Final = re.compile(r'(?:<Code>|"(?:error|reason)": ?")([A-Za-z][A-Za-z._]{0,63})[<"]')
-_IDENTITY_LOOKUP: Final = re.compile(
-    r"token request|AssumeRoleWithWebIdentity|/latest/(?:api/token|meta-data/)|/v[12]/credentials"
-)
-_THROTTLING_CODES: Final = frozenset({"SlowDown", "ServerBusy"})
-_MISSING_BUCKET_CODES: Final = frozenset({"NoSuchBucket", "ContainerNotFound"})
-_TRANSPORT_FAILURES: Final = (
-    ("InvalidCertificate", SystemRejected, "its TLS certificate is not trusted, or is for another name"),
-    ("InvalidContentType", SystemRejected, "the endpoint does not use TLS"),
-    ("BadScheme", SystemRejected, "the endpoint must use HTTPS"),
-    ("without LOCATION", SystemRejected, "the bucket is in another region"),
-    ("ConnectionRefused", SystemUnreachable, "the connection was refused"),
-    ("dns error", SystemUnreachable, "its host name cannot be resolved"),
-    ("TimedOut", SystemUnreachable, "it did not respond in time"),
-)
-"""Texts in obstore's errors that have no HTTP status, with their class and our description."""
-
-
-def build_client_options(config: Mapping[str, object], environ: Mapping[str, str]) -> "ClientConfig":
-    """Return the options of a client, which allow plaintext only if the operator has configured such an address.
-
-    obstore follows redirects, and would otherwise leave TLS for one. Its requests for the host's identity are exempt.
-    """
-    settings = [*config.values(), *(value for name, value in environ.items() if _ADDRESS_VARIABLE.fullmatch(name))]
-    has_plaintext_address = any(str(value).strip().lower().startswith("http:") for value in settings)
-    return {**_CLIENT_OPTIONS, "allow_http": has_plaintext_address or "AZURE_STORAGE_USE_EMULATOR" in environ}
+"""The combinations that services with S3's API accept, best first."""
+_OTHER_FEATURES: Final = (_WriteFeatures(is_conditional=True, has_checksums=False),)
 
 
 class CloudObjectStore:
-    """The objects below the prefix of an obstore client. `refresh_credentials` is awaited before each request."""
+    """The objects below a prefix of a bucket. The constructor blocks, and raises BadRequest."""
 
-    def __init__(
-        self,
-        client: S3Store | AzureStore | GCSStore,
-        url: str,
-        *,
-        refresh_credentials: Callable[[], Awaitable[None]] | None = None,
-    ) -> None:
-        self._refresh_credentials = refresh_credentials
-        self._client = client
-        self.url = url
+    def __init__(self, access: BucketAccess, prefix: str, retrier: Retrier) -> None:
+        self._access = access
+        self._prefix = prefix.strip("/")
+        self._retrier = retrier
+        self._reader = BucketReader(access, self._prefix, retrier)
+        self._checksum_client: Client | None = None
+        self._candidates = _S3_FEATURES if access.scheme == "s3" else _OTHER_FEATURES
+        self._features: _WriteFeatures | None = None
+        self.url = self._reader.url
+
+    def describe_missing_features(self) -> Sequence[str]:
+        """Return a warning for each feature that the latest write had to omit."""
+        features = self._features or self._candidates[0]
+        warnings = []
+        if not features.is_conditional:
+            warnings.append(f"{self.url} rejects conditional writes, so each name is checked before its upload")
+        if features.has_checksums != self._candidates[0].has_checksums:
+            warnings.append(f"{self.url} rejects SHA-256 checksums, so uploads are sent without them")
+        return warnings
 
     async def create(self, name: str, content: bytes | AsyncIterable[bytes]) -> None:
-        """Upload an object with one conditional request, or in parts if it is a long stream; see `ObjectStore`."""
+        """Upload an object with one request, or in parts if it is a long stream; see `ObjectStore`."""
         require_valid_name(name)
         chunks = iter_chunks(content)
         head = bytearray()
@@ -97,122 +78,130 @@ class CloudObjectStore:
             if len(head) > PART_BYTES and not isinstance(content, bytes):
                 await self._upload_parts(name, head, chunks)
                 return
-        async with self._call("write", name):
-            await self._client.put_async(name, head, mode="create")
+        rejections = []
+        for features in sorted(self._candidates, key=lambda features: features != self._features):
+            try:
+                await self._upload_whole(name, head, features)
+            except RequestUnsupported as error:
+                rejections.append(error)
+            else:
+                self._features = features
+                return
+        raise rejections[0]
+
+    async def _upload_whole(self, name: str, content: bytearray, features: _WriteFeatures) -> None:
+        client = await self._open_checksum_client() if features.has_checksums else self._reader.client
+        if not features.is_conditional:
+            await self._require_unused(name)
+        attempts = 0
+
+        async def send() -> None:
+            nonlocal attempts
+            attempts += 1
+            await client.put_async(
+                name, content, mode="create" if features.is_conditional else "overwrite", use_multipart=False
+            )
+
+        try:
+            await self._retrier.run("write", f"{self.url}/{name}", send, len(content))
+        except ObjectExists:
+            with suppress(ObjectUnusable):
+                if attempts > 1 and await read_object(self, name, len(content)) == content:
+                    return  # an earlier attempt stored it, and its response was lost
+            raise
+
+    async def _open_checksum_client(self) -> Client:
+        if self._checksum_client is None:
+            self._checksum_client = await asyncio.to_thread(
+                self._access.create_client, self._prefix, has_checksums=True
+            )
+        return self._checksum_client
 
     async def _upload_parts(self, name: str, head: bytearray, tail: AsyncIterable[bytes]) -> None:
         source_errors: list[Exception] = []  # obstore would wrap them in its own
+        final_size = 0
 
         async def iter_content() -> AsyncGenerator[bytes]:
+            nonlocal final_size
+            size = len(head)
             yield bytes(head)
             head.clear()
             try:
                 async for chunk in tail:
-                    if self._refresh_credentials is not None:
-                        await self._refresh_credentials()
+                    await self._access.refresh_credential()
+                    size += len(chunk)
                     yield chunk
             except Exception as error:
                 source_errors.append(error)
                 raise
+            final_size = size
 
-        with suppress(ObjectMissing):
-            async with self._call("read", name):
-                await self._client.head_async(name)
-            raise ObjectExists(f"{self.url}/{name}")
+        await self._require_unused(name)
+        features = await self._detect_features()
+        client = await asyncio.to_thread(
+            self._access.create_client, self._prefix, has_checksums=features.has_checksums, retries=_PART_RETRIES
+        )
+        send = partial(
+            client.put_async, name, iter_content(), chunk_size=PART_BYTES, max_concurrency=_CONCURRENT_PARTS_MAX
+        )
         try:
-            async with self._call("write", name):
-                await self._client.put_async(
-                    name, iter_content(), chunk_size=PART_BYTES, max_concurrency=_CONCURRENT_PARTS_MAX
-                )
+            await self._retrier.run_once("write", f"{self.url}/{name}", send, None)
         except Exception:
             if source_errors:
                 raise source_errors[0] from None
+            with suppress(RequestError):
+                if final_size and await self._reader.fetch_size(name) == final_size:
+                    return  # the name was unused, so only the response to the completion was lost
             raise
+
+    async def _detect_features(self) -> _WriteFeatures:
+        """Find the features with a small object if they are unknown, because a stream can be sent only once."""
+        if self._features is None and len(self._candidates) > 1:
+            name = PROBE_PREFIX + random_bytes(8).hex()
+            with suppress(RequestError):  # the upload may be permitted nevertheless
+                await self.create(name, b"\n")
+                await self.delete(name)
+        return self._features or self._candidates[0]
+
+    async def _require_unused(self, name: str) -> None:
+        with suppress(ObjectMissing):
+            await self._reader.fetch_size(name)
+            raise ObjectExists(f"{self.url}/{name}")
 
     async def read(self, name: str) -> AsyncGenerator[bytes]:
         """Download an object; see `ObjectStore`."""
         require_valid_name(name)
-        async with self._call("read", name):
-            response = await self._client.get_async(name)
-            async for chunk in response.stream(_READ_CHUNK_BYTES):
-                yield bytes(chunk)
+        async with aclosing(self._download(name)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    def _download(self, name: str) -> AsyncGenerator[bytes]:
+        return self._reader.download(name)
 
     async def list(
         self, prefix: str = "", *, start_after: str = "", is_recursive: bool = True
     ) -> AsyncGenerator[StoredObject]:
         """List objects page by page; see `ObjectStore`."""
         require_valid_prefix(prefix)
-        async with self._call("list", prefix):
-            async for stored in self._list_unfiltered(prefix, start_after, is_recursive=is_recursive):
-                if stored.name > start_after and is_valid_name(stored.name):
-                    yield stored
-
-    async def _list_unfiltered(
-        self, prefix: str, start_after: str, *, is_recursive: bool
-    ) -> AsyncGenerator[StoredObject]:
-        if not is_recursive:
-            for entry in (await self._client.list_with_delimiter_async(prefix or None))["objects"]:
-                yield StoredObject(entry["path"], entry["size"])
+        last_name = start_after
+        with suppress(ForeignName):  # obstore fails a whole page for one such name
+            async for page in self._reader.iter_pages(prefix, start_after, is_recursive=is_recursive):
+                for entry in page:
+                    if entry["path"] > start_after and is_valid_name(entry["path"]):
+                        last_name = entry["path"]
+                        yield StoredObject(last_name, entry["size"])
             return
-        async for page in self._client.list(prefix or None, offset=start_after or None, chunk_size=_LIST_PAGE_OBJECTS):
-            for entry in page:
-                yield StoredObject(entry["path"], entry["size"])
+        async for name, version in self._reader.iter_entries(
+            prefix, last_name, is_recursive=is_recursive, has_versions=False
+        ):
+            if is_valid_name(name):
+                yield StoredObject(name, version.size)
 
     async def delete(self, name: str) -> None:
         """Delete an object if it exists."""
         require_valid_name(name)
         with suppress(ObjectMissing):
-            async with self._call("delete", name):
-                await self._client.delete_async(name)
+            await self._retrier.run("delete", f"{self.url}/{name}", partial(self._reader.client.delete_async, name))
 
     def close(self) -> None:
-        """Do nothing: the client's connections are closed with its last reference."""
-
-    @asynccontextmanager
-    async def _call(self, action: str, name: str) -> AsyncIterator[None]:
-        if self._refresh_credentials is not None:
-            await self._refresh_credentials()
-        try:
-            yield
-        except (exceptions.BaseError, OSError, ValueError) as error:
-            # obstore's message quotes the request's URL and the response, and either may contain a credential.
-            raise classify_error(error, action, f"{self.url}/{name}") from None
-
-
-def classify_error(error: Exception, action: str, url: str) -> RequestError:
-    """Translate an error of obstore. Only the HTTP status and the service's error code are taken from its message."""
-    text = str(error)
-    code = match[1] if (match := _ERROR_CODE.search(text)) else ""
-    status = int(match[1]) if (match := _STATUS.search(text)) else 0
-    if _IDENTITY_LOOKUP.search(text):
-        error_type: type[RequestError] = SystemRejected if 400 <= status < 500 and status != 429 else SystemUnreachable
-        return error_type(f"cannot {action} {url}: no keys are set, and this machine's own identity is not available")
-    if (isinstance(error, exceptions.AlreadyExistsError) and status != 409) or code == "BlobAlreadyExists":
-        return ObjectExists(url)
-    if isinstance(error, FileNotFoundError) and action in {"read", "delete"} and code not in _MISSING_BUCKET_CODES:
-        return ObjectMissing(url)
-    if status:
-        error_type, reason = _classify_response(status, code)
-        reason += f" (status {status} {code})" if code else f" (status {status})"
-    else:
-        error_type, reason = _classify_transport_failure(text)
-    return error_type(f"cannot {action} {url}: {reason}")
-
-
-def _classify_response(status: int, code: str) -> tuple[type[RequestError], str]:
-    if status == 404 and code != "NoSuchUpload":
-        return SystemRejected, "the bucket does not exist"
-    if status == 429 or code in _THROTTLING_CODES:
-        return SystemThrottled, "the request was throttled"
-    if status in {401, 403}:
-        return SystemRejected, "the credentials are wrong or lack the permission"
-    if status == 507 or (300 <= status < 500 and status not in {408, 409}):
-        return SystemRejected, "the request was rejected"
-    return SystemUnreachable, "the service failed"
-
-
-def _classify_transport_failure(text: str) -> tuple[type[RequestError], str]:
-    for marker, error_type, reason in _TRANSPORT_FAILURES:
-        if marker in text:
-            return error_type, reason
-    return SystemUnreachable, "the connection failed, or the response was invalid"
+        """Do nothing: the clients' connections are closed with their last reference."""

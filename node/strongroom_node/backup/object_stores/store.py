@@ -11,14 +11,18 @@ Every failure is a `RequestError` in one of the classes of `sdk/connections.py`,
 """
 
 import re
-from collections.abc import AsyncGenerator, AsyncIterable
-from dataclasses import dataclass
-from typing import Final, Protocol
+import sys
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, Protocol, runtime_checkable
 
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 
 NAME_BYTES_MAX: Final = 1024
 """The limit of S3 and Google Cloud Storage."""
+
+PROBE_PREFIX: Final = "write-tests/"
+"""The directory of the small objects that test a bucket."""
 
 _SEGMENT: Final = r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,254}"
 _NAME: Final = re.compile(rf"(?:{_SEGMENT}/)*{_SEGMENT}")
@@ -82,6 +86,33 @@ class ObjectStore(Protocol):
     def close(self) -> None:
         """Release the store's resources."""
         ...
+
+
+@runtime_checkable
+class AdaptiveStore(Protocol):
+    """A store that works without the optional features that its service rejects."""
+
+    def describe_missing_features(self) -> Sequence[str]:
+        """Return a warning for each feature that a write had to omit."""
+        ...
+
+
+def print_notice(text: str) -> None:
+    """Tell the operator of an offline command why it is waiting."""
+    sys.stderr.write(f"{text}\n")
+
+
+@dataclass(frozen=True, slots=True)
+class SourceReport:
+    """Receives what the operator of an offline command must know about the bucket that it reads."""
+
+    on_retry: Callable[[str], None] = print_notice
+    warnings_by_topic: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def warnings(self) -> list[str]:
+        """Return the warnings about the objects that have been read so far."""
+        return list(self.warnings_by_topic.values())
 
 
 def is_valid_name(name: str) -> bool:

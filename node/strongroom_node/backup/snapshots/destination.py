@@ -6,7 +6,13 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from strongroom_node.backup.object_stores.store import ObjectExists, ObjectStore, read_object
+from strongroom_node.backup.object_stores.store import (
+    PROBE_PREFIX,
+    AdaptiveStore,
+    ObjectExists,
+    ObjectStore,
+    read_object,
+)
 from strongroom_node.backup.snapshots.layout import Series, list_snapshots
 from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, select_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
@@ -23,7 +29,6 @@ An upload holds a read view, during which the node's store cannot reuse pages. A
 """
 
 PROBE_TIMEOUT_SECONDS: Final = 20.0
-_PROBE_PREFIX: Final = "write-tests/"
 _PROBE_CONTENT: Final = b"Strongroom wrote this object to test its access. It can be deleted.\n"
 
 
@@ -116,7 +121,7 @@ async def probe_store(store: ObjectStore, *, may_write: bool) -> list[str]:
     """List, write, read and delete a small object, and return warnings. Raises RequestError if backups would fail."""
     try:
         async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
-            async with aclosing(store.list(_PROBE_PREFIX)) as objects:
+            async with aclosing(store.list(PROBE_PREFIX)) as objects:
                 await anext(objects, None)
             if not may_write:
                 return ["the cluster is on hold, so it did not test writing, and uploads nothing until it is activated"]
@@ -126,9 +131,9 @@ async def probe_store(store: ObjectStore, *, may_write: bool) -> list[str]:
 
 
 async def _probe_writes(store: ObjectStore) -> list[str]:
-    name = _PROBE_PREFIX + random_bytes(8).hex()
-    warnings = []
+    name = PROBE_PREFIX + random_bytes(8).hex()
     await store.create(name, _PROBE_CONTENT)
+    warnings = list(store.describe_missing_features()) if isinstance(store, AdaptiveStore) else []
     try:
         if await read_object(store, name, len(_PROBE_CONTENT)) != _PROBE_CONTENT:
             raise ObjectUnusable(f"{store.url}/{name} was read back with other content")

@@ -4,10 +4,10 @@ import asyncio
 from typing import Any, Final, TypeVar
 
 from aiobotocore.config import AioConfig
-from aiobotocore.session import AioSession
 from aiobotocore.utils import AioIMDSRegionProvider
 from botocore.exceptions import BotoCoreError, ClientError
 
+from strongroom_node.sdk.cloud.aws._session import create_session
 from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
 from strongroom_node.seals.awskms.failures import classify_error
 from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSKMSSettings, parse_arn_account, replace_arn_region
@@ -37,9 +37,9 @@ class AWSKeyService:
 
     def __init__(self, settings: AWSKMSSettings) -> None:
         self._settings = settings
-        self._session = AioSession(profile=settings.profile or None)
-        if settings.credentials_file:
-            self._session.set_config_variable("credentials_file", settings.credentials_file)
+        self._session = create_session(
+            region=settings.region, profile=settings.profile, credentials_file=settings.credentials_file
+        )
         self._credentials = KMSCredentialProvider(self._session, settings)
         self._account = settings.account
         self._cached_region = ""

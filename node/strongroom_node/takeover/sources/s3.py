@@ -7,27 +7,27 @@ import asyncio
 import hashlib
 import re
 from asyncio import Runner
-from collections.abc import Generator, Iterator, Mapping, Sequence
-from pathlib import Path
+from collections.abc import AsyncIterator, Generator, Iterator, Mapping, Sequence
+from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from obstore import exceptions
-from obstore.store import S3Store
-
+from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.backup.object_stores.buckets import HEADER_VALUE
-from strongroom_node.backup.object_stores.cloud import RETRY_CONFIG, build_client_options, classify_error
+from strongroom_node.backup.object_stores.reader import BucketReader
+from strongroom_node.backup.object_stores.retries import Retrier
+from strongroom_node.backup.object_stores.s3 import S3Access
+from strongroom_node.backup.object_stores.store import ObjectMissing, print_notice
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host
+from strongroom_node.sdk.errors import RequestError
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.snapshot import RECORD_BYTES_MAX
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta
-    from obstore.store import ClientConfig, S3Config, S3Credential
+    from obstore.store import S3Config
 
 _CONCURRENT_READS_MAX: Final = 64
 _BATCH_BYTES_MAX: Final = 16 << 20
-_LIST_PAGE_OBJECTS: Final = 1000
-_CLIENT_ERRORS: Final = (exceptions.BaseError, OSError, ValueError)
 _CHANGED_MESSAGE: Final = "the old storage changed while it was read: stop every old server first"
 _TRUE_VALUES: Final = frozenset({"1", "t", "true"})
 _IP_ADDRESS: Final = re.compile(r"\[|[\d.]+(:|/|$)")
@@ -69,28 +69,12 @@ def build_client_config(settings: Mapping[str, Any], environ: Mapping[str, str])
     return config  # type: ignore[no-any-return]  # its keys are computed
 
 
-def create_client(config: "S3Config", prefix: str, options: "ClientConfig") -> S3Store:
-    """Create a client whose endpoint and keys the environment cannot change.
-
-    obstore fills each missing option from the environment, so the shell's session token would accompany the stanza's
-    keys, or its endpoint would receive them. A credential provider takes precedence over all variables.
-    """
-    endpoint = config.get("endpoint") or f"https://{build_service_host('s3', config['region'])}"
-    fixed_config: Any = {"virtual_hosted_style_request": False, **_FIXED_CONFIG, **config}
-    fixed_config |= {"endpoint": endpoint, "aws_endpoint_url_s3": endpoint}
-    keys: S3Credential = {
-        "access_key_id": fixed_config.pop("access_key_id", ""),
-        "secret_access_key": fixed_config.pop("secret_access_key", ""),
-        "token": fixed_config.pop("session_token", None),
-        "expires_at": None,
-    }
-    return S3Store(
-        prefix=prefix or None,
-        config=fixed_config,
-        client_options=options,
-        retry_config=RETRY_CONFIG,
-        credential_provider=keys.copy if keys["access_key_id"] else None,
-    )
+def resolve_storage(settings: Mapping[str, Any], environ: Mapping[str, str]) -> S3Access:
+    """Resolve the stanza. The shell's endpoint never gets its keys, nor its endpoint the shell's token beside them."""
+    config: dict[str, Any] = {**_FIXED_CONFIG, **build_client_config(settings, environ)}
+    config.setdefault("endpoint", f"https://{build_service_host('s3', config['region'])}")
+    keys = AWSKeys(*(config.pop(option, "") for option in _CREDENTIAL_NAMES))
+    return S3Access(config.pop("bucket"), config, keys if keys.access_key else None, environ.get("AWS_CA_BUNDLE", ""))
 
 
 def _is_true(value: object) -> bool:
@@ -101,38 +85,38 @@ def read_s3(
     settings: Mapping[str, Any], environ: Mapping[str, str], runner: Runner
 ) -> Generator[tuple[bytes, bytes], None, None]:
     """Yield the records, and then check that none has changed since it was listed. Raises TakeoverFailed."""
-    config = build_client_config(settings, environ)
-    prefix = str(settings.get("path") or "").strip("/")
-    options = build_client_options(config, {})  # the environment selects no endpoint here
-    if ca_file := environ.get("AWS_CA_BUNDLE"):
-        options["root_certificate"] = Path(ca_file).read_bytes()
     try:
-        client = create_client(config, prefix, options)
+        access = resolve_storage(settings, environ)
+        reader = BucketReader(access, str(settings.get("path") or "").strip("/"), Retrier(access, print_notice))
         first_listing = hashlib.sha256()
-        for batch in _iter_batches(client):
+        for batch in _iter_batches(reader, runner):
             first_listing.update(_encode_versions(batch))
-            yield from runner.run(_download(client, batch))
+            yield from runner.run(_download(reader, batch))
         second_listing = hashlib.sha256()
-        for batch in _iter_batches(client):
+        for batch in _iter_batches(reader, runner):
             second_listing.update(_encode_versions(batch))
-    except _CLIENT_ERRORS as error:  # its message may quote a credential
-        reason = classify_error(error, "list or read", f"s3://{config['bucket']}/{prefix}")
-        raise TakeoverFailed(f"the old storage: {reason}") from None
+    except RequestError as error:
+        raise TakeoverFailed(f"the old storage: {error}") from error
     if first_listing.digest() != second_listing.digest():
         raise TakeoverFailed(_CHANGED_MESSAGE)
 
 
-def _iter_objects(client: S3Store) -> "Iterator[ObjectMeta]":
+def _iter_objects(reader: BucketReader, runner: Runner) -> "Iterator[ObjectMeta]":
     """Yield the objects below `core/` and then the others, without the empty ones that mark a folder."""
-    for prefix in ("core", None):
-        for page in client.list(prefix, chunk_size=_LIST_PAGE_OBJECTS):
+
+    async def read_page(pages: "AsyncIterator[list[ObjectMeta]]") -> "list[ObjectMeta] | None":
+        return await anext(pages, None)
+
+    for prefix in ("core/", ""):
+        pages = reader.iter_pages(prefix)
+        while page := runner.run(read_page(pages)):
             yield from (entry for entry in page if entry["size"] and (prefix or not entry["path"].startswith("core/")))
 
 
-def _iter_batches(client: S3Store) -> "Iterator[list[ObjectMeta]]":
+def _iter_batches(reader: BucketReader, runner: Runner) -> "Iterator[list[ObjectMeta]]":
     batch: list[ObjectMeta] = []
     size = 0
-    for entry in _iter_objects(client):
+    for entry in _iter_objects(reader, runner):
         if entry["size"] > RECORD_BYTES_MAX:
             raise TakeoverFailed(f"the old storage: {entry['path']} is too large for a record: check `path`")
         batch.append(entry)
@@ -148,15 +132,16 @@ def _encode_versions(batch: "Sequence[ObjectMeta]") -> bytes:
     return "".join(f"{entry['path']}\0{entry['e_tag']}\0" for entry in batch).encode()
 
 
-async def _download(client: S3Store, batch: "Sequence[ObjectMeta]") -> list[tuple[bytes, bytes]]:
+async def _download(reader: BucketReader, batch: "Sequence[ObjectMeta]") -> list[tuple[bytes, bytes]]:
     async def read(entry: "ObjectMeta") -> tuple[bytes, bytes]:
-        try:
-            response = await client.get_async(entry["path"])
-        except FileNotFoundError:
-            raise TakeoverFailed(_CHANGED_MESSAGE) from None
-        if response.meta["size"] != entry["size"]:
+        content = bytearray()
+        with suppress(ObjectMissing):
+            async with aclosing(reader.download(entry["path"])) as chunks:
+                while len(content) <= entry["size"] and (chunk := await anext(chunks, None)):
+                    content += chunk
+        if len(content) != entry["size"]:
             raise TakeoverFailed(_CHANGED_MESSAGE)
-        return entry["path"].encode(), bytes(await response.bytes_async())
+        return entry["path"].encode(), bytes(content)
 
     results = await asyncio.gather(*map(read, batch), return_exceptions=True)  # leaves no request running
     records = []

@@ -1,14 +1,13 @@
 """obstore's requests and errors, against scripted servers. `interop/test_object_stores.py` has the real ones."""
 
 import asyncio
-import os
 import traceback
 
 import pytest
 from support.fakes.gcp.storage import running_gcs
 from support.fakes.scripted_http import DISCONNECT, ScriptedServer, respond
 
-from strongroom_node.backup.object_stores import clients
+from strongroom_node.backup.object_stores import s3
 from strongroom_node.backup.object_stores.address import open_bucket, open_object_store
 from strongroom_node.backup.object_stores.buckets import AzureContainer, GCSBucket, S3Bucket
 from strongroom_node.backup.object_stores.store import ObjectExists, ObjectMissing, read_object
@@ -16,20 +15,6 @@ from strongroom_node.sdk.errors import BadRequest, RequestError, SystemRejected,
 
 CREATED = respond(200, b"", ETag='"1"')
 KEYS = {"aws_access_key_id": "CONFIGURED", "aws_secret_access_key": "secret"}
-
-
-@pytest.fixture
-async def server(monkeypatch):
-    """Serve the bucket and the instance metadata of AWS and Azure."""
-    for name in list(os.environ):
-        if name.startswith(("AWS_", "AZURE_STORAGE", "IDENTITY_")):
-            monkeypatch.delenv(name)
-    monkeypatch.setitem(clients.RETRY_CONFIG, "max_retries", 0)
-    async with ScriptedServer() as server:
-        for name in ("AWS_METADATA_ENDPOINT", "AWS_ENDPOINT_URL", "AZURE_STORAGE_ENDPOINT"):
-            monkeypatch.setenv(name, f"{server.address}/v1")
-        monkeypatch.setenv("AZURE_MSI_ENDPOINT", f"{server.address}/v1/identity")
-        yield server
 
 
 def open_s3(**fields):
@@ -62,7 +47,8 @@ async def test_error_is_classified_and_does_not_quote_the_response(server, actio
     store = open_s3(**KEYS)
     with pytest.raises(RequestError, match="s3://backups/prod/name") as raised:
         await (store.create("name", b"x") if action == "write" else read_object(store, "name", 1))
-    assert (raised.type, message in str(raised.value)) == (error_type, True), raised.value
+    public_type = next(each for each in raised.type.__mro__ if not each.__module__.endswith("failures"))
+    assert (public_type, message in str(raised.value)) == (error_type, True), raised.value
     assert "echoed-token" not in "".join(traceback.format_exception(raised.value))
 
 
@@ -147,13 +133,7 @@ async def test_google_cloud_storage_itself_gets_the_nodes_token(gcp, monkeypatch
     gcp.host_account = gcp.iam.add_account("node")
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     with running_gcs() as gcs:
-        create_client = clients._CLIENT_TYPES["gs"]
-
-        def redirect_to_fake(bucket, *, config, **options):
-            options["client_options"]["allow_http"] = True
-            return create_client(bucket, config={**config, "base_url": gcs.address}, **options)
-
-        monkeypatch.setitem(clients._CLIENT_TYPES, "gs", redirect_to_fake)
+        monkeypatch.setattr("strongroom_node.backup.object_stores.gcs._DEFAULT_ENDPOINT", gcs.address)
         monkeypatch.delenv("STORAGE_EMULATOR_HOST", raising=False)
         await open_object_store(f"gs://{gcs.create_bucket()}").create("name", b"x")
     assert gcp.tokens[gcs.authorizations[0].removeprefix("Bearer ")][0] is gcp.host_account
@@ -186,6 +166,6 @@ async def test_cancelled_upload_returns_at_once(server):
     ],
 )
 def test_bucket_is_in_the_host_name_unless_it_cannot_be(fields, endpoint, monkeypatch):
-    monkeypatch.setattr(clients, "find_node_endpoint", lambda _variables: "")
+    monkeypatch.setattr(s3, "find_node_endpoint", lambda _variables: "")
     bucket = S3Bucket(**{"aws_s3_bucket": "backups", "aws_s3_region": "eu-west-1"} | fields)
-    assert clients.build_s3_endpoint(bucket) == (endpoint, "backups." in endpoint)
+    assert s3.build_s3_endpoint(bucket) == (endpoint, "backups." in endpoint)

@@ -3,6 +3,7 @@
 fake-gcs-server cannot stand in: it rejects this API's uploads. Source: https://cloud.google.com/storage/docs/xml-api.
 """
 
+import json
 import secrets
 import threading
 from collections.abc import Iterator
@@ -51,12 +52,12 @@ class FakeGCS:
         """Return the status and the body of the response."""
         self.authorizations.append(headers.get("Authorization"))
         path, _, query_text = target.partition("?")
-        bucket, _, name = unquote(path).removeprefix("/").partition("/")
+        bucket, _, name = unquote(path).removeprefix("/storage/v1/b").removeprefix("/").partition("/")
         query = dict(parse_qsl(query_text, keep_blank_values=True))
         if (objects := self.buckets.get(bucket)) is None:
             return _build_error(404, "NoSuchBucket")
-        if not name:
-            return 200, _list_objects(objects, query)
+        if (is_json := path.startswith("/storage/v1/")) or not name:
+            return 200, (_list_as_json if is_json else _list_objects)(objects, query)
         if "uploads" in query or "uploadId" in query:
             return self._handle_multipart(method, objects, name, query, body)
         if method != "PUT":
@@ -85,6 +86,12 @@ class FakeGCS:
             return _build_error(400, "EntityTooSmall")
         objects[name] = b"".join(parts)
         return 200, b'<CompleteMultipartUploadResult><ETag>"etag"</ETag></CompleteMultipartUploadResult>'
+
+
+def _list_as_json(objects, query):
+    names = sorted(name for name in list(objects) if name.startswith(query.get("prefix", "")))
+    items = [{"name": name, "size": str(len(objects.get(name, b""))), "generation": "1"} for name in names]
+    return json.dumps({"items": items}).encode()
 
 
 def _list_objects(objects, query):

@@ -13,6 +13,7 @@ import msgspec
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
+from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.enterprise import SCHEDULED_ROTATION_FIELDS
@@ -204,7 +205,7 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     """
     system.require_host_identity("set access_key and secret_key")
     session = await system.run_blocking(_get_sdk_session)  # importing the SDK is slow
-    keys = None if session is None else await _resolve_credentials(session)
+    keys = None if session is None else await resolve_keys(session)
     if keys is None:
         raise UpstreamFailed(
             "no AWS credentials found: set access_key and secret_key, or install the optional dependency group"
@@ -213,26 +214,10 @@ async def load_node_credentials(system: SystemView) -> AWSKeys:
     return keys
 
 
-async def _resolve_credentials(session: Any) -> AWSKeys | None:
-    """Return the credentials of an SDK session, if any. Raises UpstreamFailed if their provider fails."""
-    from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415 - optional dependency
-
-    try:
-        credentials = await session.get_credentials()
-        keys = None if credentials is None else await credentials.get_frozen_credentials()
-    except (BotoCoreError, ClientError) as error:  # its message may quote a response that holds credentials
-        raise UpstreamFailed(f"the AWS SDK cannot load this node's credentials: {type(error).__name__}") from None
-    return None if keys is None else AWSKeys(keys.access_key, keys.secret_key, keys.token or "")
-
-
 @cache
 def _get_sdk_session() -> Any:
     """Return the SDK session, which caches and refreshes credentials, or None if the SDK is not installed."""
-    try:
-        from aiobotocore.session import get_session  # noqa: PLC0415 - optional dependency
-    except ImportError:
-        return None
-    return get_session()
+    return create_session()
 
 
 async def send(

@@ -34,6 +34,7 @@ class AzureEnvironment:
     graph: str
     resource_manager: str
     key_vault_suffix: str
+    storage_suffix: str = "core.windows.net"
 
 
 ENVIRONMENTS: Final = (
@@ -50,6 +51,7 @@ ENVIRONMENTS: Final = (
         "https://graph.microsoft.us",
         "https://management.usgovcloudapi.net",
         "vault.usgovcloudapi.net",
+        "core.usgovcloudapi.net",
     ),
     AzureEnvironment(
         "AzureChinaCloud",
@@ -57,6 +59,7 @@ ENVIRONMENTS: Final = (
         "https://microsoftgraph.chinacloudapi.cn",
         "https://management.chinacloudapi.cn",
         "vault.azure.cn",
+        "core.chinacloudapi.cn",
     ),
 )
 _ALIASES: Final = {"azurecloud": "azurepubliccloud", "azureusgovernment": "azureusgovernmentcloud"}
@@ -153,7 +156,11 @@ class AzureClient:
     Options and errors are those of `RESTClient.call`. If Azure rejects the credentials, a call raises SystemRejected.
     """
 
-    def __init__(self, credentials: AzureCredentials, rest: RESTClient) -> None:
+    def __init__(
+        self, credentials: AzureCredentials, rest: RESTClient, *, environ: Mapping[str, str] = os.environ
+    ) -> None:
+        """Create a client. Without a client secret, `environ` selects the source of the node's identity."""
+        self._environ = environ
         self.credentials = credentials
         self.rest = rest
         self._tokens: dict[str, TokenCache] = {}
@@ -233,7 +240,7 @@ class AzureClient:
     async def _fetch_host_token(self, resource: str) -> AccessToken:
         options = {"client_id": self.credentials.client_id, "authority": self.credentials.environment.authority}
         try:
-            return AccessToken(*await asyncio.to_thread(fetch_host_token, resource, os.environ, **options))
+            return AccessToken(*await asyncio.to_thread(fetch_host_token, resource, self._environ, **options))
         except CredentialsUnavailable as error:
             error_type = SystemUnreachable if isinstance(error, AzureIdentityUnreachable) else SystemRejected
             raise error_type(f"client_secret is not set, and the node's own Azure identity failed: {error}") from None
