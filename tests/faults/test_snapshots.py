@@ -25,6 +25,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 pytestmark = pytest.mark.integration
 
 SNAPSHOT = "sys/storage/raft/snapshot"
+BALANCED = {"Host": "balancer.test"}
 
 
 @pytest.fixture(scope="module")
@@ -123,6 +124,28 @@ def test_standby_redirects_a_restore_to_the_active_node(cluster: KVCluster) -> N
     assert large.status == 307
 
 
+def test_standby_behind_a_load_balancer_forwards_every_kind_of_upload(cluster: KVCluster) -> None:
+    leader, standby = cluster.leader(), cluster.standbys()[0]
+    for number in range(3):  # several chunks
+        leader.put(f"large/{number}", value=secrets.token_hex(400_000))
+    leader.put("forwarded/a", value="saved")
+    archive = save(leader)
+    for path in (SNAPSHOT, f"{SNAPSHOT}-force", "sys/undo/snapshot?path=kv/forwarded/"):
+        leader.put("forwarded/a", value="later")
+        response = standby.request("PUT", path, archive, headers=BALANCED)
+        assert response.status in {200, 204}, response
+        assert standby.get("forwarded/a") == {"value": "saved"}
+    for path in (SNAPSHOT, "sys/takeover/catch-up", "sys/takeover/catch-up/plan"):
+        response = standby.request("PUT", path, b"invalid", headers=BALANCED)
+        assert (response.status, response.errors) == (400, leader.request("PUT", path, b"invalid").errors)
+    endless = BALANCED | {"Content-Length": str(1 << 40)}
+    assert standby.request("PUT", SNAPSHOT, io.BytesIO(b"x"), token="", headers=endless).status == 403
+    unforwarded = BALANCED | {"X-Vault-No-Request-Forwarding": "true"}
+    assert standby.request("PUT", SNAPSHOT, b"x", headers=unforwarded).status == 307
+    for number in range(3):
+        leader.request("DELETE", f"kv/metadata/large/{number}")
+
+
 def test_unauthorized_restore_is_rejected_before_the_body_is_read(cluster: KVCluster) -> None:
     for node in cluster:
         for token in ("", "hvs.unknown"):
@@ -189,7 +212,8 @@ def test_a_snapshot_of_another_cluster_needs_force(cluster: KVCluster, tmp_path:
         assert response.status == 400
         assert "snapshot-force" in response.errors
         assert leader.get("moved") == {"value": "of the other"}
-        assert leader.request("PUT", f"{SNAPSHOT}-force", archive).status == 204
+        # The response must pass through a standby that the restore seals.
+        assert other.standbys()[0].request("PUT", f"{SNAPSHOT}-force", archive, headers=BALANCED).status == 204
         other.eventually(lambda: all(node.is_sealed for node in other), "all are sealed")
         assert leader.request("GET", "kv/data/moved").status == 503
         old = other.shares[0]

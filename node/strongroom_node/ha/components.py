@@ -21,16 +21,19 @@ from strongroom_node.backup.snapshots.opener import DestinationOpener, HoldState
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
+from strongroom_node.ha import uploads
 from strongroom_node.ha.certificate import NodeCertificate
 from strongroom_node.ha.cluster_ca import ClusterCAStore
-from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, RequestForwarder
+from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.ha.leader_history import LeaderHistory
 from strongroom_node.ha.log import ForwarderLog
 from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
+from strongroom_node.ha.wire import ForwardFunction
 from strongroom_node.sdk.errors import NoActiveNode
+from strongroom_node.sdk.request import Request
 
 _SILENCE_SECONDS_MAX: Final = 10.0
 """How long after its last echo a node is called unreachable: five echoes."""
@@ -106,7 +109,14 @@ class ClusterComponents(ABC):
         self.leader_history.record(store.log.leader)
         store.log.watch_leader(self.leader_history.record)
         self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)
-        self.forwarder = RequestForwarder(store.log, hooks.forwarder, forward, self.find_redirect_address, store.traces)
+        self.forwarder = RequestForwarder(
+            store.log,
+            hooks.forwarder,
+            forward,
+            self.find_redirect_address,
+            store.traces,
+            should_forward_upload=self._should_forward_upload,
+        )
         self.snapshots = SnapshotStreamer(store, hooks.get_snapshot_source, now)
         self.verifier = SnapshotVerifier(store.directory, "upload", hooks.seal_info)
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
@@ -148,6 +158,12 @@ class ClusterComponents(ABC):
         """Stop the snapshot and restore threads when the node shuts down."""
         self.snapshots.close()
         self.restorer.close()
+
+    def _should_forward_upload(self, request: Request) -> bool:
+        """Prefer Vault's redirect, which saves a hop, for a client that can follow it."""
+        return self._member_log.members.format >= uploads.REQUIRED_FORMAT and not uploads.can_follow_redirect(
+            request.headers, self._own_record.api_address, self.get_active_address()
+        )
 
     def find_redirect_address(self) -> str:
         """Return the API address of another node that is the leader, or "". Raises NoActiveNode if it is ours too.

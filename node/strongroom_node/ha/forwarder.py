@@ -17,7 +17,8 @@ from strongroom_cluster.traces import RequestTraces
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.ha.index_header import NO_REQUIRED_INDEX, OtherClusterIndex, RequiredIndex, parse_required_index
 from strongroom_node.ha.log import ForwarderLog
-from strongroom_node.ha.wire import ForwardedMessageInvalid, encode_request, unpack_response
+from strongroom_node.ha.uploads import send_upload
+from strongroom_node.ha.wire import ForwardedMessageInvalid, ForwardFunction, encode_request, unpack_response
 from strongroom_node.sdk.errors import (
     BadRequest,
     NoActiveNode,
@@ -27,7 +28,7 @@ from strongroom_node.sdk.errors import (
     Unavailable,
 )
 from strongroom_node.sdk.path import Where
-from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.errors import CommitUnknown, FrameInvalid, LogBusy, NotActive, StorageError
 
@@ -69,7 +70,6 @@ REDIRECT_FIELD: Final = "redirect"
 The process that received the client's request builds the URL, because only that process knows the URL's path.
 """
 
-ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
 RequestRunner = Callable[[Request], Awaitable[Response | None]]
 OtherClusterIndexWaiter = Callable[[OtherClusterIndex, Callable[[], Awaitable[int]]], Awaitable[None]]
 """Waits until this node has applied a write from another site. The second argument obtains a read index."""
@@ -105,7 +105,7 @@ class RequestForwarder:
 
     `log` is the replicated log. `forward` sends a message to the active node. `active_address` returns the address
     to redirect a client to, or an empty string if there is none. `traces` records what forwarded requests have written
-    to the log.
+    to the log. An upload for which `should_forward_upload` is false gets a redirect from its handler.
     """
 
     def __init__(
@@ -115,6 +115,8 @@ class RequestForwarder:
         forward: ForwardFunction,
         active_address: Callable[[], str],
         traces: RequestTraces | None = None,
+        *,
+        should_forward_upload: Callable[[Request], bool] = lambda _request: False,
     ) -> None:
         self._log = log
         self._cluster_id = hooks.cluster_id
@@ -124,6 +126,7 @@ class RequestForwarder:
         self._wait_for_other_cluster_index = hooks.wait_for_other_cluster_index
         self._require_forwardable = hooks.require_forwardable
         self._forward = forward
+        self._should_forward_upload = should_forward_upload
         self._active_address = active_address
         self._traces = traces or RequestTraces()
         self.forwarded_count = 0
@@ -336,6 +339,8 @@ class RequestForwarder:
             if self._log.is_blocked_by_full_disk and self._select_node(request) is not Where.LOCAL:
                 return True
             return required_index.should_forward and required_index.index > self._log.applied_index
+        if request.upload is not None and not (self.may_forward(request) and self._should_forward_upload(request)):
+            return False
         return self._select_node(request) in _NEEDS_ACTIVE_NODE
 
     async def _forward_request(self, request: Request) -> Response | None:
@@ -349,6 +354,8 @@ class RequestForwarder:
         except ForwardedMessageInvalid as error:
             raise BadRequest(str(error)) from error
         request.is_forwarded = True
+        if request.upload is not None:
+            return await self._forward_upload(request, payload, request.upload)
         active_term = self._log.term_if_leader_tags_writes
         if not (active_term and self._is_replayable(request)):
             response, request.index = await self._forward_or_raise_unknown(CLIENT_REQUEST_HEADER, payload)
@@ -363,6 +370,14 @@ class RequestForwarder:
             return await self._rebuild_lost_response(request, error)
         finally:
             self._traces.stop_trace(request.id)
+
+    async def _forward_upload(self, request: Request, payload: bytes, upload: Upload) -> Response:
+        try:
+            reply = await send_upload(self._forward, request.id, payload, upload)
+        except ForwardOutcomeUnknown as error:
+            raise self._record_unknown_outcome() from error
+        response, request.index = self._unpack_reply(reply)
+        return Response(raw=response)
 
     async def _rebuild_lost_response(self, request: Request, unknown_outcome: ForwardOutcomeUnknown) -> Response | None:
         """Rebuild a lost response from the request's writes in the log, once a new leader is elected.
@@ -399,7 +414,9 @@ class RequestForwarder:
             raise self._record_unknown_outcome() from error
 
     async def _send_to_active(self, header: Mapping[str, str], payload: bytes) -> tuple[EncodedResponse, int]:
-        reply = await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS)
+        return self._unpack_reply(await self._forward(header, payload, FORWARD_TIMEOUT_SECONDS))
+
+    def _unpack_reply(self, reply: ForwardedResponse) -> tuple[EncodedResponse, int]:
         self.forwarded_count += 1
         if REDIRECT_FIELD in reply.header:
             raise RedirectToActive(reply.header[REDIRECT_FIELD])

@@ -4,7 +4,7 @@ A response is returned as it will be sent to the client: status, headers and bod
 type for the receiver to instantiate.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping
 from operator import attrgetter
 from typing import Any, Final
 
@@ -16,6 +16,9 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.request import WRITES, Call, DeferredBody, Operation, Request, is_object
 from strongroom_node.sdk.response import EncodedResponse
+
+ForwardFunction = Callable[[Mapping[str, str], bytes, float], Awaitable[ForwardedResponse]]
+"""Sends a header and a payload to the active node, with a timeout in seconds."""
 
 _CEREMONY_PATHS: Final = frozenset(
     f"sys/{name}"

@@ -15,8 +15,9 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.forwarder import KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
+from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
 from strongroom_node.ha.replica_checks import REPLICA_CHECK_KIND
+from strongroom_node.ha.uploads import UPLOAD_KIND, UploadReceiver
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response, build_request_error_response
@@ -24,7 +25,7 @@ from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import event_recording, usage_service
 from strongroom_node.runtime.cluster_backend import PeerHandlers
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
-from strongroom_node.sdk.request import Operation, Request
+from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.sites import service as sites
 from strongroom_node.system.audit import find as audit_find
@@ -52,9 +53,10 @@ class PeerRequestHandler:
 
     def __init__(self, core: "Core") -> None:
         self._core = core
+        self._uploads = UploadReceiver(self._handle_upload)
 
-    async def __call__(self, forwarded: ForwardedRequest) -> ForwardedResponse:
-        """Handle a forwarded message.
+    async def __call__(self, forwarded: ForwardedRequest, upload: Upload | None = None) -> ForwardedResponse:
+        """Handle a forwarded message. `upload` is the body of a client's request that arrives in further messages.
 
         Raises ForwardRejected if this node is not active and did nothing. Raises ForwardOutcomeUnknown if the outcome
         is unknown here and the forwarding node can find it in the log.
@@ -74,6 +76,7 @@ class PeerRequestHandler:
                 request = decode_request(forwarded.payload, defer_forwarded_body)
                 expected_term = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
                 request.lead = expected_term
+                request.upload = upload
                 response = await self._handle_request(request)
                 index = request.index
             else:
@@ -98,6 +101,8 @@ class PeerRequestHandler:
             return await peers.handle_peer_message(forwarded)
         if kind == REPLICA_CHECK_KIND and core.cluster.replica_checks is not None:
             return await core.cluster.replica_checks.handle_peer_message(forwarded)
+        if kind == UPLOAD_KIND:
+            return await self._uploads.handle_step(forwarded)
         if kind in seal_peers.REQUEST_KINDS:
             seal_manager = core.seal_manager
             return await seal_peers.handle_peer_request(
@@ -105,9 +110,10 @@ class PeerRequestHandler:
             )
         if kind == audit_find.PEER_REQUEST_KIND:
             return await audit_find.handle_peer_request(core, forwarded.payload)
-        if kind == usage_service.FLUSH_KIND:
-            return await core.usage.handle_flush_request()
-        return None
+        return await core.usage.handle_flush_request() if kind == usage_service.FLUSH_KIND else None
+
+    async def _handle_upload(self, start: ForwardedRequest, upload: Upload) -> ForwardedResponse:
+        return await self(start._replace(header=CLIENT_REQUEST_HEADER), upload)
 
     async def _handle_request(self, request: Request) -> EncodedResponse:
         try:

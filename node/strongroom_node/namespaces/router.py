@@ -191,7 +191,12 @@ class NamespaceRouter:
     def select_node(self, request: Request) -> Where:
         """Return which node should handle a request."""
         route, path = self.find_route(request)
-        return Where.DEFAULT if route is None else route.select_node(path, request.operation)
+        if route is None:
+            return Where.DEFAULT
+        if request.upload is not None:
+            matched = route.match(path[len(route.mount.path) :], request.operation)
+            return Where.ACTIVE if matched is not None and matched[0].upload_needs_active_node else Where.LOCAL
+        return route.select_node(path, request.operation)
 
     def is_replayable(self, request: Request) -> bool:
         """Return whether a write's response can be rebuilt if it committed, and the write retried if it did not."""

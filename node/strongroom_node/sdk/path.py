@@ -244,6 +244,8 @@ class Path:
     None means `UNKNOWN`, except for a built-in path without `side_effects` or a secret response field."""
     write_exposure: _DeclaredExposure = None
     """Like `read_exposure`, for create, update and patch. None means `UNKNOWN`."""
+    upload_needs_active_node: bool = True
+    """Whether a standby forwards or redirects the path's `upload`, whatever `where` declares for its other requests."""
     handlers: Mapping[Operation, Handler] = field(init=False, repr=False, compare=False)
     """The handler of each supported operation."""
     needs_policy: bool = field(init=False, repr=False, compare=False)

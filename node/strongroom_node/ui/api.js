@@ -142,6 +142,7 @@ async function transmit(request) {
 			method: isRead ? "GET" : method,
 			headers: Object.entries(headers).filter(([, value]) => value),
 			body: isUpload ? body : body && JSON.stringify(body),
+			redirect: isUpload ? "manual" : "follow",
 			keepalive: request.keepalive,
 			signal: AbortSignal.any([AbortSignal.timeout(request.timeoutMs ?? TIMEOUT_MS), signal].filter(Boolean)),
 		});
@@ -155,6 +156,8 @@ async function transmit(request) {
 }
 
 function decodeResponse(request, response, text) {
+	if (response.type === "opaqueredirect")
+		throw new APIError(307, "A standby forwards files only once all nodes are upgraded. Use the CLI.", request);
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const body = text && isJSON(response) ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
 	if (status < 300) return body;

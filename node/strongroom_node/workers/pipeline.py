@@ -20,9 +20,10 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.dispatcher import RequestDispatcher
 from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
-from strongroom_node.ha.forwarder import ForwarderHooks, ForwardFunction, RequestForwarder
+from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.ha.index_header import RequiredIndex
 from strongroom_node.ha.log import ForwarderLog
+from strongroom_node.ha.wire import ForwardFunction
 from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.server.acceptor import DispatchConnection

@@ -46,6 +46,21 @@ def test_operator_schedules_a_snapshot_sees_it_verified_and_runs_a_drill(open_ta
     user.tab.check_accessibility()
 
 
+def test_snapshot_is_restored_on_a_page_that_a_standby_serves(open_tab, cluster):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
+    api.write("sys/policies/acl/later", policy="# not saved")
+    tab = open_tab(api.address)
+    tab.allow("status of 50")
+    tab.log_in(api.token, PAGE)
+    tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
+    tab.click("Restore this snapshot")
+    tab.page.get_by_label("to confirm").fill("restore")
+    tab.click("Restore")
+    tab.expect_status("Restored good.snap")
+    assert api.read("sys/policies/acl/later") is None
+
+
 def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited(open_tab, cluster):
     api = API(cluster.standbys()[0].address, cluster.token)
     user = User(open_tab(api.address, bypass_csp=True), api)

@@ -243,7 +243,7 @@ class SnapshotRestorer:
         self._io_thread.close()
 
     def require_active(self) -> None:
-        """Raise RedirectToActive or Unavailable on a standby, because an upload cannot be forwarded."""
+        """Raise RedirectToActive or Unavailable on a standby, which gets only the uploads that it does not forward."""
         log, own_id = self._store.log, self._store.settings.node_id
         if log.is_active:
             return

@@ -97,7 +97,7 @@ PATHS = (
         help="Save a snapshot of the cluster, or restore one.",
         description=(
             "A read returns the full state, encrypted as stored, as a gzipped tar archive; any node can serve it. A "
-            "write to the active node, with an archive as the request body, replaces the full state."
+            "write, with an archive as the request body, replaces the full state."
         ),
     ),
     Path(
@@ -117,6 +117,7 @@ PATHS = (
         where=Where.LOCAL,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         upload=True,
+        upload_needs_active_node=False,
         streams=True,
         reaches=Reach.OWN_OBJECTS,
         help="Check that a snapshot can be restored.",

@@ -4,12 +4,11 @@ import { send } from "../../api.js";
 import { Button, Notice } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { download, FileButton } from "../../components/files.js";
-import { NodeLink } from "../../components/node_link.js";
 import { Section } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
-import { currentRoute, reload } from "../../router.js";
+import { reload } from "../../router.js";
 import { refreshSeal } from "../../session.js";
 
 export const SNAPSHOT = "sys/storage/raft/snapshot";
@@ -76,14 +75,9 @@ function Verdict({ file, verdict }) {
 	);
 }
 
-function Restore({ can, leader }, { file, verdict }) {
+function Restore({ can }, { file, verdict }) {
 	const isForced = OTHER_KEYS.includes(verdict.reason);
 	if ((verdict.result === "bad" && !isForced) || !can(isForced ? FORCE : SNAPSHOT, "update")) return null;
-	// A standby redirects an upload, and the page may follow only to its own origin.
-	if (!leader.is_self && leader.leader_address !== location.origin) {
-		const address = NodeLink({ address: leader.leader_address, path: currentRoute().path });
-		return h("p", { class: "muted" }, "To restore it, open this page on the active node: ", address);
-	}
 	const onclick = reportErrors(() => restoreFile(file, isForced));
 	return h(
 		"div",
