@@ -1,5 +1,6 @@
 """The session of AWS' SDK, through which seals, buckets, takeovers and mounts find this machine's identity."""
 
+import logging
 import os
 import re
 from typing import Any
@@ -25,6 +26,7 @@ def create_session(*, region: str = "", profile: str = "", credentials_file: str
         from aiobotocore.session import AioSession  # noqa: PLC0415 - optional dependency
     except ImportError:
         return None
+    logging.getLogger("aiobotocore.credentials").setLevel(logging.ERROR)  # its warnings quote providers' responses
     # The SDK takes an empty variable, as templates leave it, for the name of a profile.
     profile_variables = [name for name in ("AWS_DEFAULT_PROFILE", "AWS_PROFILE") if os.environ.get(name)]
     session = AioSession({"profile": (None, profile_variables, None, None)}, profile=profile or None)
