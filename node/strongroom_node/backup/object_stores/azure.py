@@ -38,6 +38,11 @@ from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreach
 _API_VERSION: Final = "2023-11-03"
 _TOKEN_RESOURCE: Final = "https://storage.azure.com"
 _EMULATOR_URL: Final = "http://127.0.0.1:10000"
+_STORAGE_SUFFIXES: Final = {
+    "AzurePublicCloud": "core.windows.net",
+    "AzureUSGovernmentCloud": "core.usgovcloudapi.net",
+    "AzureChinaCloud": "core.chinacloudapi.cn",
+}
 _CREDENTIAL_VARIABLES: Final = {
     "token": ("AZURE_STORAGE_TOKEN",),
     "access_key": ("AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_ACCESS_KEY", "AZURE_STORAGE_MASTER_KEY"),
@@ -129,8 +134,10 @@ def resolve_address(container: str) -> BucketAccess:
     account = connection.get("AccountName") or read_variable("AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME")
     if not account:
         raise BadRequest("az:// needs the storage account in AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING")
-    environment = _find_host_environment(connection.get("EndpointSuffix", ""))
-    config = _build_config(account, connection.get("BlobEndpoint", "").rstrip("/"), environment)
+    suffix = connection.get("EndpointSuffix", "")
+    environment = _find_host_environment(suffix)
+    endpoint = connection.get("BlobEndpoint", "").rstrip("/") or (suffix and f"https://{account}.blob.{suffix}")
+    config = _build_config(account, endpoint, environment)
     if is_variable_true("AZURE_STORAGE_USE_EMULATOR"):
         return AzureAccess(container, config | {"use_emulator": True, "endpoint": _EMULATOR_URL}, None)
     identity = (
@@ -160,7 +167,7 @@ def resolve_bucket(container: AzureContainer) -> BucketAccess:
 
 
 def _build_config(account: str, endpoint: str, environment: AzureEnvironment) -> dict[str, Any]:
-    default_endpoint = f"https://{account}.blob.{environment.storage_suffix}"
+    default_endpoint = f"https://{account}.blob.{_STORAGE_SUFFIXES[environment.name]}"
     return {
         "account_name": account,
         "endpoint": endpoint or find_node_endpoint(AZURE_ENDPOINT_VARIABLES) or default_endpoint,
@@ -174,9 +181,11 @@ def _find_host_environment(storage_suffix: str) -> AzureEnvironment:
     environment = find_environment(read_variable("AZURE_ENVIRONMENT"))
     authority = find_node_endpoint(("AZURE_STORAGE_AUTHORITY_HOST",)) or environment.authority
     for sovereign in ENVIRONMENTS[1:]:
-        if storage_suffix == sovereign.storage_suffix or (not storage_suffix and authority == sovereign.authority):
+        if storage_suffix == _STORAGE_SUFFIXES[sovereign.name] or (
+            not storage_suffix and authority == sovereign.authority
+        ):
             return sovereign
-    return replace(environment, authority=authority, storage_suffix=storage_suffix or environment.storage_suffix)
+    return replace(environment, authority=authority)
 
 
 def _find_host_identity(environment: AzureEnvironment, client_id: str, environ: Mapping[str, str]) -> _Identity:

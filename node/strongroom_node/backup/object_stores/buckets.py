@@ -6,12 +6,12 @@ the node's environment, and never to an endpoint that only the API named.
 
 import base64
 import binascii
+import os
 import re
 from typing import Final
 
 from msgspec import Struct
 
-from strongroom_node.sdk.cloud._environment import read_variable
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.web import parse_base_url
 
@@ -160,7 +160,7 @@ BUCKET_TYPES: Final[dict[str, type[Bucket]]] = {
 
 def find_node_endpoint(variables: tuple[str, ...]) -> str:
     """Return the endpoint in the first of these environment variables that is set, or ""."""
-    return read_variable(*variables).rstrip("/")
+    return next(filter(None, map(os.environ.get, variables)), "").rstrip("/")
 
 
 def _require_match(field: str, value: str, pattern: re.Pattern[str], description: str) -> None:

@@ -34,7 +34,6 @@ class AzureEnvironment:
     graph: str
     resource_manager: str
     key_vault_suffix: str
-    storage_suffix: str = "core.windows.net"
 
 
 ENVIRONMENTS: Final = (
@@ -51,7 +50,6 @@ ENVIRONMENTS: Final = (
         "https://graph.microsoft.us",
         "https://management.usgovcloudapi.net",
         "vault.usgovcloudapi.net",
-        "core.usgovcloudapi.net",
     ),
     AzureEnvironment(
         "AzureChinaCloud",
@@ -59,7 +57,6 @@ ENVIRONMENTS: Final = (
         "https://microsoftgraph.chinacloudapi.cn",
         "https://management.chinacloudapi.cn",
         "vault.azure.cn",
-        "core.chinacloudapi.cn",
     ),
 )
 _ALIASES: Final = {"azurecloud": "azurepubliccloud", "azureusgovernment": "azureusgovernmentcloud"}
