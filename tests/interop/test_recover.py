@@ -16,6 +16,9 @@ from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 from support.takeover.recovery import SECRET, create_rig, run_cli
 
 from strongroom_node.backup.log_archive.names import SEGMENTS
+from strongroom_node.backup.object_stores import s3 as s3_access
+from strongroom_node.backup.object_stores.listing import encode_query
+from strongroom_node.recovery.listing import list_backups
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
@@ -59,8 +62,14 @@ async def test_locked_objects_are_recovered_with_a_profile_after_they_were_hidde
         monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "aws"))
         monkeypatch.setenv("AWS_PROFILE", "rescue")
         monkeypatch.setenv("AWS_ENDPOINT_URL_S3", s3.tls_address)  # never AWS, even if the profile were ignored
+        monkeypatch.setattr(s3_access, "encode_query", lambda query: encode_query({**query, "max-keys": "3"}))
         address = f"s3://{bucket}/prod"
         async with rig.run_source(address=address) as old:
+            expired = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
+            old.clock.advance(20)
+            await old.take_snapshot()
+            for entry in expired:  # as retention does, which causes no warning
+                s3.call("delete_object", Bucket=bucket, Key=entry["Key"])
             for name in "abc":
                 await old.put(name, SECRET)
                 await old.archive()
@@ -74,6 +83,8 @@ async def test_locked_objects_are_recovered_with_a_profile_after_they_were_hidde
             assert "read from their original versions" in warning
             async with rig.run_recovered(old) as new:
                 assert await new.get("c") == SECRET
+        listing = await asyncio.to_thread(list_backups, address, "")
+        assert (len(listing["backups"]), len(listing["warnings"])) == (1, 1)
 
 
 @pytest.mark.parametrize("kind", ["postgres", "mariadb"])

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.object_stores.address import open_object_store
+from strongroom_node.backup.object_stores.store import SourceReport
 from strongroom_node.backup.snapshots.verdict import GOOD
 from strongroom_node.config.load import load_seal_stanzas
 from strongroom_node.config.report import ConfigInvalid
@@ -60,11 +61,13 @@ def recover_marker(options: RecoveryOptions, seal: Seal | None, marker_id: str) 
 def check_period(options: RecoveryOptions, seal: Seal | None) -> PeriodResult:
     """Check every retained object of `options.backup`, with `seal` or else with key shares. Raises RecoveryFailed."""
     unlocker = RootKeyUnlocker(seal or ShamirSeal(), None, options)
-    # Like the status, this ignores versions behind delete markers, which a lifecycle rule may remove at any time.
-    with translate_errors(), closing(open_object_store(options.source)) as store, asyncio.Runner() as runner:
-        checker = PeriodChecker(store, unlocker.unwrap, options.on_progress)
-        history, problems = runner.run(checker.check_backup(options.backup))
-        default_name = runner.run(find_default_backup(store))
+    with translate_errors(), asyncio.Runner() as runner:
+        # Like the status, this ignores versions behind delete markers, which a lifecycle rule may remove at any time.
+        with closing(open_object_store(options.source, SourceReport(), is_current_only=True)) as store:
+            checker = PeriodChecker(store, unlocker.unwrap, options.on_progress)
+            history, problems = runner.run(checker.check_backup(options.backup))
+        with closing(open_object_store(options.source, SourceReport())) as store:  # as a recovery sees it
+            default_name = runner.run(find_default_backup(store))
     periods = [
         {"from": format_rfc3339(period.start_time), "to": format_rfc3339(period.end_time)} for period in history.periods
     ]

@@ -11,7 +11,7 @@ from strongroom_node.backup.log_archive.histories import History, list_histories
 from strongroom_node.backup.log_archive.key_set import KEY_SET_BYTES_MAX, decode_key_set
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
-from strongroom_node.backup.object_stores.store import ObjectStore, read_object
+from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
 from strongroom_node.backup.snapshots.download import read_snapshot_meta
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
@@ -24,12 +24,13 @@ __all__ = ["RecoveryFailed", "find_default_backup", "list_backups"]
 
 def list_backups(source: str, name_part: str) -> dict[str, Any]:
     """Return the report on the backups whose name contains `name_part`. Raises RecoveryFailed."""
+    report = SourceReport()
     with translate_errors():
         if Path(source).is_file():
             raise RecoveryFailed("-list needs a directory or a bucket; use operator raft snapshot inspect for a file")
-        with closing(open_object_store(source)) as store:
+        with closing(open_object_store(source, report)) as store:
             backups = asyncio.run(_describe_backups(store, name_part))
-    return {"backups": backups, "warnings": []}
+    return {"backups": backups, "warnings": report.warnings}
 
 
 async def find_default_backup(store: ObjectStore) -> str:

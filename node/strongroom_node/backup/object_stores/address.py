@@ -16,12 +16,14 @@ def require_cloud_support() -> None:
         raise BadRequest('object storage needs the optional dependency group "backup": install strongroom[backup]')
 
 
-def open_object_store(address: str, report: SourceReport | None = None) -> ObjectStore:
+def open_object_store(
+    address: str, report: SourceReport | None = None, *, is_current_only: bool = False
+) -> ObjectStore:
     """Open `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or a directory. Raises BadRequest.
 
     No request is sent. The store uses the endpoint and identity of this process's environment, so
     the address must come from the machine's operator. With `report`, a bucket is the source of a recovery: it retries
-    for minutes, and includes the deleted objects whose versions remain.
+    for minutes, and includes the deleted objects whose versions remain, unless `is_current_only`.
     """
     scheme, separator, location = address.partition("://")
     if not separator or scheme == "file":
@@ -35,7 +37,7 @@ def open_object_store(address: str, report: SourceReport | None = None) -> Objec
     from strongroom_node.backup.object_stores import providers  # noqa: PLC0415 - optional dependency
 
     bucket, _, prefix = location.partition("/")
-    return providers.open_from_environment(scheme, bucket, prefix, report)
+    return providers.open_from_environment(scheme, bucket, prefix, report, is_current_only=is_current_only)
 
 
 def open_bucket(bucket: Bucket, prefix: str) -> ObjectStore:

@@ -13,13 +13,15 @@ from strongroom_node.sdk.errors import BadRequest
 _ADDRESS_RESOLVERS: Final = {"s3": s3.resolve_address, "az": azure.resolve_address, "gs": gcs.resolve_address}
 
 
-def open_from_environment(scheme: str, bucket: str, prefix: str, report: SourceReport | None) -> CloudObjectStore:
+def open_from_environment(
+    scheme: str, bucket: str, prefix: str, report: SourceReport | None, *, is_current_only: bool
+) -> CloudObjectStore:
     """Open a bucket as the cloud's own tools would on this machine."""
     if not BUCKET_NAME.fullmatch(bucket):
         raise BadRequest(f"the address must have the form {scheme}://bucket/prefix")
     access = _ADDRESS_RESOLVERS[scheme](bucket)
-    if report is None:
-        return CloudObjectStore(access, prefix, Retrier(access))
+    if report is None or is_current_only:
+        return CloudObjectStore(access, prefix, Retrier(access, report.on_retry if report else None))
     return VersionedObjectStore(access, prefix, report)
 
 

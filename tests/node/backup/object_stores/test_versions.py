@@ -89,6 +89,7 @@ async def read_all(address, report):
 async def test_recovery_reads_the_originals_and_warns_once_it_has_needed_one(bucket, address):
     assert await read_all(address, None) == b"BforgedD"
     report = SourceReport()
+    assert await list_names(open_object_store(address, report, is_current_only=True)) == ["b", "c", "d"]
     store = open_object_store(address, report)
     assert await list_names(store, start_after="a") == ["b", "c", "d", "e"]
     await read_object(store, "b", 1)
