@@ -203,13 +203,14 @@ drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --t
 	@PYTHONPATH=tests $(BIN)/python -m drills $(ARGS)
 
 SIMULATOR_raft := sim --seeds 2000 --jobs 2
+SIMULATOR_transactions := sim --transactions --seeds 1000 --jobs 2
 SIMULATOR_links := sim.links --seconds 10
 SIMULATOR_credentials := sim.credentials
 SIMULATOR_sites := sim.sites
 SIMULATOR_database := sim.database_day
 
 .PHONY: sim
-sim: $(READY) ## Run a seeded simulation: KIND=raft, links, credentials, sites or database; ARGS="--seeds 100"
+sim: $(READY) ## Run a seeded simulation: KIND=raft, transactions, links, credentials, sites or database; ARGS="--seeds 100"
 	@PYTHONPATH=tests $(BIN)/python -m $(or $(SIMULATOR_$(KIND)),$(error there is no simulator KIND=$(KIND))) $(ARGS)
 
 include tests/full.mk

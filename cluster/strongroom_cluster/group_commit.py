@@ -1,16 +1,20 @@
-"""Group commit: queued transactions are batched into one log command, so that they share one fsync."""
+"""Group commit: queued transactions are batched into one log command, so that they share one fsync.
+
+On a slow link, several commands are in flight. Each may depend on the earlier ones, so a command is proposed behind
+others only if none of them has failed and this node has been active since the first (ADR 0112).
+"""
 
 import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Final
 
 import msgspec
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.errors import ProposalDiskFull, ProposalDiskHung, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_cluster.stats import ObservationRing
 from strongroom_cluster.traces import build_request_tag
@@ -40,6 +44,11 @@ class _QueuedWrite(msgspec.Struct, frozen=True):
     future: WriteFuture
 
 
+class _Command(msgspec.Struct, frozen=True):
+    batch: list[_QueuedWrite]
+    size: int
+
+
 class GroupCommit:
     """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
 
@@ -56,7 +65,12 @@ class GroupCommit:
         self._describe_disk_shortage = describe_disk_shortage
         self._clock = clock
         self._proposed_at = 0.0
-        self._is_command_in_flight = False  # there is at most one
+        self._in_flight: dict[asyncio.Future[int], _Command] = {}  # by proposal
+        self._in_flight_bytes = 0
+        self._limit = ONE_IN_FLIGHT  # the log's limit at the latest proposal
+        # Set by a failure or a loss of leadership, until no command is in flight. A new transaction could read a write
+        # that will be lost, or miss one that will commit because a rejected write to its key had replaced it.
+        self._is_interrupted = False
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_proposal_scheduled = False
@@ -95,6 +109,8 @@ class GroupCommit:
             if request_writes.store_generation != self._log.store_generation:
                 raise LogBusy("a snapshot was restored concurrently; nothing was written")
             request_writes.record_visible_writes(self._last_future)
+        if self._is_interrupted:
+            raise NotActive("the outcome of earlier writes is not known yet")
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
@@ -113,7 +129,7 @@ class GroupCommit:
         self._queue.append(_QueuedWrite(operations, size, future))
         self._last_future = future
         self._queued_bytes += size
-        if not self._is_command_in_flight:
+        if not self._in_flight or self._limit is not ONE_IN_FLIGHT:
             self._schedule_proposal()
         return future
 
@@ -126,7 +142,7 @@ class GroupCommit:
 
     async def drain(self) -> None:
         """Wait until every queued write has been committed or has failed."""
-        while self._queue or self._is_command_in_flight:
+        while self._queue or self._in_flight:
             waiter = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(lambda waiter=waiter: waiter.done() or waiter.set_result(None))  # type: ignore[misc]
             await waiter
@@ -142,7 +158,7 @@ class GroupCommit:
 
     def _schedule_proposal(self) -> None:
         """Schedule a proposal: for the next loop iteration if the batch has its expected size, or else on a timer."""
-        if self._is_proposal_scheduled:
+        if self._is_proposal_scheduled or (self._in_flight and not self._may_pipeline()):
             return
         if len(self._queue) >= self._expected_batch_size or self._queued_bytes >= BATCH_BYTES_MAX:
             self._is_proposal_scheduled = True
@@ -150,23 +166,36 @@ class GroupCommit:
         elif self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(self._batch_wait_seconds, self._propose_batch)
 
+    def _may_pipeline(self) -> bool:
+        """Return whether the queued writes may be proposed behind the commands in flight."""
+        return (
+            not self._is_interrupted
+            and self._limit.allows_another(len(self._in_flight), self._clock() - self._proposed_at)
+            # No more than one command could hold. On a narrow link, the last command would otherwise time out.
+            and self._in_flight_bytes + self._queued_bytes <= BATCH_BYTES_MAX
+            # A proposal's callback runs one loop iteration after its failure.
+            and not any(proposal.done() for proposal in self._in_flight)
+        )
+
     def _propose_batch(self) -> None:
         self._is_proposal_scheduled = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        while self._queue and not self._is_command_in_flight:
-            batch = self._dequeue_batch()
-            self._is_command_in_flight = True
+        while self._queue and (not self._in_flight or self._may_pipeline()):
+            command = self._dequeue_command()
+            self._limit = self._log.in_flight_limit
             self._proposed_at = self._clock()
-            self.batch_sizes.observe(len(batch))
-            proposal = self._log.propose(encode_write([op for write in batch for op in write.operations]))
+            self.batch_sizes.observe(len(command.batch))
+            proposal = self._log.propose(encode_write([op for write in command.batch for op in write.operations]))
+            self._in_flight[proposal] = command
+            self._in_flight_bytes += command.size
             if proposal.done():
-                self._resolve_batch(batch, proposal)
+                self._resolve_batch(proposal)
             else:
-                proposal.add_done_callback(partial(self._handle_proposal_done, batch))
+                proposal.add_done_callback(self._handle_proposal_done)
 
-    def _dequeue_batch(self) -> list[_QueuedWrite]:
+    def _dequeue_command(self) -> _Command:
         queue = self._queue
         batch = [queue.popleft()]
         size = batch[0].size
@@ -174,16 +203,21 @@ class GroupCommit:
             size += queue[0].size
             batch.append(queue.popleft())
         self._queued_bytes -= size
-        return batch
+        return _Command(batch, size)
 
-    def _handle_proposal_done(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
-        self._resolve_batch(batch, proposal)
+    def _handle_proposal_done(self, proposal: asyncio.Future[int]) -> None:
+        self._resolve_batch(proposal)
         if self._queue:
             self._schedule_proposal()
 
-    def _resolve_batch(self, batch: list[_QueuedWrite], proposal: asyncio.Future[int]) -> None:
-        self._is_command_in_flight = False
-        self._expected_batch_size = min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
+    def _resolve_batch(self, proposal: asyncio.Future[int]) -> None:
+        command = self._in_flight.pop(proposal)
+        batch = command.batch
+        self._in_flight_bytes -= command.size
+        if not self._in_flight:
+            self._is_interrupted = False
+        is_pipelining = self._limit is not ONE_IN_FLIGHT  # a write that misses a batch then loses no round trip
+        self._expected_batch_size = 0 if is_pipelining else min(len(batch) + len(self._queue), BATCH_WRITES_MAX)
         self._batch_wait_seconds = min((self._clock() - self._proposed_at) * _BATCH_WAIT_FACTOR, BATCH_WAIT_SECONDS_MAX)
         error = proposal.exception()
         if error is None:
@@ -195,13 +229,16 @@ class GroupCommit:
         self._wake_drain_waiters()
 
     def _wake_drain_waiters(self) -> None:
-        if self._drain_waiters and not self._queue and not self._is_command_in_flight:
+        if self._drain_waiters and not self._queue and not self._in_flight:
             waiters, self._drain_waiters = self._drain_waiters, []
             for waiter in waiters:
                 waiter()
 
     def _reject_batch(self, batch: list[_QueuedWrite], error: BaseException) -> None:
-        """Fail a batch and all writes queued after it, because they may depend on it."""
+        """Fail a batch and all writes queued after it, because they may depend on it.
+
+        Later commands in flight may still commit together with this one, so only the log decides their outcome.
+        """
         is_rejected = isinstance(error, ProposalRejected)
         if not is_rejected and not isinstance(error, ProposalTimedOut):
             self._failure = error
@@ -215,6 +252,7 @@ class GroupCommit:
         self._reject_queued(DiskHung if self._log.is_active and self._log.is_waiting_for_disk else error_type, error)
 
     def _reject_queued(self, error_type: type[LogBusy | NotActive], error: BaseException) -> None:
+        self._is_interrupted = bool(self._in_flight)
         while self._queue:
             _fail_write(
                 self._queue.popleft(),

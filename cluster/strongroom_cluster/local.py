@@ -17,6 +17,7 @@ from strongroom_cluster.errors import (
 )
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.errors import StoreFull
@@ -42,6 +43,7 @@ class LocalLog:
     """
 
     store_generation = 0  # this log never restores snapshots
+    in_flight_limit = ONE_IN_FLIGHT
 
     def __init__(
         self,

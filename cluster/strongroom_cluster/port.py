@@ -4,7 +4,8 @@ Every implementation keeps this contract:
 
 - Commands are applied in index order, exactly once per store, on every node.
 - A command is acknowledged when it is durable (on this disk; with Raft, on a quorum) and applied on this node.
-- A command never commits without those proposed before it: if one is rejected or lost, so are the later ones.
+- A command never commits without those that were in flight when it was proposed, provided that the node has been
+  active since their proposal.
 - A proposal is acknowledged, fails with `ProposalRejected` (it never commits), or fails with `ProposalOutcomeUnknown`.
 - `ProposalOutcomeUnknown` means that the command may have committed or may still commit. It is reported whenever a
   rejection is not certain.
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING, Protocol
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.pipelining import InFlightLimit
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
@@ -61,6 +63,11 @@ class OrderedLog(Protocol):
     @property
     def store_generation(self) -> int:
         """Return how often the whole store was replaced. Data read before a replacement must not be written later."""
+        ...
+
+    @property
+    def in_flight_limit(self) -> InFlightLimit:
+        """Return how many commands, and how many read index requests, are worth having in flight."""
         ...
 
     def propose(self, command: bytes) -> asyncio.Future[int]:

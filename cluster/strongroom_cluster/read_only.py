@@ -12,6 +12,7 @@ from typing import Final
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
@@ -34,6 +35,7 @@ class ReadOnlyLog:
     active_term = 0
     term_if_leader_tags_writes = 0  # 0: no known leader tags forwarded writes with their request IDs
     is_full = False
+    in_flight_limit = ONE_IN_FLIGHT
     is_waiting_for_disk = False
     is_blocked_by_full_disk = False
     is_behind = False

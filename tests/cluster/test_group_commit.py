@@ -16,15 +16,18 @@ from strongroom_cluster.errors import (
     ProposalTimedOut,
 )
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT, InFlightLimit
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import CommitUnknown, DiskHung, LogBusy, LogFailed, LogFull, NotActive
+from strongroom_storage.write_future import WriteFuture
 
 
 class SlowLog:
     """A log whose proposals the test resolves."""
 
     store_generation = 0
+    in_flight_limit = ONE_IN_FLIGHT
 
     def __init__(self) -> None:
         self.is_active = True
@@ -366,4 +369,71 @@ async def test_new_and_queued_writes_are_rejected_while_the_disk_hangs(log_error
     with pytest.raises(DiskHung):
         commit.admit()
     log.is_waiting_for_disk = False
+    commit.admit()
+
+
+async def pipeline_writes(count: int, value: bytes = b"v") -> tuple[SlowLog, GroupCommit, list[WriteFuture]]:
+    """Submit writes one by one to a log that allows three commands in flight."""
+    log = SlowLog()
+    log.in_flight_limit = InFlightLimit(3, 1.0)
+    commit = GroupCommit(log, FakeClock(1.0))
+    writes = []
+    for number in range(count):
+        writes.append(commit.submit([(b"%d" % number, value)]))
+        await run_pending_callbacks()
+    return log, commit, writes
+
+
+async def test_commands_are_pipelined_up_to_the_limit_and_drain_waits_for_all() -> None:
+    log, commit, writes = await pipeline_writes(5)
+    assert len(log.proposals) == 3
+    drained = asyncio.ensure_future(commit.drain())
+    for index in range(4):
+        assert not drained.done()
+        log.proposals[index][1].set_result(index)
+        await run_pending_callbacks()
+        assert len(log.proposals) == 4
+    await drained
+    assert [write.result() for write in writes] == [0, 1, 2, 3, 3]
+
+
+async def test_pipelined_commands_together_are_no_larger_than_one_batch() -> None:
+    log, _, _ = await pipeline_writes(3, bytes(200 << 10))
+    assert len(log.proposals) == 2
+    log.proposals[0][1].set_result(1)
+    await run_pending_callbacks()
+    assert len(log.proposals) == 3
+
+
+async def test_write_is_not_proposed_behind_a_failed_command_whose_callback_has_not_run() -> None:
+    log, commit, _ = await pipeline_writes(1)
+    dependent = commit.submit([(b"dependent", b"v")])
+    log.proposals[0][1].set_exception(ProposalRejected())
+    await run_pending_callbacks()
+    assert len(log.proposals) == 1
+    assert isinstance(dependent.error, LogBusy)
+
+
+@pytest.mark.parametrize(
+    "interrupt",
+    [
+        pytest.param(lambda log, _: log.proposals[0][1].set_exception(ProposalTimedOut()), id="timeout"),
+        pytest.param(lambda log, _: log.proposals[2][1].set_exception(ProposalDiskFull()), id="rejection"),
+        pytest.param(lambda log, _: log.listeners[0](LeadershipState.STANDBY), id="leadership"),
+        pytest.param(lambda _, commit: commit.reject_queued_writes(), id="full disk"),
+    ],
+)
+async def test_no_write_is_admitted_after_an_interruption_until_the_commands_in_flight_have_results(interrupt) -> None:
+    log, commit, writes = await pipeline_writes(4)
+    interrupt(log, commit)
+    await run_pending_callbacks()
+    assert isinstance(writes[3].error, NotActive | LogBusy)
+    commit.submit([(b"admitted earlier", b"v")])
+    for proposal in [proposal for _, proposal in log.proposals if not proposal.done()]:
+        with pytest.raises(NotActive):
+            commit.admit()
+        assert len(log.proposals) == 3
+        proposal.set_result(7)
+        await run_pending_callbacks()
+    assert writes[1].result() == 7
     commit.admit()

@@ -8,6 +8,7 @@ import time
 import traceback
 from concurrent.futures import ProcessPoolExecutor
 
+from sim.pipelining.transactions import TransactionWorld
 from sim.world import World
 
 # A schedule normally takes tens of milliseconds.
@@ -16,7 +17,7 @@ SECONDS_MAX = 20
 
 def run_schedule(seed: int) -> tuple[int, str, dict[str, int]]:
     """Run one schedule, and return its seed, the violation ('' if none) and the event counts."""
-    world = World(seed)
+    world = TransactionWorld(seed) if "--transactions" in sys.argv else World(seed)
     signal.signal(signal.SIGPROF, _raise_timeout)
     signal.setitimer(signal.ITIMER_PROF, SECONDS_MAX)  # CPU time, because CI runs this at the lowest priority
     try:
@@ -43,6 +44,7 @@ def main() -> int:
     parser.add_argument("--start", type=int, default=0, help="the first seed")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument("--trace", action="store_true", help="print what happened in each schedule")
+    parser.add_argument("--transactions", action="store_true", help="write through group commit, with pipelining")
     arguments = parser.parse_args()
     seeds = range(arguments.start, arguments.start + arguments.seeds)
     began = time.monotonic()
@@ -58,7 +60,8 @@ def main() -> int:
             totals[name] = totals.get(name, 0) + count
         if violation:
             failed.append(seed)
-            print(f"seed {seed}: {violation}\n  replay: python -m sim --seeds 1 --start {seed} --trace", flush=True)
+            options = f"--seeds 1 --start {seed} --trace" + " --transactions" * arguments.transactions
+            print(f"seed {seed}: {violation}\n  replay: python -m sim {options}", flush=True)
     seconds = time.monotonic() - began
     print(f"{len(seeds)} schedules in {seconds:.1f} s, {len(failed)} with a violation; {totals}")
     return 1 if failed else 0

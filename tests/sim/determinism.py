@@ -23,6 +23,7 @@ def install():
     """Replace the clocks and the kernel's randomness, and run the work of thread pools at once."""
     time.monotonic = time.perf_counter = lambda: _clock.now
     time.time = lambda: EPOCH_SECONDS + _clock.now
+    time.thread_time = lambda: 0.0
     os.urandom = _entropy.randbytes
     os.fsync = os.fdatasync = lambda _descriptor: None  # no simulated crash loses the page cache
     ThreadPoolExecutor.submit = _run_inline

@@ -1,16 +1,12 @@
 """A few hundred schedules for the default suite. `python -m sim` runs any number."""
 
-import os
-import subprocess
-import sys
 from dataclasses import replace
-from functools import wraps
-from pathlib import Path
 
 import pytest
 from sim.history import History, Operation, Violation
 from sim.returning import ReturningLeader
 from sim.world import NEVER, World, add_bad_disks, plan_for
+from support.harness.simulated import fix_set_order
 
 from strongroom_cluster.raft.log_matching import SyncObjFixes
 
@@ -18,21 +14,6 @@ pytestmark = pytest.mark.integration
 
 SCHEDULES = 320
 PARTS = 4
-
-
-def fix_set_order(test):
-    """Run a test in a process with the hash seed of `python -m sim`, because the order of sets changes a schedule."""
-
-    @wraps(test)
-    def run(**arguments):
-        program = f"from sim.test_simulator import {test.__name__} as test; test.__wrapped__(**{arguments!r})"
-        environment = {**os.environ, "PYTHONHASHSEED": "0", "PYTHONPATH": str(Path(__file__).parents[1])}
-        result = subprocess.run(
-            [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=False
-        )
-        assert result.returncode == 0, result.stderr
-
-    return run
 
 
 @pytest.mark.parametrize("part", range(PARTS))

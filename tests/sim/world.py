@@ -216,6 +216,7 @@ class SimNode:
             network=self,
             timings=TIMINGS,
             random=self.world.rng.random,
+            cpu_clock=lambda: 0.0,
             disk_health=self.slow_disk.restart(),
             quorum_recovery=quorum_recovery,
             syncobj_fixes=self.world.plan.syncobj_fixes,

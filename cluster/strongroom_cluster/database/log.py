@@ -24,6 +24,7 @@ from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.stats import ObservationRing
@@ -51,6 +52,7 @@ class DatabaseLog(NotifyingLog):
     """
 
     is_full = False  # a full disk is detected only by attempting a write
+    in_flight_limit = ONE_IN_FLIGHT  # a session runs one statement at a time
     is_waiting_for_disk = False  # appends wait only for the database
     lacks_acknowledged_entries = False
     has_stalled_peer = False  # a read index never waits for another node

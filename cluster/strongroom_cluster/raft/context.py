@@ -1,5 +1,6 @@
 """The dependencies of a node's consensus: journal, state machine, network, and the state that components share."""
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -192,6 +193,7 @@ class RaftContext:
     network: RaftNetwork
     timings: RaftTimings
     random: Callable[[], float]
+    cpu_clock: Callable[[], float] = time.thread_time  # the CPU time of the event loop's thread, in seconds
     space: DiskSpace = field(default_factory=DiskSpace)
     disk_health: DiskHealth = field(default_factory=DiskHealth)
     quarantine: Quarantine = field(default_factory=Quarantine)

@@ -11,6 +11,7 @@ from typing import assert_never
 from strongroom_cluster.errors import FailStop, ProposalDiskFull, ProposalDiskHung, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members, encode_members, require_single_change
+from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT, InFlightLimit, RoundTripMeter
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
@@ -50,7 +51,9 @@ class RaftCore:
         self.wake = wake
         self.failure: BaseException | None = None
         self._fail_stop = FailStop(self.fail)
-        self._follower_reads = follower_reads = FollowerReads(int(context.random() * (1 << 48)))
+        self._follower_reads = follower_reads = FollowerReads(
+            int(context.random() * (1 << 48)), RoundTripMeter(context.cpu_clock)
+        )
         self.deferred_ack = deferred_ack = DeferredAck()
         self.raft = raft = SyncObjRaft(context, _CallbackDispatcher(self))
         self.configuration = configuration = ClusterConfiguration(context, raft)
@@ -137,6 +140,13 @@ class RaftCore:
     def is_waiting_for_disk(self) -> bool:
         """Return whether commands are rejected because the disk hangs, or an entry that it delayed is not applied."""
         return self.disk_health.is_hung or self.entries.overdue_index > self.raft.applied_index
+
+    @property
+    def in_flight_limit(self) -> InFlightLimit:
+        """Return the limit that suits the round trip to a quorum, or on a follower to the leader."""
+        if not self.raft.is_leader:
+            return self._follower_reads.meter.limit
+        return self.leader_replication.meter.limit if len(self.configuration.members.voters) > 1 else ONE_IN_FLIGHT
 
     def propose(self, command: bytes, on_resolved: ProposalCallback) -> int:
         """Append a command and return its index. Raises ProposalRejected, ProposalDiskFull or ProposalDiskHung."""

@@ -16,6 +16,7 @@ from strongroom_cluster.errors import (
     ProposalTimedOut,
 )
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.pipelining import InFlightLimit
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.clock import now
@@ -103,6 +104,11 @@ class RaftLog(NotifyingLog):
     def is_waiting_for_disk(self) -> bool:
         """Return whether this leader rejects commands until its disk responds."""
         return self.core.is_waiting_for_disk
+
+    @property
+    def in_flight_limit(self) -> InFlightLimit:
+        """Return the limit that suits the round trip to a quorum, or on a follower to the leader."""
+        return self.core.in_flight_limit
 
     @property
     def is_blocked_by_full_disk(self) -> bool:

@@ -11,7 +11,7 @@ from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS
 from strongroom_cluster.stalls.notices import STALL_SECONDS_MAX
 
-# Group commit keeps one proposal in flight. Exceeding this limit means that a caller does not wait for results.
+# Group commit has at most 32 proposals in flight. Exceeding this limit means that a caller does not wait for results.
 IN_FLIGHT_MAX: Final = 256
 
 

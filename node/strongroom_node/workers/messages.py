@@ -49,12 +49,16 @@ LOCAL_ENDPOINT_REQUEST: Final = {KIND_FIELD: "tell"}
 READY: Final = b"r"
 """From a worker: it accepts connections, so the core process starts assigning them."""
 
-READ_INDEX_REQUEST: Final = b"q"
-"""From a worker: a read index request. Only one is in flight at a time; the response is `READ_INDEX_RESPONSE`."""
+READ_INDEX_REQUEST_TAG: Final = b"q"
+READ_INDEX_REQUEST: Final = Struct(">cQ")
+"""From a worker: the tag and the number of a read index request. The response is `READ_INDEX_RESPONSE`."""
 
 READ_INDEX_RESPONSE_TAG: Final = b"a"
-READ_INDEX_RESPONSE: Final = Struct(">cq")
-"""To a worker: the tag and the store generation (its replacement count), or -1 if the read index was not confirmed."""
+READ_INDEX_RESPONSE: Final = Struct(">cQqHd")
+"""To a worker: the tag, the request's number, the store generation, and the fields of the log's `InFlightLimit`.
+
+The store generation counts the store's replacements. It is -1 if the read index was not confirmed.
+"""
 
 DISK_HUNG_GENERATION: Final = -2
 """Takes the place of -1 in `READ_INDEX_RESPONSE` if the reason is a hung disk, so that clients are told at once."""

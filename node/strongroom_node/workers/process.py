@@ -23,6 +23,7 @@ from strongroom_node.workers.messages import (
     DISK_HUNG_GENERATION,
     QUARANTINED_GENERATION,
     READ_INDEX_REQUEST,
+    READ_INDEX_REQUEST_TAG,
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
     READY,
@@ -183,8 +184,8 @@ class WorkerProcess:
     def _handle_message(self, message: bytes, attached_socket: socket.socket | None) -> None:
         if attached_socket is not None:
             self._handlers.accept_returned_connection(message, attached_socket)
-        elif message == READ_INDEX_REQUEST:
-            self._receiver.start_task(self._confirm_read_index())
+        elif message[:1] == READ_INDEX_REQUEST_TAG:
+            self._receiver.start_task(self._confirm_read_index(READ_INDEX_REQUEST.unpack(message)[1]))
         elif message == READY:
             self.is_ready = self.has_been_ready = True
             _log.info("worker started", pid=self.pid)
@@ -193,8 +194,8 @@ class WorkerProcess:
         else:
             self._handlers.write_log_message(self, message)
 
-    async def _confirm_read_index(self) -> None:
-        """Confirm a read index for all requests that are waiting in the worker.
+    async def _confirm_read_index(self, number: int) -> None:
+        """Confirm a read index for one batch of requests in the worker.
 
         The response holds the store generation (how often the store was replaced), or is negative on failure.
         """
@@ -207,5 +208,9 @@ class WorkerProcess:
             store_generation = DISK_HUNG_GENERATION
         except ProposalRejected:
             store_generation = -1
-        if not self._channel.send(READ_INDEX_RESPONSE.pack(READ_INDEX_RESPONSE_TAG, store_generation)):
+        limit = self._replicated_log.in_flight_limit
+        response = READ_INDEX_RESPONSE.pack(
+            READ_INDEX_RESPONSE_TAG, number, store_generation, limit.depth, limit.spacing_seconds
+        )
+        if not self._channel.send(response):
             self.kill()  # a worker that does not read its channel is unusable

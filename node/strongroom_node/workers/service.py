@@ -27,8 +27,6 @@ from strongroom_node.workers.load import ProcessLoadMeter
 from strongroom_node.workers.log import ForwardedLog
 from strongroom_node.workers.messages import (
     NEXT_ROOT_KEY_REQUEST,
-    READ_INDEX_REQUEST,
-    READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
     READY,
     RELEASE_CONNECTIONS,
@@ -77,7 +75,7 @@ class WorkerService:
         """Initialize the worker. `request_socket` is the socket for forwarding."""
         self._sender = LocalProcessSender(request_socket)
         self._channel = Channel(channel_socket, self._handle_message, self._exit_as_orphan)
-        self._read_index = WorkerReadIndex(partial(self._channel.send, READ_INDEX_REQUEST))
+        self._read_index = WorkerReadIndex(self._channel.send)
         self._log = ForwardedLog(self._channel.send)
         self._metrics = WorkerMetrics()
         self._shared_memory = shared_memory
@@ -240,7 +238,7 @@ class WorkerService:
             self._seal()
             self._channel.send(SEAL)
         elif message[:1] == READ_INDEX_RESPONSE_TAG:
-            self._read_index.on_response(READ_INDEX_RESPONSE.unpack(message)[1])
+            self._read_index.on_response(message)
         elif message[:1] == RELEASE_CONNECTIONS_TAG:
             self._load_meter.release_connections(RELEASE_CONNECTIONS.unpack(message)[1])
         elif message[:1] == SHUTDOWN_TAG:

@@ -11,13 +11,15 @@ from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX
+from strongroom_cluster.network.pipelining import InFlightLimit
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft import clock
 from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
+from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.store import open_store
-from strongroom_storage.errors import CommitUnknown, LogFull, NotActive, StoreCorrupt, StoreFull
+from strongroom_storage.errors import CommitUnknown, LogBusy, LogFull, NotActive, StoreCorrupt, StoreFull
 
 pytestmark = pytest.mark.integration
 
@@ -392,3 +394,30 @@ async def test_partitioned_leader_is_replaced_and_catches_up(cluster):
     assert read(old, 9) is None
     old.set_isolated(is_isolated=False)
     await wait_until(lambda: read(old, 9) is not None)
+
+
+async def test_pipelined_increments_are_each_applied_once_across_a_leadership_transfer(cluster, monkeypatch):
+    monkeypatch.setattr(RaftLog, "in_flight_limit", InFlightLimit(8))
+    await fill(await start_cluster(cluster), 1)
+    acknowledged = []
+
+    async def increment(count):
+        for _ in range(count):
+            leader = await cluster.leader()
+            leader.barrier.unseal(ROOT_KEY)
+            with contextlib.suppress(NotActive, LogBusy):
+                with leader.barrier.view("logical/x/").transaction() as tx:
+                    value = int(tx.get("k1") or 0) + 1
+                    tx.put("k1", b"%d" % value)
+                await tx.commit()
+                acknowledged.append(value)
+
+    async with asyncio.TaskGroup() as clients:
+        for _ in range(12):
+            clients.create_task(increment(5))
+            await asyncio.sleep(0)
+        await (await cluster.leader()).log.transfer_leadership()
+    assert sorted(acknowledged) == list(range(1, len(acknowledged) + 1))
+    for store in cluster.stores.values():
+        await store.log.read_index()
+        assert int(read(store, 1)) == len(acknowledged)

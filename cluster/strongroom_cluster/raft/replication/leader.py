@@ -1,5 +1,6 @@
 """The leader's side of log replication: send entries to followers and handle their responses."""
 
+from strongroom_cluster.network.pipelining import SAMPLE_INTERVAL_SECONDS, RoundTripMeter
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
@@ -37,7 +38,9 @@ class LeaderReplication:
         self._catchup = catchup
         self._restore_coordinator = restore_coordinator
         self.reads = LeaderReads()
+        self.meter = RoundTripMeter(context.cpu_clock)  # times rounds until a quorum has responded
         self._round = 0
+        self._round_started_at = 0.0
         self._last_sent_indexes = (0, 0)  # last index and commit index of the last round
         self._sent_at = 0.0
 
@@ -66,18 +69,33 @@ class LeaderReplication:
 
     def send_round(self) -> None:
         """Send each follower its missing entries or a heartbeat."""
-        self.start_heartbeat_round()
-        self._last_sent_indexes = (self._context.journal.last_index, self._raft.commit_index)
+        last_index = self._context.journal.last_index
+        has_entries = last_index != self._last_sent_indexes[0]
+        self._last_sent_indexes = (last_index, self._raft.commit_index)
         self._sent_at = now()
+        self.start_heartbeat_round(self._sent_at, has_entries=has_entries)
         configuration = self._configuration
         for peer, progress in configuration.progress.items():
             if peer in configuration.connected and configuration.may_send(peer):
                 self.send_entries(peer, progress)
+                if has_entries and self.meter.sampled_number == self._round and progress.snapshot is None:
+                    self.send_entries(peer, progress)  # a heartbeat, whose response does not wait for the disk
                 self._restore_coordinator.send(peer, progress, self._round)
 
-    def start_heartbeat_round(self) -> None:
+    def may_start_read_round(self, current_time: float) -> bool:
+        """Return whether the waiting reads may have a round now. Otherwise they share a later one."""
+        oldest_round = self.reads.oldest_round
+        return not oldest_round or self.meter.limit.allows_another(
+            self._round - oldest_round + 1, current_time - self._round_started_at
+        )
+
+    def start_heartbeat_round(self, current_time: float, *, has_entries: bool = False) -> None:
         """Start a new round and assign the waiting reads to it."""
         self._round += 1
+        self._round_started_at = current_time
+        # Timing a round with entries costs another message, so a sample waits a while for a round without any.
+        if current_time >= self.meter.next_sample_at + (SAMPLE_INTERVAL_SECONDS if has_entries else 0.0):
+            self.meter.start_sample(self._round, current_time)
         if self._raft.is_established_leader:
             self._context.stats.read_rounds += self.reads.needs_round
             self.reads.assign_round(self._raft.commit_index, self._round)
@@ -170,6 +188,8 @@ class LeaderReplication:
         self._raft.record_response(peer)
         if round_number > progress.round:
             progress.round = round_number
+            if self.meter.sampled_number:
+                self.meter.record_response(self._find_acked_round(), now())
             self.complete_confirmed_reads()
 
     def _advance_match_index(self, peer: str, progress: FollowerProgress, message: wire.AppendResponse) -> None:
@@ -179,13 +199,15 @@ class LeaderReplication:
 
     def complete_confirmed_reads(self) -> None:
         """Complete the reads whose round a majority has acknowledged."""
-        if not self.reads.is_round_in_flight:
-            return
+        if self.reads.oldest_round:
+            self.reads.complete_ready_reads(self._find_acked_round(), self._raft.applied_index)
+
+    def _find_acked_round(self) -> int:
+        """Return the latest round that a majority has acknowledged."""
         members, progress = self._configuration.members, self._configuration.progress
         voter_rounds = [progress[name].round for name in members.voters if name in progress]
         acks_needed = len(members.voters) // 2
-        acked_round = sorted(voter_rounds, reverse=True)[acks_needed - 1] if acks_needed else self._round
-        self.reads.complete_ready_reads(acked_round, self._raft.applied_index)
+        return sorted(voter_rounds, reverse=True)[acks_needed - 1] if acks_needed else self._round
 
     def record_last_contact(self) -> None:
         """Record the time since each other voter last responded. Called every second on the leader."""

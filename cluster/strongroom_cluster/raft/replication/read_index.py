@@ -57,12 +57,12 @@ class ReadIndexProtocol:
             self._follower_reads.add(callback, deadline)
 
     def send_requests(self, current_time: float) -> None:
-        """Send the messages that pending reads need, unless a request is already in flight."""
+        """Send the messages that pending reads need, unless too many requests are in flight."""
         if not self._raft.is_leader:
             self._send_read_request(current_time)
         elif (
             self._leader_reads.needs_round
-            and not self._leader_reads.is_round_in_flight
+            and self._leader_replication.may_start_read_round(current_time)
             and self._raft.is_established_leader  # it has applied all entries from earlier terms
         ):
             self._confirm_leadership(current_time)
@@ -106,7 +106,7 @@ class ReadIndexProtocol:
         if len(targets) < acks_needed:
             self._raft.send_entries()
             return
-        self._leader_replication.start_heartbeat_round()
+        self._leader_replication.start_heartbeat_round(current_time)
         for _, _, name in targets:
             self._leader_replication.send_entries(name, progress[name])
 
@@ -168,5 +168,7 @@ class ReadIndexProtocol:
         if term == match_term == raft.term and raft.commit_index < index <= match_index:
             raft.advance_commit_index(index)
             self._wake()
+        if self._follower_reads.meter.sampled_number:
+            self._follower_reads.meter.record_response(request_number, now())
         self._follower_reads.on_read_reply(request_number, index)
         self._follower_reads.complete_ready_reads(raft.applied_index)

@@ -9,6 +9,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from strongroom_cluster.network.pipelining import RoundTripMeter
+
 # Called once with the read index, or with None if none is available.
 ReadCallback = Callable[[int | None], None]
 
@@ -39,9 +41,9 @@ class LeaderReads:
         return self._unsent > 0
 
     @property
-    def is_round_in_flight(self) -> bool:
-        """Return whether a round is in flight for some read. Reads that arrive meanwhile share the next round."""
-        return len(self._queue) > self._unsent
+    def oldest_round(self) -> int:
+        """Return the earliest round that is in flight for some read, or 0 if there is none."""
+        return self._queue[0].round if self._queue else 0
 
     def add(self, callback: ReadCallback, deadline: float) -> None:
         """Queue a read."""
@@ -82,15 +84,17 @@ class LeaderReads:
 
 @dataclass(slots=True)
 class FollowerReads:
-    """The reads pending on a follower. One request to the leader at a time covers all reads queued before it.
+    """The reads pending on a follower. A request to the leader covers all reads queued before it.
 
     `_request_number` starts at a random value, so that a response from before a restart matches no new request.
     """
 
     _request_number: int
+    meter: RoundTripMeter
     _unsent: list[_PendingRead] = field(default_factory=list)
     _in_flight: list[_PendingRead] = field(default_factory=list)
     _confirmed: list[_PendingRead] = field(default_factory=list)
+    _requested_at: float = 0.0
     _request_deadline: float = 0.0
 
     @property
@@ -104,17 +108,24 @@ class FollowerReads:
 
     def start_request_if_due(self, now: float, timeout_seconds: float) -> int:
         """Start a request, to be retried after `timeout_seconds`, and return its number. Return 0 if none is due."""
-        if self._in_flight and now >= self._request_deadline:
-            self._unsent = self._in_flight + self._unsent
-            self._in_flight = []
-        if self._in_flight or not self._unsent:
+        if not (self._is_another_request_due(now) if self._in_flight else self._unsent):
             return 0
-        self._in_flight, self._unsent = self._unsent, []
         self._request_number += 1
-        for read in self._in_flight:
-            read.round = read.round or self._request_number
+        for read in self._unsent:
+            read.round = self._request_number
+        self._in_flight += self._unsent
+        self._unsent = []
+        self._requested_at = now
         self._request_deadline = now + timeout_seconds
+        if now >= self.meter.next_sample_at:
+            self.meter.start_sample(self._request_number, now)
         return self._request_number
+
+    def _is_another_request_due(self, now: float) -> bool:
+        if now >= self._request_deadline:
+            return True
+        in_flight_count = self._request_number - self._in_flight[0].round + 1
+        return bool(self._unsent) and self.meter.limit.allows_another(in_flight_count, now - self._requested_at)
 
     def schedule_retry(self) -> None:
         """Make the in-flight request due for a retry: the leader changed, and the old one may never respond."""
@@ -123,8 +134,7 @@ class FollowerReads:
     def on_read_reply(self, number: int, index: int) -> None:
         """Record the leader's response. An index of 0 is a failure and is retried later.
 
-        The response to a request that was retried since still covers the reads that arrived before that request. Behind
-        a backlog of entries, every response is that late.
+        A response covers exactly the reads that arrived before its request, however many requests have followed.
         """
         if number <= self._request_number and index:
             sent_reads = [read for read in self._in_flight if read.round <= number]

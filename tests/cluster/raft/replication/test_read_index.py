@@ -8,6 +8,7 @@ from sim.paused import COMMAND, PausedCluster, sync
 from sim.world import SimNode, World
 from support.harness.polling import wait_until
 
+from strongroom_cluster.network.pipelining import InFlightLimit
 from strongroom_cluster.raft import messages
 
 
@@ -207,3 +208,30 @@ def test_follower_read_waits_until_its_index_is_applied_and_not_only_committed()
     sync(follower)
     follower.run_iteration()
     assert results == [paused.index + 1]
+
+
+def test_pipelined_rounds_are_bounded_and_confirm_only_the_reads_before_them() -> None:
+    paused = PausedCluster()
+    paused.leader.leader_replication.meter.limit = InFlightLimit(3, 1.0)
+    results = []
+    for _ in range(5):
+        paused.leader.request_read_index(results.append)
+        paused.leader.send_read_requests()
+    rounds = sorted({message.round for message in paused.take_sent(messages.AppendEntries)})
+    assert len(rounds) == 3
+    paused.acknowledge(paused.followers[0], paused.index, rounds[1])
+    assert results == [paused.index] * 2
+
+
+def test_pipelined_read_requests_are_bounded_and_a_reply_covers_only_the_reads_before_its_request() -> None:
+    paused = PausedCluster()
+    follower = paused.followers[0]
+    follower._follower_reads.meter.limit = InFlightLimit(3, 1.0)
+    results = []
+    for _ in range(5):
+        follower.request_read_index(results.append)
+        follower.send_read_requests()
+    requests = paused.take_sent(messages.ReadRequest)
+    assert len(requests) == 3
+    follower.receive(paused.leader.name, messages.ReadReply(paused.term, requests[1].number, paused.index))
+    assert results == [paused.index] * 2

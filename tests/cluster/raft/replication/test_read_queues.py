@@ -1,5 +1,6 @@
 """Queues of pending read index requests, and the leader's replication progress for each follower."""
 
+from strongroom_cluster.network.pipelining import RoundTripMeter
 from strongroom_cluster.raft.progress import FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.replication.read_queues import FollowerReads, LeaderReads
 from strongroom_cluster.tls.rejections import RejectionLog
@@ -30,7 +31,7 @@ def test_heartbeat_round_completes_only_the_leader_reads_queued_before_it() -> N
 
 
 def test_follower_has_one_read_request_in_flight() -> None:
-    reads, results = FollowerReads(100), []
+    reads, results = FollowerReads(100, RoundTripMeter(float)), []
     reads.add(results.append, 10)
     assert reads.start_request_if_due(0, 1) == 101
     reads.add(results.append, 10)
@@ -125,7 +126,7 @@ def test_leader_read_is_not_completed_without_a_heartbeat_round() -> None:
 
 
 def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> None:
-    reads, early, late = FollowerReads(100), [], []
+    reads, early, late = FollowerReads(100, RoundTripMeter(float)), [], []
     reads.add(early.append, 10)
     number = reads.start_request_if_due(0, 1)
     reads.add(late.append, 10)
@@ -136,7 +137,7 @@ def test_follower_read_is_not_completed_by_the_reply_to_an_earlier_request() -> 
 
 
 def test_late_reply_completes_only_the_reads_that_arrived_before_its_request() -> None:
-    reads, early, late = FollowerReads(100), [], []
+    reads, early, late = FollowerReads(100, RoundTripMeter(float)), [], []
     reads.add(early.append, 10)
     first_number = reads.start_request_if_due(0, 1)
     reads.add(late.append, 10)
