@@ -26,6 +26,7 @@ PROGRAMS = {
     "replication": "benchmarks.macro.replication",
     "replication-cost": "benchmarks.macro.replication_cost",
     "report": "benchmarks.report.run",
+    "round-trips": "benchmarks.macro.round_trips",
     "run": "benchmarks.macro.run_command",
     "scale": "benchmarks.macro.scale",
     "move": "benchmarks.macro.move",

@@ -5,7 +5,7 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -162,11 +162,13 @@ def running_peer(
     configuration: str = "",
     prefixes: Sequence[tuple[str, ...]] = (),
     database_url: str = "",
+    *,
+    prepare_node: Callable[[Node], None] = lambda _node: None,
 ) -> Iterator[Peer]:
     """Run a provisioned server or cluster for the duration of the block.
 
     `configuration` is appended to each node's configuration, and `prefixes` are prepended to the nodes' commands. With
-    a `database_url`, the nodes use that database instead of Raft.
+    a `database_url`, the nodes use that database instead of Raft. `prepare_node` may change a node before it starts.
     """
     if name == OURS:
         configuration += f'\naudit_file_dirs = ["{folder}"]\n'
@@ -180,6 +182,8 @@ def running_peer(
     cluster.patience = TIMEOUT_SECONDS
     for node, prefix in zip(cluster, prefixes, strict=False):
         node.prefix = prefix
+    for node in cluster:
+        prepare_node(node)
     ca = trustme.CA()
     ports = {node.name: _listen_with_tls(node, ca) for node in cluster}
     with create_offline_environment() as environment:

@@ -186,6 +186,18 @@ def report_failover(result: Result) -> list[Part]:
     return [text, Table(lines), *list_missed_targets(result)]
 
 
+def report_round_trips(result: Result) -> list[Part]:
+    rates = result["method"]["rates"]
+    lines = [["server", "round trip ms", *(f"{kind.replace('_', ' on ')}, {rate}/s" for kind, rate in rates.items())]]
+    for row in result["rows"]:
+        latencies = [f"{row[kind]['p50_ms']:.0f}; {row[kind]['p99_ms']:.0f}" for kind in rates]
+        lines.append([row["server"], str(row["round_trip_ms"]), *latencies])
+    text = (
+        f"Median and p99 latency in ms on {result['method']['nodes']} nodes. OpenBao reads without contacting a quorum:"
+    )
+    return [text, Table(lines), *list_missed_targets(result)]
+
+
 def report_storm(result: Result) -> list[Part]:
     lines = [["", "p50 ms", "p99 ms"]]
     lines += [
@@ -258,6 +270,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("scale", "Scaling", report_scaling),
     ("failover", "Failover", report_failover),
     ("overload", "Overload", report_overload),
+    ("round-trips", "Latency between distant nodes", report_round_trips),
     ("storm", "Reads during a login storm", report_storm),
     ("soak", "Soak test", report_soak),
     ("churn", "Soak test with constant data", report_soak),
