@@ -188,6 +188,7 @@ def test_offboarding_shows_the_plan_revokes_the_token_and_lists_the_secret_to_ro
     dialog.get_by_label("to confirm").fill(name)
     dialog.get_by_role("button", name="Offboard").click()
     expect(dialog.get_by_role("table", name="Secrets to rotate")).to_contain_text(f"secret/data/{name}")
+    expect(dialog).to_contain_text("Rotate 1 secret that they know.")
     assert person_api.send("GET", "auth/token/lookup-self")[0] == 403
     tab.click("Close")
     tab.click("What to rotate")

@@ -24,6 +24,15 @@ export const CONNECTIONS = [
 		load: () => import("./ldap.js"),
 	},
 	{
+		id: "scim",
+		group: "People",
+		title: "SCIM",
+		summary: "Okta or Entra ID provisions people, and offboards those who leave.",
+		icon: "user",
+		types: [],
+		load: () => import("./scim.js"),
+	},
+	{
 		id: "application",
 		group: "Applications",
 		title: "Application with the agent",

@@ -12,7 +12,8 @@ export const CERTIFICATE_DAYS = 7;
 const SCHEDULES = "sys/storage/raft/snapshot-auto/config/";
 const SCHEDULE_STATUS = "sys/storage/raft/snapshot-auto/status/";
 const DESTINATIONS = "sys/sync/destinations/";
-/** Each schedule, destination and PKI mount costs requests whenever the page opens. */
+const SCIM_CLIENTS = "identity/scim/client/";
+/** Each schedule, destination, SCIM client and PKI mount costs requests whenever the page opens. */
 const ITEMS_MAX = 20;
 
 /** Read those of `paths` that the token may, and return the data with its `path`. */
@@ -37,6 +38,14 @@ async function loadSync(signal) {
 	);
 	const destinations = await readPermitted(paths.slice(0, ITEMS_MAX), ["read"], signal);
 	return { destinations, isPartial: destinations.length < paths.length };
+}
+
+async function loadSCIM(signal) {
+	const { keys } = await list(SCIM_CLIENTS, {}, signal, PREVIEW);
+	if (!keys.length) return undefined;
+	const paths = keys.slice(0, ITEMS_MAX).map((name) => `${SCIM_CLIENTS}${name}/status`);
+	const statuses = await readPermitted(paths, ["read"], signal);
+	return { statuses, isPartial: statuses.length < keys.length };
 }
 
 async function loadMountCertificates(mount, signal) {
@@ -82,6 +91,7 @@ const SOURCES = {
 		needs: ["sys/leases/count", "read"],
 		load: (signal) => read("sys/leases/count", { type: "irrevocable" }, signal, PREVIEW),
 	},
+	scim: { noun: "SCIM", needs: [SCIM_CLIENTS, "list"], endpoint: "", load: loadSCIM },
 	sync: { noun: "sync", needs: [DESTINATIONS, "list"], endpoint: "sys/sync/config", load: loadSync },
 	drill: {
 		noun: "drills",

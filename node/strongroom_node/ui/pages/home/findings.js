@@ -38,6 +38,14 @@ function* assessAudit(devices) {
 		};
 }
 
+function* assessSCIM({ statuses }) {
+	for (const { path, problems = {} } of statuses) {
+		const tone = problems.unmatched_deactivations || problems.token ? "danger" : "warning";
+		const title = `The SCIM client ${path.split("/").at(-2)} may not offboard people`;
+		if (Object.keys(problems).length) yield { tone, title, text: Object.values(problems).join(" "), path };
+	}
+}
+
 function* assessBackups({ count, statuses, isPartial }) {
 	const report = (tone, title, text) => ({ tone, title, text, page: "backups" });
 	if (!count)
@@ -137,6 +145,7 @@ const ASSESSMENTS = {
 	seals: assessSeals,
 	certificates: assessCertificates,
 	leases: assessLeases,
+	scim: assessSCIM,
 	sync: assessSync,
 };
 

@@ -82,8 +82,21 @@ function Report(report) {
 	const Rows = (title, rows, columns) =>
 		Section({ title }, rows.length ? Table({ label: title, rows, columns }) : Muted("None found"));
 	return [
+		report.next_steps?.length > 0 &&
+			Section(
+				{ title: "What to do" },
+				h(
+					"ol",
+					null,
+					report.next_steps.map((text) => h("li", null, text)),
+				),
+			),
 		Rows("Secrets to rotate", secrets, [
 			{ title: "Path", cell: (row) => row.path },
+			{
+				title: "Status",
+				cell: (row) => (row.keys?.length ? `${row.status} (known: ${row.keys.join(", ")})` : row.status),
+			},
 			{ title: "Last access", cell: (row) => Time(row.last_time) },
 			{ title: "Last changed", cell: (row) => (row.updated_time ? Time(row.updated_time) : Muted("Unknown")) },
 		]),

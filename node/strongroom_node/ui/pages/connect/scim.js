@@ -1,0 +1,157 @@
+// Connect an identity provider's SCIM provisioning to an existing single sign-on.
+
+import { read, write } from "../../api.js";
+import { catalog, refreshMounts } from "../../catalog.js";
+import { Muted, Notice } from "../../components/basics.js";
+import { runWithRollback, SelectField, TextField } from "../../components/job_form.js";
+import { SecretValue } from "../../components/secret_value.js";
+import { Table } from "../../components/table.js";
+import { formatCLI } from "../../copy_as.js";
+import { h } from "../../render.js";
+import { currentNamespace } from "../../router.js";
+import { createGuide, Snippet } from "./guide.js";
+import { createSaver, parseName } from "./resources.js";
+import { TestResult } from "./result.js";
+
+const POLICY = 'path "identity/scim/v2/*" { capabilities = ["read", "update", "patch", "delete"] }\n';
+const ATTRIBUTES = [
+	["externalId", "An ID: Okta's sub, or Entra ID's oid"],
+	["userName", "An email address or username"],
+];
+
+const ClientFields = (state, mounts) => [
+	!mounts.length && Notice("warning", "Set up single sign-on first."),
+	TextField(state, "name", "Client name", {
+		required: true,
+		placeholder: "okta",
+		help: "Enter an existing client to link more people, or to check it.",
+	}),
+	SelectField(
+		state,
+		"accessor",
+		"Auth method",
+		mounts.map(({ accessor, path }) => [accessor, path]),
+		{ required: true },
+	),
+	SelectField(state, "attribute", "User claim of its roles", ATTRIBUTES),
+];
+
+/** Create the client with its policy, token role and token, and return the token's `auth`. */
+async function createClient(path, name, settings, save) {
+	const role = { orphan: true, allowed_entity_aliases: [name], token_period: "768h" };
+	await save([
+		{ what: `policy ${name}`, path: `sys/policies/acl/${name}`, body: { policy: POLICY } },
+		{ what: `token role ${name}`, path: `auth/token/roles/${name}`, body: role },
+	]);
+	let auth;
+	await runWithRollback(async (onFailure) => {
+		onFailure(`policy and token role ${name}`, () => save([]));
+		({ auth } = await write(`auth/token/create/${name}`, { entity_alias: name, policies: [name] }));
+		onFailure("token", () => write("auth/token/revoke-accessor", { accessor: auth.accessor }));
+		await write(path, { ...settings, access_grant_principal: auth.entity_id });
+	});
+	return auth;
+}
+
+async function saveClient(state) {
+	const name = parseName(state.name, "The client name");
+	const path = `identity/scim/client/${name}`;
+	const settings = { alias_mount_accessor: state.accessor, alias_attribute: state.attribute };
+	const existing = await read(path);
+	if (!existing) state.tokens[path] = await createClient(path, `scim-${name}`, settings, createSaver());
+	else if (state.tokens[path]) await write(path, settings);
+	else if (Object.entries(settings).some(([key, value]) => existing[key] !== value))
+		throw new Error(`The client ${name} exists with another auth method or user claim. Choose those, or another name.`);
+	const { problems } = await read(`${path}/status`);
+	Object.assign(state, { path, warning: problems.user_claim, outcome: null });
+	await loadPlan(state);
+}
+
+async function loadPlan(state) {
+	state.plan = (await write(`${state.path}/link`, {})).data;
+}
+
+async function applyPlan(state) {
+	const { plan_id, is_partial } = state.plan;
+	await write(`${state.path}/link`, { plan_id }).finally(() => loadPlan(state));
+	if (is_partial) throw new Error("This part of the plan is applied. Review the next part.");
+}
+
+function describeAction({ action, new_name, into, reason }) {
+	if (action === "merge") return `Merge into ${into.name}${into.disabled ? ", whose access has ended" : ""}`;
+	if (action === "rename-alias") return `Rename the alias to ${new_name}`;
+	if (action === "skip") return `Skip: ${reason}`;
+	return new_name ? `Link, and name it ${new_name}` : "Link";
+}
+
+const PLAN_COLUMNS = [
+	{ title: "Name", cell: (row) => (row.kind === "group" ? `${row.name} (group)` : row.name) },
+	{ title: "Alias", cell: (row) => row.alias },
+	{ title: "Policies", cell: (row) => row.policies.join(", ") || Muted("None") },
+	{ title: "Action", cell: describeAction },
+];
+
+const PlanFields = ({ plan, warning }) => [
+	warning && Notice("warning", warning),
+	h(
+		"p",
+		null,
+		"The provider can offboard the people that you link, and decides who gets their and their groups' policies.",
+	),
+	plan.steps.length ? Table({ label: "Plan", rows: plan.steps, columns: PLAN_COLUMNS }) : Muted("Nothing to link"),
+];
+
+function ProviderFields(state) {
+	const namespace = currentNamespace();
+	const auth = state.tokens[state.path];
+	const url = [location.origin, "v1", ...namespace.split("/").filter(Boolean), "identity/scim/v2"].join("/");
+	return [
+		h("p", null, "Enable provisioning at your provider, and assign everyone who may log in, with their groups."),
+		state.attribute === "externalId" && Notice("info", "In Entra ID, map a user's objectId to externalId."),
+		Snippet({ title: "SCIM URL", text: url }),
+		auth && [
+			h(
+				"div",
+				{ class: "field" },
+				h("strong", null, "Bearer token, shown only now"),
+				SecretValue("token", auth.client_token),
+			),
+			Snippet({
+				title: "Renew the token",
+				text: formatCLI({ cli: ["token", "renew", "-accessor", auth.accessor] }, namespace),
+				help: "Providers do not renew tokens, so schedule this weekly.",
+			}),
+		],
+		Snippet({
+			title: "Reject other logins",
+			text: formatCLI({ cli: ["write", state.path, "reject_unprovisioned_logins=true"] }, namespace),
+			help: "Run this once the check passes.",
+		}),
+	];
+}
+
+async function checkStatus(state) {
+	const { problems, matched_users } = await read(`${state.path}/status`);
+	const unproven = matched_users ? "" : "No provisioned user has logged in yet.";
+	const reason = Object.values(problems).join(" ") || unproven;
+	state.outcome = { title: reason ? "Provisioning is incomplete" : "The provider can offboard everyone", reason };
+}
+
+export default async function open(page, connection) {
+	await refreshMounts();
+	const mounts = ["oidc", "jwt", "ldap", "okta"].flatMap((type) =>
+		catalog.mounts.filter((mount) => mount.isAuth && mount.type === type),
+	);
+	const state = { accessor: mounts[0]?.accessor, attribute: "externalId", tokens: {}, plan: null, warning: "" };
+	return createGuide(page, connection, [
+		{ title: "Client", view: () => ClientFields(state, mounts), submit: () => saveClient(state) },
+		{ title: "Link", view: () => PlanFields(state), action: "Apply plan", submit: () => applyPlan(state) },
+		{
+			title: "Provider",
+			view: () => ProviderFields(state),
+			action: "Check",
+			submit: () => checkStatus(state),
+			result: () => TestResult(state.outcome),
+		},
+	]);
+}

@@ -1,0 +1,44 @@
+"""The guide for SCIM, on a sign-on that is already in use."""
+
+from dataclasses import replace
+
+from playwright.sync_api import expect
+from support.harness.inline_auth import set_up_jwt, sign_jwt
+
+
+def test_guide_links_existing_people_to_a_token_that_can_only_provision_and_works_again(guide):
+    api, tab = guide.api, guide.tab
+    set_up_jwt(lambda path, body: api.write(path, **body), "# nothing")
+    ann = api.write("auth/jwt/login", jwt=sign_jwt("00uAnn"))["auth"]
+    guide.open("scim")
+    guide.fill({"Client name": "okta"})
+    guide.advance("Continue", "Link")
+    expect(tab.page.get_by_role("table", name="Plan")).to_contain_text("00uAnn")
+    guide.check_page("plan")
+    guide.advance("Apply plan", "Provider")
+    assert guide.read_snippet("SCIM URL") == f"{api.address}/v1/{api.namespace}/identity/scim/v2"
+    tab.click("Check")
+    guide.expect_result("no change yet", "has not provisioned: 1")
+    guide.check_page("provider")
+    tab.page.locator(".value button").first.click()
+    provider = replace(api, token=tab.page.locator(".value pre").inner_text())
+    user = {"userName": "ann", "externalId": "00uAnn"}
+    assert replace(api, token=ann["client_token"]).send("POST", "identity/scim/v2/Users", user)[0] == 403
+    assert provider.send("POST", "identity/scim/client/okta/link", {})[0] == 403
+    assert provider.write("identity/scim/v2/Users", **user)["id"] == ann["entity_id"]
+    tab.click("Check")
+    guide.expect_result("can offboard everyone")
+
+    api.write("auth/jwt/login", jwt=sign_jwt("00uBob"))
+    tab.go(f"?namespace={api.namespace}")
+    tab.page.get_by_role("link", name="The SCIM client okta may not offboard people").click()
+    expect(tab.page.get_by_role("main")).to_contain_text("Matched users")
+    guide.check_page("status")
+    for name, text in (("okta", "00uBob"), ("entra", "Nothing to link")):
+        tab.go(f"sys/connect/scim?namespace={api.namespace}")
+        guide.fill({"Client name": name})
+        guide.advance("Continue", "Link")
+        expect(tab.page.get_by_role("main")).to_contain_text(text)
+        guide.advance("Apply plan", "Provider")
+        tab.go(f"?namespace={api.namespace}")
+    assert provider.send("GET", "identity/scim/v2/Users")[1]["totalResults"] == 2
