@@ -22,6 +22,7 @@ from strongroom_cluster.replicas.replica import CopySource, Replica
 from strongroom_cluster.replicas.scan import ReplicaScan
 from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_storage.errors import StorageError
+from strongroom_storage.files import free_bytes
 
 _log = structlog.get_logger("strongroom.replicas")
 
@@ -34,6 +35,9 @@ POLL_SECONDS: Final = 0.5
 PIN_TTL_SECONDS: Final = 20.0
 """How long a state stays pinned without a message. The store's file grows meanwhile, because no page is reused."""
 
+FREE_SPACE_SHARE_MAX: Final = 0.1
+"""How much of the free disk space that growth may take. The node then leaves the check, rather than fill its disk."""
+
 
 class _PinnedState:
     """This node's state at one check record."""
@@ -42,6 +46,7 @@ class _PinnedState:
         self.index = replica.machine.applied_index
         self.term = replica.machine.applied_term
         self.view = replica.backend.open_read_view()
+        self.store_bytes = replica.backend.size_bytes()
         self.record_total = replica.backend.count_records()
         self.unreadable_keys = replica.barrier.unreadable.list_keys()
         self.changes = ChangeBuffer(replica.machine) if replica.quarantine.is_active else None
@@ -111,6 +116,11 @@ class ReplicaAgent:
     def _require_pin(self, index: int) -> _PinnedState:
         if self._pin is None or self._pin.index != index:
             raise CheckFailed(f"this node does not have the state at index {index}")
+        growth_bytes = self._replica.backend.size_bytes() - self._pin.store_bytes
+        if not self._pin.view.is_closed and growth_bytes > FREE_SPACE_SHARE_MAX * free_bytes(self._replica.directory):
+            self._pin.close()
+            _log.warning("leaving the replica check: too little disk space for concurrent writes", bytes=growth_bytes)
+            raise CheckFailed("the disk is nearly full")
         self._pin.renew()
         return self._pin
 

@@ -255,6 +255,15 @@ async def test_record_that_a_corrupt_branch_page_hides_from_lookups_is_found(rep
     assert await replicas.check() == ["match", "match", "corrupt"]
 
 
+async def test_node_leaves_a_check_that_would_fill_its_disk(replicas, monkeypatch):
+    async def write_while_pinned(_index, _timeout_seconds):
+        replicas["c"].backend.apply([(b"logical/large", bytes(1 << 20))])
+
+    monkeypatch.setattr("strongroom_cluster.replicas.agent.free_bytes", lambda _directory: 4 << 20)
+    replicas.wait_until_applied = write_while_pinned
+    assert await replicas.check() == ["match", "match", "unreachable"]
+
+
 async def test_learner_is_promotable_only_after_a_match(replicas):
     replicas.members = replicas.members.with_demoted("c")
     leader = replicas.nodes["a"]

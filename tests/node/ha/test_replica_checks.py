@@ -1,15 +1,20 @@
 """Real nodes find and repair a store that is corrupted while they run."""
 
 import subprocess
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from uuid import uuid4
 
 import lmdb
 import pytest
-from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.database_cluster import running_database_cluster
+from support.harness.clusters.sites import running_sites
 from support.harness.clusters.workers import workers, write_workers_only_command
+from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
+
+from strongroom_cluster.replicas.quarantine import write_quarantine_marker
+from strongroom_storage.backends.lmdb import LMDBBackend
 
 pytestmark = pytest.mark.integration
 
@@ -154,3 +159,55 @@ def test_database_decides_when_the_nodes_have_no_majority(tmp_path, postgres, co
             node.request("GET", path, token=cluster.token)
         assert cluster.root(node, "GET", path).data == {"value": "good"}
         wait_for_match(cluster)
+
+
+@pytest.mark.slow
+def test_node_that_starts_in_quarantine_is_repaired(cluster):
+    node = cluster.standbys()[0]
+    with expect_repair(cluster, node):
+        cluster.stop(node)
+        write_quarantine_marker(find_directory(node), "test")
+        with closing(LMDBBackend(find_directory(node) / "store", has_digest=True)) as store:
+            store.apply([(b"sys/policy/acl/default", None)])  # the node's own digest does not show this
+        cluster.start(node)
+    cluster.root(node, "GET", "sys/policy/default")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("release", RELEASE_COMMITS)
+def test_restore_and_upgrade_of_a_release_raise_no_alarm(tmp_path, tmp_path_factory, release):
+    try:
+        binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS[release])
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    with running_cluster(tmp_path, binary=binary, environment=PATIENT) as cluster:
+        restore_snapshot(cluster)
+        cluster.binary = BINARY
+        for node in [*cluster.standbys(), cluster.leader()]:
+            cluster.root(cluster.leader(), "PUT", "identity/group", {"name": node.name})
+            cluster.stop(node)
+            cluster.start(node)
+            cluster.unseal(node)
+        cluster.verify_replicas()
+
+
+def restore_snapshot(cluster):
+    leader = cluster.leader()
+    snapshot = cluster.root(leader, "GET", "sys/storage/raft/snapshot").raw
+    cluster.root(leader, "PUT", "sys/rotate")
+    cluster.root(leader, "POST", "sys/storage/raft/snapshot", snapshot)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_restore_replication_and_switchover_raise_no_alarm(tmp_path):
+    east = Cluster(tmp_path / "east", environment=PATIENT)
+    west = Cluster(tmp_path / "west", environment=PATIENT)
+    with running_sites(east, west) as sites:
+        restore_snapshot(east)
+        east.verify_replicas()
+        sites.link()
+        west.verify_replicas(sites.token)
+        sites.switch_over(east, west)
+        west.verify_replicas(sites.token)

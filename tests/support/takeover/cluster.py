@@ -27,6 +27,8 @@ def start_on_hold(cluster, snapshot_file, shares, token, *flags):
         cluster.unseal(node)
     if not isinstance(cluster, DatabaseCluster):
         cluster.wait(lambda: cluster.voters() == set(cluster.nodes), "all nodes vote")
+    if len(cluster.nodes) > 1:
+        cluster.verify_replicas()
 
 
 def start_catch_up(cluster, node, snapshot_file, *flags):

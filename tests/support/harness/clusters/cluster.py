@@ -355,6 +355,21 @@ class Cluster:
         response = self.leader().request("GET", "sys/storage/raft/configuration", token=self.token)
         return response.data["config"].get("format", 1) if response.status == 200 else 0
 
+    def verify_replicas(self, token: str = "") -> None:
+        """Assert that the stores of all nodes match, and that no node has ever reported corruption."""
+        node = self.running()[0]
+        environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": token or self.token})
+        command = [BINARY, "operator", "raft", "verify", "-timeout=30s"]
+
+        def do_all_match() -> bool:
+            result = subprocess.run(command, env=environment, capture_output=True, check=False)
+            for each in self:
+                assert "replicas differ" not in each.log, each.log
+                assert "record cannot be decrypted" not in each.log, each.log
+            return result.returncode == 0
+
+        self.wait(do_all_match, "all stores match")
+
     def voters(self) -> set[str]:
         return {name for name, server in self.servers().items() if server["voter"]}
 
