@@ -42,6 +42,7 @@ PROGRAMS = {
     "catch-up": "benchmarks.macro.catch_up",
     "takeover": "benchmarks.macro.takeover",
     "recover": "benchmarks.macro.recover",
+    "replica-check": "benchmarks.macro.replica_check",
     "templates": "benchmarks.micro.templates",
     "workers": "benchmarks.macro.workers",
     "verify": "benchmarks.macro.verify",

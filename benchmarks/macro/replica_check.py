@@ -1,4 +1,4 @@
-"""Measure one node's scan in a comparison of replicas: `python -m benchmarks.macro.replica_check`.
+"""Measure one node's scan in a comparison of replicas: `python -m benchmarks replica-check`.
 
 The targets for a million records are 10 s of CPU time, constant memory, and no stall of 100 ms.
 """
@@ -7,12 +7,13 @@ import argparse
 import asyncio
 import os
 import re
+import resource
 import time
 from contextlib import closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from strongroom_cluster.replicas.scan import ReplicaScan
+from strongroom_cluster.replicas.scan import ReplicaScan, prefetch_file
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 RECORD_BYTES = 600
@@ -29,7 +30,9 @@ async def measure_scan(backend: LMDBBackend) -> str:
     scan = ReplicaScan(backend.open_read_view())
     initial_heap = peak_heap = read_heap_kibibytes()
     longest_stall = 0.0
+    initial_faults = resource.getrusage(resource.RUSAGE_SELF).ru_majflt
     started_at = time.process_time()
+    await prefetch_file(backend.file, backend.size_bytes())
     task = asyncio.create_task(scan.compute_digest())
     while not task.done():
         slept_at = time.process_time()
@@ -38,22 +41,20 @@ async def measure_scan(backend: LMDBBackend) -> str:
         peak_heap = max(peak_heap, read_heap_kibibytes())
     return (
         f"{scan.record_count} records, digest {task.result().hex()[:8]}: {time.process_time() - started_at:.1f} s of"
-        f" CPU time, stalls below {longest_stall * 1000:.0f} ms, {peak_heap - initial_heap} KiB more heap"
+        f" CPU time, stalls below {longest_stall * 1000:.0f} ms, {peak_heap - initial_heap} KiB more heap,"
+        f" {resource.getrusage(resource.RUSAGE_SELF).ru_majflt - initial_faults} pages read from disk"
     )
 
 
-def main() -> None:
+def main(arguments: list[str]) -> int:
     """Fill a store, and print the cost of its scan."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--records", type=int, default=1_000_000)
-    count = parser.parse_args().records
+    count = parser.parse_args(arguments).records
     record = os.urandom(RECORD_BYTES)
     with TemporaryDirectory() as directory, closing(LMDBBackend(Path(directory), has_digest=True)) as backend:
         for start in range(0, count, BATCH_RECORDS):
             numbers = range(start, min(start + BATCH_RECORDS, count))
             backend.append([(b"logical/%052d" % number, record) for number in numbers])
         print(asyncio.run(measure_scan(backend)))
-
-
-if __name__ == "__main__":
-    main()
+    return 0

@@ -19,7 +19,7 @@ from strongroom_cluster.replicas.messages import (
 )
 from strongroom_cluster.replicas.repair import ChangeBuffer, ReplicaRepairer, load_from_peer
 from strongroom_cluster.replicas.replica import CopySource, Replica
-from strongroom_cluster.replicas.scan import ReplicaScan
+from strongroom_cluster.replicas.scan import ReplicaScan, prefetch_file
 from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import free_bytes
@@ -149,6 +149,7 @@ class ReplicaAgent:
         )
 
     async def _scan(self, pin: _PinnedState) -> None:
+        await prefetch_file(self._replica.backend.file, pin.store_bytes)
         with suppress(CheckFailed):
             pin.digest = await pin.scan.compute_digest()
 

@@ -8,6 +8,8 @@ import asyncio
 import hashlib
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from struct import Struct
 from typing import Final
 
@@ -21,7 +23,24 @@ from strongroom_storage.errors import StoreCorrupt
 SLICE_SECONDS: Final = 0.002
 """How long a scan works, and then how long it sleeps, so that it takes at most half of the loop's time."""
 
+_PREFETCH_STEP_BYTES: Final = 16 << 20
+_READ_BYTES: Final = 256 << 10
 _LENGTHS: Final = Struct(">II")
+
+
+async def prefetch_file(file: Path, size_bytes: int) -> None:
+    """Read a large store into the page cache on a thread, so that the scan does not wait for one page at a time."""
+    with suppress(OSError):  # free pages may be unreadable
+        for step in range(size_bytes // _PREFETCH_STEP_BYTES):
+            await asyncio.to_thread(_read_step, file, step * _PREFETCH_STEP_BYTES)
+
+
+def _read_step(file: Path, offset: int) -> None:
+    buffer = bytearray(_READ_BYTES)
+    with file.open("rb", buffering=0) as stream:
+        stream.seek(offset)
+        for _ in range(_PREFETCH_STEP_BYTES // _READ_BYTES):
+            stream.readinto(buffer)
 
 
 class ReplicaScan:

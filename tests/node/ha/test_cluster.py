@@ -612,6 +612,7 @@ def test_peers_file_reconnects_members_that_all_have_new_addresses(tmp_path) -> 
             cluster.root(node, "POST", "cubbyhole/after", {"value": "2"})
             assert cluster.root(node, "GET", "cubbyhole/before").data == {"value": "1"}
         assert {name: server["address"] for name, server in cluster.servers().items()} == addresses
+        cluster.verify_replicas()
 
 
 def test_member_addresses_have_no_scheme_regardless_of_cluster_addr(tmp_path, monkeypatch) -> None:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.write_tracker import CURRENT_WRITES, record_side_effect
 from strongroom_node.ha import forwarder as module
@@ -17,7 +17,7 @@ from strongroom_node.sdk.errors import BadRequest, PreconditionFailed, RedirectT
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
-from strongroom_storage.errors import CommitUnknown, LogBusy, LogFull, NotActive
+from strongroom_storage.errors import CommitUnknown, FrameInvalid, LogBusy, LogFull, NotActive
 from strongroom_storage.write_future import WriteFuture
 
 OK_RESPONSE = ForwardedResponse({"status": "200", "type": "application/json", "index": "7", "X-More": "1"}, b"{}")
@@ -598,3 +598,35 @@ async def test_forwarded_request_runs_in_the_term_that_its_sender_specified_and_
 async def test_required_index_also_applies_on_the_active_node() -> None:
     with pytest.raises(PreconditionFailed):
         await ForwarderHarness(is_active=True).request(**{INDEX_HEADER: format_index_header("c", 6)})
+
+
+# --- with a corrupt store
+
+
+async def test_quarantined_node_runs_no_request_and_forwards_all_but_its_own():
+    async def reject():
+        raise ProposalQuarantined
+
+    harness = ForwarderHarness()
+    harness.read_index = reject
+    await harness.request()
+    harness.where = Where.LOCAL
+    with pytest.raises(Unavailable, match="quarantined"):
+        await harness.request()
+    assert harness.events == ["forward"]
+
+
+async def test_read_that_fails_to_decrypt_on_a_standby_is_forwarded():
+    harness = ForwarderHarness()
+    harness.run = build_raising_handler(FrameInvalid())
+    await harness.request()
+    assert harness.events == ["read index", "run", "forward"]
+
+
+@pytest.mark.parametrize("is_active", [True, False])
+async def test_failed_decryption_is_not_retried_on_the_active_node_or_after_an_effect(is_active):
+    harness = ForwarderHarness(is_active=is_active)
+    error = FrameInvalid()
+    harness.run = build_raising_handler(error) if is_active else build_committing_handler(6, error=error)
+    with pytest.raises(FrameInvalid):
+        await harness.request()

@@ -88,6 +88,8 @@ def test_data_is_unchanged_by_migration_through_every_storage(tmp_path, postgres
                     ),
                     "the source's node is not listed",
                 )
+            for migrated in others:
+                migrated.verify_replicas()
         finally:
             for migrated in others:
                 migrated.close()
