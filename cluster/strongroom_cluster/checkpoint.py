@@ -2,8 +2,9 @@
 
 import asyncio
 import shutil
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +16,7 @@ from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
+from strongroom_storage.backends.lmdb_verify import is_mostly_free, verify_file, write_compact_copy
 from strongroom_storage.errors import StoreCorrupt
 from strongroom_storage.files import free_bytes, sync_directory
 
@@ -68,9 +70,37 @@ class Checkpointer:
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._copy_future: asyncio.Future[bool] | None = None
         self._is_stopping = False
+        self._is_paused = False
+        self._is_deferred = False
         self._retry_at = 0.0
         self.history = LogHistory(machine, JournalReader(journal, decode_entry))
         """The entries of the journal. Compaction does not delete the entries that the history retains."""
+
+    @property
+    def applied_index(self) -> int:
+        """Return the live store's index."""
+        return self._machine.applied_index
+
+    @asynccontextmanager
+    async def pause(self) -> AsyncIterator[None]:
+        """Wait for a checkpoint in progress, and defer the next one until the block exits."""
+        self._is_paused = True
+        try:
+            if self._copy_future is not None:
+                await asyncio.wait([self._copy_future])
+            yield
+        finally:
+            self._is_paused = False
+            if self._is_deferred:
+                self.start_checkpoint()
+
+    async def create_now(self) -> None:
+        """Create a checkpoint of the current state. Raises StorageError or OSError."""
+        if self._copy_future is not None:
+            await asyncio.wait([self._copy_future])
+        self.start_checkpoint()
+        if self._copy_future is None or not await asyncio.shield(self._copy_future):
+            raise InterruptedError
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
@@ -82,7 +112,8 @@ class Checkpointer:
 
     def start_checkpoint(self) -> None:
         """Start a checkpoint of the applied state, unless one is in progress."""
-        if self._copy_future is not None:
+        self._is_deferred = self._is_paused
+        if self._copy_future is not None or self._is_paused:
             return
         snapshot = self._backend.snapshot()
         index = self._machine.applied_index
@@ -108,6 +139,8 @@ class Checkpointer:
         if error is not None:
             _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_DELAY_SECONDS)
             self._retry_at = _get_loop_time() + RETRY_DELAY_SECONDS
+            if isinstance(error, StoreCorrupt):
+                self._backend.on_mismatch()
         elif outcome.result():
             _log.info("checkpoint created", index=index)
             self._next_checkpoint_at_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)
@@ -122,25 +155,30 @@ class Checkpointer:
         return min(self.history.keep_bytes, (free_bytes(self._directory) + self._journal.size_bytes) // 2)
 
 
-def create_checkpoint(directory: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool]) -> bool:
+def create_checkpoint(
+    directory: Path, snapshot: LMDBSnapshot, index: int, is_stopping: Callable[[], bool], *, replace: bool = False
+) -> bool:
     """Copy a snapshot, verify and rename the copy, then delete older checkpoints. Return False if stopped.
 
     Newer checkpoints are kept, because another node's snapshot may have been installed in the meantime. A failed copy
-    is deleted, because it would occupy the space that the next attempt needs.
+    is deleted, because it would occupy the space that the next attempt needs. With `replace`, the copy also
+    replaces a checkpoint of the same index. Raises StoreCorrupt if it does not match the store's digest.
     """
-    if index in list_checkpoints(directory):
+    if index in list_checkpoints(directory) and not replace:
         return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
     temporary_path = directory / _TEMPORARY_DIRECTORY
     shutil.rmtree(temporary_path, ignore_errors=True)
     try:
         temporary_path.mkdir(mode=0o700)
-        if not snapshot.copy_to(temporary_path / DATA_FILE, is_stopping):
+        if not _write_verified_copy(snapshot, temporary_path, index, is_stopping):
             return False
-        _verify_copy_index(temporary_path, index)
         sync_directory(temporary_path)
         target = directory / f"{CHECKPOINT_PREFIX}{index:020d}"
-        shutil.rmtree(target, ignore_errors=True)
-        temporary_path.rename(target)
+        if target.exists():
+            (temporary_path / DATA_FILE).replace(target / DATA_FILE)
+            sync_directory(target)
+        else:
+            temporary_path.rename(target)
     finally:
         shutil.rmtree(temporary_path, ignore_errors=True)
     sync_directory(directory)
@@ -154,16 +192,24 @@ def _get_loop_time() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _verify_copy_index(directory: Path, index: int) -> None:
-    """Raise StoreCorrupt unless the copy opens and has the expected applied index."""
-    copy = LMDBBackend(directory, read_only=True)
+def _write_verified_copy(snapshot: LMDBSnapshot, directory: Path, index: int, is_stopping: Callable[[], bool]) -> bool:
+    """Copy a snapshot, without its free pages if they are over half of it. Return False if stopped."""
     try:
-        applied_index = StateMachine(copy).applied_index
-    finally:
-        copy.close()
-    (directory / "lock.mdb").unlink(missing_ok=True)
+        pages = snapshot.open_pages()
+        if is_mostly_free(pages):
+            write_compact_copy(pages, directory, is_stopping)
+        elif not snapshot.copy_to(directory / DATA_FILE, is_stopping):
+            return False
+        applied_index = verify_file(directory / DATA_FILE, is_stopping=is_stopping).applied_index
+    except InterruptedError:
+        return False
+    except StoreCorrupt:
+        if snapshot.is_invalidated:
+            return False
+        raise
     if applied_index != index:
         raise StoreCorrupt(f"{directory} holds index {applied_index} instead of {index}")
+    return not snapshot.is_invalidated
 
 
 def _delete_files(paths: list[Path]) -> None:

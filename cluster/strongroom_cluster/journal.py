@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from itertools import zip_longest
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -107,9 +106,7 @@ class MemoryJournal:
 class FileJournal:
     """A journal in a directory. Opening it verifies every record.
 
-    An interrupted write at the very end is truncated; any other corruption raises JournalCorrupt. `trusted_index` is
-    the last index applied to a store that is known to be intact. Segments with no later entry are verified only when
-    they are replayed.
+    An interrupted write at the very end is truncated; any other corruption raises JournalCorrupt.
 
     `rewrite` writes the latest segment again, because after a failed or incomplete sync the kernel may consider pages
     clean that never reached the disk. If the journal is empty, `create` creates its first segment immediately, so that
@@ -120,7 +117,6 @@ class FileJournal:
         self,
         directory: Path,
         *,
-        trusted_index: int = 0,
         rewrite: bool = False,
         create: bool = False,
         segment_bytes: int = SEGMENT_BYTES,
@@ -136,7 +132,7 @@ class FileJournal:
         self.last_index = 0
         self._durable_index = 0
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._recover_segments(trusted_index)
+        self._recover_segments()
         if rewrite and self._segments:
             self._rewrite_segment(self._segments[-1])
         if create and not self._segments:
@@ -339,26 +335,15 @@ class FileJournal:
 
     # Recovery
 
-    def _recover_segments(self, trusted_index: int) -> None:
+    def _recover_segments(self) -> None:
         for temporary_path in self._directory.glob("*.new"):
             temporary_path.unlink()
-        paths = sorted(self._directory.glob("*.log"))
-        for path, next_path in zip_longest(paths, paths[1:]):
-            last = parse_file_name_index(next_path) - 1 if next_path else 0
-            if next_path is not None and last <= trusted_index:
-                self._register_segment_unverified(path, last)
-            else:
-                self._recover_segment(path, is_last=next_path is None)
+        paths = sorted(self._directory.glob("*.log"), key=parse_file_name_index)
+        for path in paths:
+            self._recover_segment(path, is_last=path == paths[-1])
         self._durable_index = self.last_index
         if self._segments:
             self._file = os.open(self._segments[-1].path, os.O_RDWR | os.O_CLOEXEC)
-
-    def _register_segment_unverified(self, path: Path, last: int) -> None:
-        with path.open("rb") as file:
-            first = self._verify_segment_header(path, file.read(HEADER_BYTES))
-        size = path.stat().st_size
-        self._segments.append(Segment(path, first, size, size))
-        self.last_index = last
 
     def _verify_segment_header(self, path: Path, header: bytes) -> int:
         first = read_first_index(path, header)

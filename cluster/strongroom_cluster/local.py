@@ -42,7 +42,7 @@ class LocalLog:
     `is_volatile` means that the journal is in memory.
     """
 
-    store_generation = 0  # this log never restores snapshots
+    store_generation = 0  # counts repairs; this log never restores snapshots
     in_flight_limit = ONE_IN_FLIGHT
 
     def __init__(
@@ -110,6 +110,10 @@ class LocalLog:
         """Call `listener` with the state now and whenever it changes."""
         self._listeners.append(listener)
         listener(self._state)
+
+    def on_repaired(self) -> None:
+        """Record that a repair has replaced the store with a copy at the same index."""
+        self.store_generation += 1
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
         """Call `listener` with the applied index after each batch, for housekeeping."""

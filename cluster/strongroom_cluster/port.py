@@ -163,6 +163,11 @@ class NodeStore(Protocol):
         ...
 
     @property
+    def local_repair_count(self) -> int:
+        """Return how many corrupt files this process has replaced without other nodes."""
+        ...
+
+    @property
     def shared_backend(self) -> LMDBBackend | None:
         """Return the live store that the node's other processes may map, or None if there is no file."""
         ...

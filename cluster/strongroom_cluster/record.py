@@ -121,6 +121,17 @@ def _is_body_torn(buffer: bytes, offset: int, header: RecordHeader) -> bool:
     )
 
 
+def find_header(buffer: bytes, index: int) -> tuple[int, RecordHeader] | None:
+    """Return the offset and header of the record with `index`, without relying on the records before it."""
+    encoded_index = index.to_bytes(8, "big")
+    position = buffer.find(encoded_index, 4)
+    while position >= 0:
+        if (header := decode_header(buffer, position - 4)) is not None:
+            return position - 4, header
+        position = buffer.find(encoded_index, position + 1)
+    return None
+
+
 def find_durability_proof(buffer: bytes, offset: int, index: int) -> tuple[int, RecordHeader] | None:
     """Return the offset and header of the first intact record after `offset` that shows `index` to be durable.
 

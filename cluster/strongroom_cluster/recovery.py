@@ -2,6 +2,7 @@
 
 The source of truth is the last checkpoint plus the journal after it. The live store is trusted only if it cannot have
 suffered a power failure: it was closed cleanly, or the machine has not rebooted since it was written.
+`integrity/startup.py` then verifies it.
 """
 
 import fcntl
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.checkpoint import list_checkpoints
-from strongroom_storage.backends.lmdb import DATA_FILE
+from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StoreCorrupt, StoreLocked
 from strongroom_storage.files import replace_file, sync_directory
@@ -40,6 +41,8 @@ class StateMarker:
     boot: str  # the machine's boot ID
     is_clean: bool
     format: int = FORMAT
+    has_digests: bool = False
+    """Whether the live store and the checkpoint must have digests. An earlier release drops this field when it runs."""
 
     def is_store_intact(self, boot_id: str) -> bool:
         """Return whether the live store is intact: it was closed cleanly, or the machine has not rebooted."""
@@ -99,6 +102,9 @@ class StoreDirectory:
         self.journal = path / "journal"
         self.format = FORMAT
         """The format that `write_state_marker` records. `read_marker` sets it."""
+        self.has_digests = False
+        self.repair_count = 0
+        """How many corrupt files this process has replaced without other nodes."""
         self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -134,7 +140,9 @@ class StoreDirectory:
         """Read the last process's marker, or return None if there is none. Raises StoreCorrupt for a newer format."""
         try:
             stored = json.loads((self.path / "state").read_bytes())
-            marker = StateMarker(str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]))
+            marker = StateMarker(
+                str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]), bool(stored.get("has_digests"))
+            )
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError):
@@ -144,12 +152,20 @@ class StoreDirectory:
                 f"{self.path} has format {marker.format}; this version supports {IMPORTED_FORMAT}: use a newer version"
             )
         self.format = marker.format
+        self.has_digests = marker.has_digests
         return marker
 
     def write_state_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
-        marker = StateMarker(read_boot_id(), is_clean, self.format)
+        marker = StateMarker(read_boot_id(), is_clean, self.format, self.has_digests)
         replace_file(self.path / "state", json.dumps(asdict(marker)).encode())
+
+    def replace_live_store(self, file: Path) -> None:
+        """Atomically replace the closed live store with a synced file."""
+        self.live.mkdir(mode=0o700, exist_ok=True)
+        (self.live / LOCK_FILE).unlink(missing_ok=True)
+        file.replace(self.live / DATA_FILE)
+        sync_directory(self.live)
 
     def unlock(self) -> None:
         """Let another process open the store."""

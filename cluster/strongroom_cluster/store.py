@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -14,10 +14,13 @@ from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory
-from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, MemoryJournal
+from strongroom_cluster.integrity.checker import StoreChecker
+from strongroom_cluster.integrity.rebuild import ApplyEntry
+from strongroom_cluster.integrity.startup import StorageRules, open_verified_files
+from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, JournalEntry, MemoryJournal
 from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
-from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.backends.inmem import InmemBackend
@@ -49,6 +52,21 @@ class StoreFiles:
         self.journal = journal
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
+
+    def create_checker(
+        self, apply_entry: ApplyEntry, group_commit: GroupCommit, on_repaired: Callable[[], None]
+    ) -> StoreChecker:
+        """Create the checker of a store that has a journal. Close it before the log."""
+        if self.checkpointer is None:
+            raise ValueError("the store has no checkpoints")
+        return StoreChecker(
+            self.store_directory,
+            self.backend,
+            self.checkpointer,
+            apply_entry=apply_entry,
+            drain_writes=group_commit.drain,
+            on_repaired=on_repaired,
+        )
 
     def start_trimming_memory_map(self) -> None:
         """Start limiting the resident size of the store's memory map."""
@@ -94,6 +112,19 @@ class LocalStore:
         self.barrier = Barrier(backend, self.group_commit, clock)
         self._files = files
         self._is_closed = False
+        self.on_replaced: list[Callable[[], None]] = []
+        self.checker = files.create_checker(_apply_entry, self.group_commit, self._on_repaired) if files else None
+
+    def _on_repaired(self) -> None:
+        self.log.on_repaired()
+        self.barrier.on_store_replaced()
+        for listener in self.on_replaced:
+            listener()
+
+    @property
+    def local_repair_count(self) -> int:
+        """Return how many corrupt files this process has replaced."""
+        return 0 if self._files is None else self._files.store_directory.repair_count
 
     @property
     def applied_index(self) -> int:
@@ -115,6 +146,8 @@ class LocalStore:
             await self.log.start()
             if self._files is not None:
                 self._files.start_trimming_memory_map()
+            if self.checker is not None:
+                self.checker.start()
         except JournalCorrupt as error:
             raise StoreCorrupt(str(error)) from error
 
@@ -123,6 +156,8 @@ class LocalStore:
         if self._is_closed:
             return
         self._is_closed = True
+        if self.checker is not None:
+            await self.checker.close()
         await self.group_commit.drain()
         self.barrier.seal()
         is_clean = self.log.is_active
@@ -168,25 +203,25 @@ def open_store(
 
 def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:
     """Open the live store and the journal, and check that they match. Raises StoreCorrupt or JournalCorrupt."""
-    source, was_clean = directory.prepare()
-    if source in {StoreSource.CHECKPOINT, StoreSource.JOURNAL}:
-        _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
-    if source is StoreSource.FRESH:
-        # Create the journal first, so that a store without a journal is known to be corrupt, not new.
-        FileJournal(directory.journal, create=True).close()
-    with ExitStack() as cleanup:
-        backend = LMDBBackend(directory.live, has_digest=True)
-        cleanup.callback(backend.close)
-        applied_index = StateMachine(backend).applied_index
-        trusted_index = applied_index if source is StoreSource.LIVE else 0
-        journal = FileJournal(directory.journal, trusted_index=trusted_index, rewrite=not was_clean)
-        cleanup.callback(journal.close)
-        if journal.last_index < applied_index:
-            raise StoreCorrupt(
-                f"{directory.journal} ends at {journal.last_index}, but {directory.live} has applied"
-                f" {applied_index}: files are"
-                " missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
-            )
-        directory.write_state_marker(is_clean=False)
-        cleanup.pop_all()
-    return backend, journal
+    rules = StorageRules(
+        open_journal=partial(_open_journal, directory),
+        apply_entry=_apply_entry,
+        # A write is acknowledged after it is applied, so the store has them all, unless it was still replaying.
+        may_drop_tail=lambda cursor: not cursor.has_later_entries(),
+    )
+    return open_verified_files(directory, rules)
+
+
+def _open_journal(directory: StoreDirectory, applied_index: int, rewrite: bool) -> FileJournal:
+    journal = FileJournal(directory.journal, rewrite=rewrite)
+    if journal.last_index < applied_index:
+        journal.close()
+        raise JournalCorrupt(
+            f"{directory.journal} ends at {journal.last_index}, but {directory.live} has applied {applied_index}: files"
+            " are missing; restore the storage directory from a backup, or restore a snapshot into an empty directory"
+        )
+    return journal
+
+
+def _apply_entry(machine: StateMachine, entry: JournalEntry) -> None:
+    machine.apply(entry.index, entry.term, entry.data)

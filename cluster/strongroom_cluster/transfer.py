@@ -76,6 +76,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
             directory.format = IMPORTED_FORMAT
+            directory.has_digests = True
             directory.write_state_marker(is_clean=True)
         except BaseException:
             (path / "state").unlink(missing_ok=True)

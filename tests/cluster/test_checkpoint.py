@@ -18,7 +18,7 @@ from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 @pytest.fixture
 def store(tmp_path: Path):
     (tmp_path / "store").mkdir()
-    backend = LMDBBackend(tmp_path / "store")
+    backend = LMDBBackend(tmp_path / "store", has_digest=True)
     machine = StateMachine(backend)
     for index in range(1, 21):
         machine.advance(index, 1, [(b"k%d" % index, b"v")])

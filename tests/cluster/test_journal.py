@@ -190,14 +190,14 @@ def test_corrupt_or_missing_middle_segment_is_detected(tmp_path: Path) -> None:
         FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
 
 
-def test_corruption_in_already_applied_entries_is_detected_when_they_are_replayed(tmp_path: Path) -> None:
+def test_corruption_after_opening_is_detected_when_the_entry_is_replayed(tmp_path: Path) -> None:
     data = [os.urandom(1500) for _ in range(6)]
     write(tmp_path, data).close()
     first = list_segments(tmp_path)[0]
     changed = bytearray(first.read_bytes())
     changed[HEADER_BYTES + 100] ^= 1
+    journal = FileJournal(tmp_path, segment_bytes=SEGMENT_BYTES)
     first.write_bytes(changed)
-    journal = FileJournal(tmp_path, trusted_index=4, segment_bytes=SEGMENT_BYTES)
     assert [entry.data for entry in journal.replay(4)] == data[4:]
     with pytest.raises(JournalCorrupt, match="index 1"):
         list(journal.replay(0))

@@ -208,6 +208,7 @@ async def test_journal_corruption_is_reported_with_file_offset_and_index(tmp_pat
     changed = bytearray(segment.read_bytes())
     changed[200] ^= 1
     segment.write_bytes(changed)
+    shutil.rmtree(tmp_path / "store")  # an intact store would replace the journal
     for _ in range(2):
         with pytest.raises(StoreCorrupt, match=rf"{segment.name}.*offset \d+, index \d+"):
             open_store(tmp_path)

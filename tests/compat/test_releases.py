@@ -57,6 +57,8 @@ async def open_data_directory(release, recording, directory):
     await node.core.start()
     try:
         await unseal(node, recording)
+        assert node.store.local_repair_count == 0
+        assert await node.store.checker.check() == ((), True)
         yield node
     finally:
         await node.core.stop()

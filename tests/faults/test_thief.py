@@ -140,7 +140,7 @@ def iterate_records(folder: Path, backend: LMDBBackend):
         yield record_key, backend.get(record_key)
         key = record_key + b"\0"
     opened = StoreDirectory(folder)
-    journal = RaftFileJournal(opened, trusted_index=0, rewrite=False)
+    journal = RaftFileJournal(opened, rewrite=False)
     for entry in journal.replay(0):
         if entry.data[0] == KIND_COMMAND:
             flat = decode_write(entry.data[1:])

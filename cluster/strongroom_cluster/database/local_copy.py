@@ -10,11 +10,15 @@ import structlog
 from strongroom_cluster.database.decision import LocalCopyPosition
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.compaction import compact_live_store
+from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_cluster.replicas.quarantine import Quarantine
-from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_verify import read_digest_index, verify_file
 from strongroom_storage.entry import RESERVED_PREFIX
+from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("strongroom.database")
 
@@ -27,15 +31,35 @@ COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 
 
 def open_backend(directory: StoreDirectory) -> LMDBBackend:
-    """Open the local copy, discarding it first if the machine has rebooted since an unclean shutdown."""
+    """Open the local copy, discarding it if it is corrupt or the machine has rebooted since an unclean shutdown."""
     marker = directory.read_marker()  # records the boot ID and whether the last shutdown was clean
     lmdb_path = directory.live
     if lmdb_path.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
         _log.warning("local copy discarded after an unclean reboot; reloading it from the database")
         shutil.rmtree(lmdb_path, ignore_errors=True)
+    # A copy of an earlier release gets its digest when it is opened, and must have one from the next start on.
+    directory.has_digests = not (lmdb_path / DATA_FILE).exists() or _verify_or_discard(directory)
     lmdb_path.mkdir(mode=0o700, exist_ok=True)
     directory.write_state_marker(is_clean=False)
-    return LMDBBackend(lmdb_path, has_digest=True)
+    backend = LMDBBackend(lmdb_path, has_digest=True)
+    if not directory.has_digests and read_digest_index(backend.file) == StateMachine(backend).applied_index != 0:
+        directory.has_digests = True
+        directory.write_state_marker(is_clean=False)
+    return backend
+
+
+def _verify_or_discard(directory: StoreDirectory) -> bool:
+    """Move a corrupt copy aside, or compact an intact one. Return False if a copy without a digest remains."""
+    try:
+        verified = verify_file(directory.live / DATA_FILE, needs_digest=directory.has_digests)
+    except StoreCorrupt as error:
+        kept = keep_corrupt(directory.path, directory.live, "store")
+        directory.repair_count += 1
+        _log.error("corrupt local copy discarded; reloading it from the database", problem=str(error), kept=str(kept))
+        return True
+    if verified.has_digest:
+        compact_live_store(directory)
+    return verified.has_digest
 
 
 class LocalCopy:

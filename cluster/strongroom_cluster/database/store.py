@@ -130,6 +130,11 @@ class DatabaseStore:
         return self.backend
 
     @property
+    def local_repair_count(self) -> int:
+        """Return how many corrupt files this process has replaced without other nodes."""
+        return self._files.store_directory.repair_count
+
+    @property
     def directory(self) -> Path:
         """Return the directory of the local copy."""
         return self._files.store_directory.path

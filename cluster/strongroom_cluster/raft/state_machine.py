@@ -65,17 +65,10 @@ class RaftStateMachine:
 
     def apply(self, index: int, term: int, kind: int, payload: bytes) -> None:
         """Apply an entry. Raises CommandInvalid without changing anything."""
-        if kind == KIND_COMMAND:
-            self.machine.apply(index, term, payload)
-        elif kind == KIND_MEMBERS:
-            decode_members(payload)
-            self.machine.advance(index, term, [(MEMBERS_KEY, payload)])
-        elif kind == KIND_NOOP:
-            self.machine.apply_noop(index, term)
-        elif kind == KIND_RESTORE:
+        if kind == KIND_RESTORE:
             self._restore(index, term, payload)
         else:
-            raise CommandInvalid(f"entry {index} has the unsupported type {kind}")
+            apply_in_place(self.machine, index, term, kind, payload)
 
     def open_snapshot(self) -> SnapshotReader:
         """Open a snapshot of the current state that can be read while the store changes."""
@@ -103,3 +96,16 @@ class RaftStateMachine:
         self.store_generation += 1
         for listener in self.on_replaced:
             listener()
+
+
+def apply_in_place(machine: StateMachine, index: int, term: int, kind: int, payload: bytes) -> None:
+    """Apply any entry but a restore, which replaces the store. Raises CommandInvalid without changing anything."""
+    if kind == KIND_COMMAND:
+        machine.apply(index, term, payload)
+    elif kind == KIND_MEMBERS:
+        decode_members(payload)
+        machine.advance(index, term, [(MEMBERS_KEY, payload)])
+    elif kind == KIND_NOOP:
+        machine.apply_noop(index, term)
+    else:
+        raise CommandInvalid(f"entry {index} has the unsupported type {kind}")

@@ -42,6 +42,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
+from strongroom_cluster.raft.disk.startup import apply_journal_entry, can_peers_repair, open_raft_files
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore, WatchedVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
@@ -54,7 +55,7 @@ from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
-from strongroom_cluster.recovery import StoreDirectory, StoreSource
+from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
@@ -138,6 +139,7 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._components = components
+        self.checker = files.create_checker(apply_journal_entry, self.group_commit, components.machine.on_repaired)
         self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
@@ -158,7 +160,12 @@ class RaftStore:
             quarantine=self.quarantine,
             on_replaced=self.on_replaced,
             on_repaired=components.machine.on_repaired,
+            check_alone=self._check_alone,
         )
+
+    async def _check_alone(self) -> str:
+        problems, is_intact = await self.checker.check()
+        return "" if is_intact else "; ".join(problems)
 
     def _on_quarantine_change(self) -> None:
         self.log.core.wake()
@@ -175,6 +182,11 @@ class RaftStore:
     def shared_backend(self) -> LMDBBackend:
         """Return the backend whose file other processes may map."""
         return self.backend
+
+    @property
+    def local_repair_count(self) -> int:
+        """Return how many corrupt files this process has replaced without other nodes."""
+        return self._files.store_directory.repair_count
 
     @property
     def directory(self) -> Path:
@@ -195,8 +207,9 @@ class RaftStore:
         self.log.core.configuration.fence.expect_cluster(members)
 
     async def start(self) -> None:
-        """Start limiting the resident memory of the store's mapping."""
+        """Start limiting the resident memory of the store's mapping, and checking it after a mismatch."""
         self._files.start_trimming_memory_map()
+        self.checker.start(lambda: can_peers_repair(self.log.members))
 
     async def start_raft(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
@@ -228,10 +241,13 @@ class RaftStore:
         if self._is_closed:
             return
         self._is_closed = True
+        await self.checker.close()
         await self.leave()
         await self.log.close()
         await self._state_thread.wait_until_idle()
         self._state_thread.close()
+        if self.log.state is not LeadershipState.FAILED:
+            self.log.core.journal.ack_watermark.sync()
         self.log.core.journal.ack_watermark.close()
         self.barrier.seal()
         self._components.snapshots.close()
@@ -281,6 +297,7 @@ class RaftStore:
     def _on_store_replaced(self) -> None:
         """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
         self.group_commit.reject_stale_writes()
+        self.checker.cancel_scheduled_check()
         for listener in self.on_replaced:
             listener()
 
@@ -338,7 +355,7 @@ def _open_store(
         cleanup.callback(directory.unlock)
         finish_installation(directory)
         finish_interrupted_restore(directory)
-        backend, journal = _open_files(directory)
+        backend, journal = open_raft_files(directory)
         cleanup.callback(backend.close)
         cleanup.callback(journal.close)
         machine = StateMachine(backend)
@@ -441,27 +458,6 @@ def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_rec
 def random_fraction() -> float:
     """Return a random number in [0, 1), for randomized timeouts."""
     return int.from_bytes(random_bytes(6), "big") / (1 << 48)
-
-
-def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJournal]:
-    """Open the live store and its journal. Raises StoreCorrupt or JournalCorrupt."""
-    source, was_clean = directory.prepare()
-    if source is StoreSource.FRESH:
-        # Create the journal first, so that a store without a journal is known to be corrupt rather than new.
-        RaftFileJournal(directory, trusted_index=0, rewrite=False).close()
-    elif source is not StoreSource.LIVE:
-        _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
-    with ExitStack() as cleanup:
-        backend = LMDBBackend(directory.live, has_digest=True)
-        cleanup.callback(backend.close)
-        applied_index = StateMachine(backend).applied_index
-        trusted_index = applied_index if source is StoreSource.LIVE else 0
-        # After a crash, the latest segment is rewritten, because some of its pages may never have reached the disk.
-        journal = RaftFileJournal(directory, trusted_index=trusted_index, rewrite=not was_clean)
-        cleanup.callback(journal.close)
-        directory.write_state_marker(is_clean=False)
-        cleanup.pop_all()
-    return backend, journal
 
 
 def _require_raft_store(path: Path, machine: StateMachine) -> None:

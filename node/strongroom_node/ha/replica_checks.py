@@ -10,7 +10,7 @@ from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.replicas.decision import ReplicaState
 from strongroom_cluster.replicas.messages import CheckFailed
 from strongroom_cluster.replicas.replica import Replica
-from strongroom_cluster.replicas.results import ReplicaResult, read_result
+from strongroom_cluster.replicas.results import ClusterCheckResult, ReplicaResult, read_result
 from strongroom_cluster.replicas.service import ReplicaChecks
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -74,14 +74,8 @@ class NodeReplicaChecks(ReplicaChecks):
 
     def describe(self) -> dict[str, Any]:
         """Return the last result and the progress of the running check. Call on the active node."""
-        result = read_result(self.replica.barrier)
-        nodes = {node_id: _format_node(node) for node_id, node in result.nodes.items()}
         check = self.running_check
-        return {
-            "index": result.index,
-            "time": _format_time(result.time),
-            "all_match": bool(nodes) and all(node["state"] == ReplicaState.MATCH for node in nodes.values()),
-            "nodes": nodes,
+        return format_check_result(read_result(self.replica.barrier)) | {
             "in_progress": self.is_busy,
             "repairing": check.repair_target if check else "",
             "progress": {
@@ -89,6 +83,17 @@ class NodeReplicaChecks(ReplicaChecks):
                 for node_id, report in (check.reports if check else {}).items()
             },
         }
+
+
+def format_check_result(result: ClusterCheckResult) -> dict[str, Any]:
+    """Return the API's fields for a completed check."""
+    nodes = {node_id: _format_node(node) for node_id, node in result.nodes.items()}
+    return {
+        "index": result.index,
+        "time": _format_time(result.time),
+        "all_match": bool(nodes) and all(node["state"] == ReplicaState.MATCH for node in nodes.values()),
+        "nodes": nodes,
+    }
 
 
 def _format_state(node: ReplicaResult) -> str:

@@ -16,6 +16,7 @@ import structlog
 from strongroom_node.core.mounts.connections import STATE_REJECTED, STATE_UNREACHABLE
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
 from strongroom_node.lease_index.index import POSTPONED_INDEX, build_external_system_key
+from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
@@ -199,7 +200,14 @@ class LeaseExpiryHistogram:
 
 def _collect_replica_readings(core: "Core") -> Iterator[MetricReading]:
     yield MetricReading("replica.unreadable_records", len(core.store.barrier.unreadable.list_keys()))
-    if (checks := core.cluster.replica_checks) is not None:
+    checks = core.cluster.replica_checks
+    if (backend := core.store.shared_backend) is not None:
+        yield MetricReading("store.used_bytes", backend.used_bytes())
+        yield MetricReading("store.allocated_bytes", backend.size_bytes())
+        peer_repair_count = checks.agent.repairer.repair_count if checks else 0
+        yield MetricReading("replica.repairs", core.store.local_repair_count + peer_repair_count)
+    if isinstance(core.cluster, FileBackend):
+        yield MetricReading("replica.mismatches", float(not core.cluster.checker.last_result.is_intact))
+    if checks is not None:
         yield MetricReading("replica.quarantined", float(checks.replica.quarantine.is_active))
-        yield MetricReading("replica.repairs", checks.agent.repairer.repair_count)
         yield MetricReading("replica.mismatches", checks.count_mismatches() if core.is_active else 0)

@@ -160,6 +160,8 @@ DECLARED: Final = (
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
+    MetricDeclaration("store.allocated_bytes", "gauge", "Size of the store's file, including its free pages"),
+    MetricDeclaration("store.used_bytes", "gauge", "Size of the store's pages that hold records"),
     MetricDeclaration("disk.hung", "gauge", "1 while the disk is not responding"),
     MetricDeclaration("disk.timeouts", "counter", "Times that the disk stopped responding"),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
@@ -257,7 +259,7 @@ DECLARED: Final = (
     MetricDeclaration("raft_storage.stats.fsm_pending", "gauge", "Entries committed but not yet applied"),
     MetricDeclaration("replica.mismatches", "gauge", "Nodes whose store differed in the last check (active node)"),
     MetricDeclaration("replica.quarantined", "gauge", "1 while this node's corrupt store waits for a repair"),
-    MetricDeclaration("replica.repairs", "counter", "Repairs of this node's store from another node or the database"),
+    MetricDeclaration("replica.repairs", "counter", "Repairs of this node's store, checkpoint or journal"),
     MetricDeclaration("replica.unreadable_records", "gauge", "Stored records that this node has failed to decrypt"),
     MetricDeclaration(
         "replication.fsm.last_remote_wal", "gauge", "Last index that this secondary has replicated from its primary"

@@ -93,7 +93,7 @@ class LMDBBackend:
         if info["last_txnid"]:
             require_all_pages(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
         self.on_mismatch: Callable[[], object] = bool
-        """Called on the reader's thread when a read view does not match the digest."""
+        """Called on the reader's thread when a page is unreadable, or a read view does not match the digest."""
         self.digest: int | None = None
         """The digest of the records that were written, or None if this store has none."""
         if has_digest:
@@ -125,6 +125,7 @@ class LMDBBackend:
             raise self._build_corruption_error(error) from error
 
     def _build_corruption_error(self, error: lmdb.Error) -> StoreCorrupt:
+        self.on_mismatch()
         return StoreCorrupt(
             f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
         )

@@ -115,7 +115,8 @@ class PageReader:
         previous, latest = sorted((first, second))
         # LMDB alternates between the two pages, and selects one by the parity of the latest transaction's ID.
         is_in_sequence = previous.transaction_id == max(0, latest.transaction_id - 1)
-        if not is_in_sequence or (first, second)[latest.transaction_id % 2] != latest:
+        is_same_size = first.free_tree.page_bytes == second.free_tree.page_bytes
+        if not (is_in_sequence and is_same_size) or (first, second)[latest.transaction_id % 2] != latest:
             raise self._build_error("its meta pages do not match")
         return latest
 
@@ -128,7 +129,7 @@ class PageReader:
         if (
             signature != _META_SIGNATURE
             or free_tree.page_bytes not in _PAGE_SIZES
-            or (free_tree.flags, main_tree.flags) != (_INTEGER_KEYS, 0)
+            or (free_tree.flags, main_tree.flags, main_tree.page_bytes) != (_INTEGER_KEYS, 0, 0)
             or last_page < META_PAGES - 1
         ):
             raise self._build_error("a meta page is invalid")

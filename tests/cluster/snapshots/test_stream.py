@@ -169,7 +169,7 @@ async def install(tmp_path: Path, steps: CrashInjector | None = None, crash_at: 
     directory.prepare()
     backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    journal = RaftFileJournal(directory, trusted_index=0, rewrite=False)
+    journal = RaftFileJournal(directory, rewrite=False)
     for index in range(1, 11):
         journal.append(index, 1, b"\x01old")
         machine.advance(index, 1, [(b"old%d" % index, b"x")])
@@ -210,7 +210,7 @@ async def reopen_store(tmp_path: Path) -> tuple[int, int]:
     directory.prepare()
     backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    journal = RaftFileJournal(directory, trusted_index=0, rewrite=True)
+    journal = RaftFileJournal(directory, rewrite=True)
     assert not (tmp_path / "installing").exists()
     assert not (tmp_path / "new-snapshot").exists()
     applied = machine.applied_index

@@ -124,6 +124,11 @@ class AckWatermark:
         """Record that the vote file holds `term`."""
         self._storage.save_term(term)
 
+    def sync(self) -> None:
+        """Make the watermark durable. The repair of a journal relies on it after a clean shutdown."""
+        if self.watermark > EMPTY_LOG_END:
+            self._storage.save_end(self.watermark, should_sync=True)
+
     def close(self) -> None:
         """Close the watermark's storage. Idempotent."""
         self._storage.close()

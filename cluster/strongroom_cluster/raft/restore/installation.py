@@ -48,10 +48,10 @@ _INTENT_FILE: Final = "installing"
 class RaftFileJournal(FileJournal):
     """The journal of a cluster node. Resetting it completes a snapshot installation."""
 
-    def __init__(self, directory: StoreDirectory, *, trusted_index: int, rewrite: bool) -> None:
+    def __init__(self, directory: StoreDirectory, *, rewrite: bool) -> None:
         self._intent = directory.path / _INTENT_FILE
         self._incoming_directory = directory.path / INCOMING_DIRECTORY
-        super().__init__(directory.journal, trusted_index=trusted_index, rewrite=rewrite, create=True)
+        super().__init__(directory.journal, rewrite=rewrite, create=True)
 
     def reset(self, index: int) -> None:
         """Swap in the empty journal, then delete the intent file.

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from strongroom_cluster.replicas.messages import FIRST_CHECK_FORMAT
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
+from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
@@ -15,10 +16,12 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def _require_checks(engine: "SystemEngine") -> NodeReplicaChecks:
+def _require_checks(engine: "SystemEngine") -> NodeReplicaChecks | FileBackend:
+    if isinstance(engine.core.cluster, FileBackend):
+        return engine.core.cluster
     checks = engine.core.cluster.replica_checks
     if checks is None:
-        raise BadRequest('a check requires "raft", "postgresql" or "mysql" storage; this server is not clustered')
+        raise BadRequest("this server stores its data in memory, and has no files to check")
     return checks
 
 
@@ -30,6 +33,8 @@ async def read_check(engine: "SystemEngine", _request: Request) -> Response:
 async def start_check(engine: "SystemEngine", _request: Request) -> Response:
     """Request a check. Its result will have an index above `after_index`."""
     checks = _require_checks(engine)
+    if isinstance(checks, FileBackend):
+        return Response(data={"after_index": checks.request_check()})
     if not checks.is_supported:
         raise BadRequest(checks.replica.barrier.explain_format_wait("comparing replicas", FIRST_CHECK_FORMAT))
     checks.request_check()

@@ -1,0 +1,220 @@
+"""Verify a running node's live store, checkpoint and journal on a thread, and repair any one from the other two."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+import structlog
+
+from strongroom_cluster.checkpoint import Checkpointer
+from strongroom_cluster.errors import ClusterError, JournalCorrupt
+from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
+from strongroom_cluster.integrity.journal_cursor import JournalCursor
+from strongroom_cluster.integrity.live_store import REMEDY
+from strongroom_cluster.integrity.rebuild import ApplyEntry, CheckpointStatus, RebuiltStore, verify_checkpoint
+from strongroom_cluster.recovery import StoreDirectory
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
+from strongroom_storage.backends.lmdb_verify import verify_pages
+from strongroom_storage.errors import StorageError, StoreCorrupt
+
+_log = structlog.get_logger("strongroom.store")
+
+# The entries of one wait are replayed on the event loop, so each wait is short. Together they last half a minute.
+_DRAIN_TIMEOUT_SECONDS: Final = 0.05
+_DRAIN_ATTEMPTS_MAX: Final = 600
+_FINAL_ENTRIES_MAX: Final = 64
+# A comparison of replicas goes first, because it also takes the node out of service.
+_PEER_REPAIR_SECONDS: Final = 10.0
+_RETRY_DELAY_SECONDS: Final = 60.0  # between automatic checks of a store that could not be repaired
+
+
+class CheckResult(NamedTuple):
+    """What a check has found, and whether the files are intact after its repairs."""
+
+    problems: tuple[str, ...] = ()
+    is_intact: bool = True
+
+
+class StoreChecker:
+    """Checks a store on request, and whenever a copy of it does not match its digest. Use it on the event loop.
+
+    `drain_writes` returns when no write is in flight. `on_repaired` announces that the store's file was replaced.
+    """
+
+    def __init__(
+        self,
+        directory: StoreDirectory,
+        backend: LMDBBackend,
+        checkpointer: Checkpointer,
+        *,
+        apply_entry: ApplyEntry,
+        drain_writes: Callable[[], Awaitable[None]],
+        on_repaired: Callable[[], None],
+    ) -> None:
+        self._directory = directory
+        self._backend = backend
+        self._checkpointer = checkpointer
+        self._apply_entry = apply_entry
+        self._drain_writes = drain_writes
+        self._on_repaired = on_repaired
+        self._task: asyncio.Task[CheckResult] | None = None
+        self._is_closed = False
+        self._retry_at = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self.last_result = CheckResult()
+
+    def start(self, can_peers_repair: Callable[[], bool] = bool) -> None:
+        """Start checking after each mismatch."""
+        loop = asyncio.get_running_loop()
+
+        def schedule_check() -> None:
+            if self._timer is None:
+                self._timer = loop.call_later(_PEER_REPAIR_SECONDS if can_peers_repair() else 0, self.request_check)
+
+        self._backend.on_mismatch = partial(loop.call_soon_threadsafe, schedule_check)
+
+    def cancel_scheduled_check(self) -> None:
+        """Cancel the check that a mismatch has scheduled. Call after the store was replaced."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def request_check(self) -> None:
+        """Start a check in the background, unless one is running or has just failed."""
+        self.cancel_scheduled_check()
+        if not self._is_closed and asyncio.get_running_loop().time() >= self._retry_at:
+            self._start_task()
+
+    async def check(self) -> CheckResult:
+        """Run a check, or join the one in progress."""
+        return await asyncio.shield(self._start_task())
+
+    async def close(self) -> None:
+        """Abort a check in progress and wait for its thread."""
+        self._is_closed = True
+        self.cancel_scheduled_check()
+        self._backend.on_mismatch = bool
+        if self._task is not None:
+            await asyncio.wait([self._task])
+
+    def _start_task(self) -> asyncio.Task[CheckResult]:
+        if self._task is None or self._task.done():
+            self._task = asyncio.create_task(self._run())
+        return self._task
+
+    async def _run(self) -> CheckResult:
+        while not self._is_closed:
+            problems: list[str] = []
+            try:
+                await self._check_and_repair(problems)
+            except InterruptedError:
+                continue  # the store was replaced or remapped
+            except (ClusterError, StorageError, OSError) as error:
+                is_lost = isinstance(error, ClusterError | StoreCorrupt)
+                problems.append(
+                    f"repair failed: {error}; {REMEDY if is_lost else 'check the disk and restart the node'}"
+                )
+                _log.error("corrupt storage cannot be repaired from this node's files", problems=problems)
+                self._retry_at = asyncio.get_running_loop().time() + _RETRY_DELAY_SECONDS
+                self.last_result = CheckResult(tuple(problems), is_intact=False)
+            else:
+                if problems:
+                    self._directory.repair_count += 1
+                    _log.error("corrupt storage repaired from this node's files", problems=problems)
+                self.last_result = CheckResult(tuple(problems))
+            return self.last_result
+        return CheckResult(("the node is stopping",), is_intact=False)
+
+    async def _check_and_repair(self, problems: list[str]) -> None:
+        async with self._checkpointer.pause():  # a new checkpoint would delete the files that are being read
+            snapshot = self._backend.snapshot()
+            try:
+                checkpoint = await self._check_snapshot(snapshot, problems)
+            except (ClusterError, StorageError, OSError):
+                self._require_current(snapshot)
+                raise
+            finally:
+                snapshot.release()
+        if checkpoint is not None:
+            if checkpoint.problem and checkpoint.file is not None:
+                await asyncio.to_thread(keep_corrupt, self._directory.path, checkpoint.file.parent, "checkpoint")
+            await self._checkpointer.create_now()
+
+    async def _check_snapshot(self, snapshot: LMDBSnapshot, problems: list[str]) -> CheckpointStatus | None:
+        """Verify all files and repair the live store. Return the checkpoint if a new one must replace it."""
+        index = self._checkpointer.applied_index
+        is_stopping = partial(self._is_stopping, snapshot)
+        checkpoint = await asyncio.to_thread(verify_checkpoint, self._directory, is_stopping)
+        problem = checkpoint.problem or await asyncio.to_thread(self._verify_journal, checkpoint.applied_index, index)
+        if problem:
+            problems.append(problem)
+        try:
+            await asyncio.to_thread(lambda: verify_pages(snapshot.open_pages(), is_stopping=is_stopping))
+        except StoreCorrupt as error:
+            problems.append(str(error))
+            await self._rebuild(snapshot, index, checkpoint, problems)
+        else:
+            self._require_current(snapshot)
+        return checkpoint if problem else None
+
+    def _verify_journal(self, after_index: int, last_index: int) -> str:
+        try:
+            for _ in JournalCursor(self._directory.journal, after_index).read_until(last_index):
+                if self._is_closed:
+                    break
+        except (JournalCorrupt, OSError) as error:
+            return str(error)
+        return ""
+
+    async def _rebuild(
+        self, snapshot: LMDBSnapshot, index: int, checkpoint: CheckpointStatus, problems: list[str]
+    ) -> None:
+        rebuilt = await asyncio.to_thread(RebuiltStore, self._directory, checkpoint, self._apply_entry)
+        try:
+            await asyncio.to_thread(self._replay_and_compare, rebuilt, snapshot, index, problems)
+            await self._catch_up(rebuilt, snapshot)
+            rebuilt.backend.close()
+            old_file = self._backend.replace_with(rebuilt.file)  # unsynced, like every live store
+            self._on_repaired()
+            with suppress(OSError):  # a file system without hard links has not kept it
+                await asyncio.to_thread(keep_corrupt, self._directory.path, old_file, "store")
+        finally:
+            await asyncio.to_thread(rebuilt.close)
+
+    def _replay_and_compare(
+        self, rebuilt: RebuiltStore, snapshot: LMDBSnapshot, index: int, problems: list[str]
+    ) -> None:
+        try:
+            rebuilt.replay_until(index, partial(self._is_stopping, snapshot))
+        finally:
+            reached_index = rebuilt.machine.applied_index
+            with suppress(StoreCorrupt):
+                records = takewhile(lambda _: not self._is_closed, snapshot.open_pages().read_records())
+                if names := name_differences(records, rebuilt.file, None if reached_index == index else reached_index):
+                    problems.append(names)
+
+    async def _catch_up(self, rebuilt: RebuiltStore, snapshot: LMDBSnapshot) -> None:
+        """Return at a moment when both stores have the same index, and no write depends on the corrupt one."""
+        checkpointer = self._checkpointer
+        for _ in range(_DRAIN_ATTEMPTS_MAX):
+            index = checkpointer.applied_index
+            await asyncio.to_thread(rebuilt.replay_until, index, partial(self._is_stopping, snapshot))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_DRAIN_TIMEOUT_SECONDS):
+                    await self._drain_writes()
+                self._require_current(snapshot)
+                if checkpointer.applied_index <= index + _FINAL_ENTRIES_MAX:
+                    rebuilt.replay_until(checkpointer.applied_index)
+                    return
+        raise StorageError("writes never paused for the rebuilt store to be installed")
+
+    def _is_stopping(self, snapshot: LMDBSnapshot) -> bool:
+        return self._is_closed or snapshot.is_invalidated
+
+    def _require_current(self, snapshot: LMDBSnapshot) -> None:
+        if self._is_stopping(snapshot):
+            raise InterruptedError

@@ -1,0 +1,67 @@
+"""Keep corrupt files for diagnosis, and name the records in which two stores differ."""
+
+import heapq
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from strongroom_storage.backends.lmdb_pages import format_key
+from strongroom_storage.backends.lmdb_verify import open_pages
+from strongroom_storage.digest import DIGEST_KEY
+from strongroom_storage.entry import FIRST_DATA_KEY, GENERATION_PREFIX, INDEX
+from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.files import sync_directory
+
+CORRUPT_DIRECTORY: Final = "corrupt"
+_NAMED_RECORDS_MAX: Final = 10
+
+
+def keep_corrupt(directory: Path, path: Path, kind: str) -> Path:
+    """Move a file or directory into `corrupt/`, and return its new path.
+
+    Only the first and the latest of each kind are kept, so that a failing disk does not fill up with them.
+    """
+    parent = directory / CORRUPT_DIRECTORY
+    parent.mkdir(mode=0o700, exist_ok=True)
+    for earlier in sorted(parent.glob(f"{kind}-*"))[1:]:
+        if earlier.is_dir():
+            shutil.rmtree(earlier)
+        else:
+            earlier.unlink()
+    target = path.rename(parent / f"{kind}-{time.time_ns()}")
+    sync_directory(parent)
+    sync_directory(path.parent)
+    return target
+
+
+def name_differences(records: Iterator[tuple[bytes, bytes]], reference: Path, until_index: int | None = None) -> str:
+    """Name the first records that differ from a reference store, as far as both are readable, or return "".
+
+    If the reference is older, `until_index` is its index, and only records that have not changed since are compared.
+    """
+    names: list[str] = []
+    with suppress(StoreCorrupt, FileNotFoundError), open_pages(reference) as pages:
+        merged = heapq.merge(
+            ((key, "actual", record) for key, record in records),
+            ((key, "expected", record) for key, record in pages.read_records()),
+        )
+        for key, group in groupby(merged, key=lambda item: item[0]):
+            sides = {side: record for _, side, record in group}
+            actual = sides.get("actual")
+            expected = sides.get("expected")
+            if actual != expected and _is_comparable(key, actual, until_index):
+                change = "missing" if actual is None else "unexpected" if expected is None else "different"
+                names.append(f"record {format_key(key)} is {change}")
+                if len(names) == _NAMED_RECORDS_MAX:
+                    break
+    return ", ".join(names)
+
+
+def _is_comparable(key: bytes, record: bytes | None, until_index: int | None) -> bool:
+    if until_index is None:
+        return key != DIGEST_KEY and not key.startswith(GENERATION_PREFIX)  # releases count different classes
+    return key >= FIRST_DATA_KEY and record is not None and int.from_bytes(record[: INDEX.size]) <= until_index

@@ -1,0 +1,158 @@
+"""Verify a directory's live store, checkpoint and journal at startup, and repair any one from the other two."""
+
+import shutil
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+import structlog
+
+from strongroom_cluster.checkpoint import create_checkpoint
+from strongroom_cluster.errors import JournalCorrupt
+from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.compaction import compact_live_store
+from strongroom_cluster.integrity.evidence import keep_corrupt
+from strongroom_cluster.integrity.journal_cursor import JournalCursor
+from strongroom_cluster.integrity.live_store import ACCEPT_FILE, LiveStoreCheck
+from strongroom_cluster.integrity.rebuild import ApplyEntry, CheckpointStatus, verify_checkpoint
+from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.recovery import StoreDirectory, StoreSource, has_unfinished_import, read_boot_id
+from strongroom_storage.backends.lmdb import LMDBBackend
+from strongroom_storage.errors import StorageError
+from strongroom_storage.files import sync_directory
+
+_log = structlog.get_logger("strongroom.store")
+
+_NEW_JOURNAL: Final = "new-journal"
+
+JournalT = TypeVar("JournalT", bound=FileJournal)
+
+
+@dataclass(frozen=True, kw_only=True)
+class StorageRules(Generic[JournalT]):
+    """What differs between the storage types that have a journal."""
+
+    open_journal: Callable[[int, bool], JournalT]
+    """Takes the applied index and whether to rewrite the last segment. Raises JournalCorrupt."""
+    apply_entry: ApplyEntry
+    may_drop_tail: Callable[[JournalCursor], bool]
+    """Returns whether the unreadable rest of the journal can be dropped without the silent loss of a write."""
+    request_repair: Callable[[str], bool] = lambda _reason: False
+    """Quarantines a readable store that cannot be rebuilt, if other nodes can repair it."""
+
+
+def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]) -> tuple[LMDBBackend, JournalT]:
+    """Open the live store and the journal. Raises StoreCorrupt or JournalCorrupt with the remedy, or StoreFull."""
+    _finish_journal_replacement(directory)
+    marker = directory.read_marker()
+    has_all_writes = marker is not None and marker.is_store_intact(read_boot_id())
+    checkpoint = verify_checkpoint(directory)
+    source = _prepare_live_store(directory, checkpoint)
+    live = LiveStoreCheck(directory, checkpoint, rules.apply_entry, rules.request_repair)
+    is_compacted = False
+    if source is StoreSource.LIVE:
+        live.run(needs_digest=directory.has_digests or not has_all_writes)
+        is_compacted = live.has_digest and not live.is_quarantined and compact_live_store(directory)
+    is_original = source is StoreSource.LIVE and not live.is_rebuilt
+    with ExitStack() as cleanup:
+        if not is_original and not checkpoint.problem:
+            # The next start must not mistake a store that is behind its journal for the original.
+            cleanup.callback(shutil.rmtree, directory.live, ignore_errors=True)
+        backend = cleanup.enter_context(closing(LMDBBackend(directory.live, has_digest=True)))
+        if not live.has_digest:
+            backend.sync()  # its new digest, while the marker may still say that it is clean
+        index = StateMachine(backend).applied_index
+        # After a crash, the latest segment is rewritten, because some of its pages may never have reached the disk.
+        should_rewrite = marker is None or not marker.is_clean
+        try:
+            journal = rules.open_journal(index, should_rewrite)
+        except JournalCorrupt as error:
+            may_drop_tail = rules.may_drop_tail if has_all_writes and is_original else lambda _cursor: False
+            if not _salvage_journal(directory, index, may_drop_tail):
+                raise
+            if not live.is_quarantined:
+                _replace_checkpoint(directory, backend, checkpoint)
+                checkpoint = CheckpointStatus(index, None)
+            _install_salvaged_journal(directory, error)
+            journal = rules.open_journal(index, should_rewrite)
+        cleanup.callback(journal.close)
+        if not live.is_quarantined:
+            _renew_checkpoint(directory, backend, checkpoint, is_outdated=is_compacted or not live.has_digest)
+        (directory.path / ACCEPT_FILE).unlink(missing_ok=True)
+        directory.write_state_marker(is_clean=False)
+        cleanup.pop_all()
+    return backend, journal
+
+
+def _prepare_live_store(directory: StoreDirectory, checkpoint: CheckpointStatus) -> StoreSource:
+    if checkpoint.problem and not has_unfinished_import(directory.path):
+        return StoreSource.LIVE  # even after a power failure: it may be the only copy, and its digest decides
+    source, _ = directory.prepare()
+    if source is StoreSource.FRESH:
+        # Create the journal first, so that a store without a journal is known to be corrupt, not new.
+        FileJournal(directory.journal, create=True).close()
+    elif source is not StoreSource.LIVE:
+        _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
+    return source
+
+
+def _renew_checkpoint(
+    directory: StoreDirectory, backend: LMDBBackend, checkpoint: CheckpointStatus, *, is_outdated: bool
+) -> None:
+    """Replace the checkpoint if necessary. A failure, such as a full disk, does not prevent the start."""
+    try:
+        if is_outdated or checkpoint.problem or not checkpoint.has_digest:
+            _replace_checkpoint(directory, backend, checkpoint)
+    except (StorageError, OSError) as error:
+        _log.error("checkpoint failed", error=str(error), problem=checkpoint.problem)
+    else:
+        directory.has_digests = True
+
+
+def _replace_checkpoint(directory: StoreDirectory, backend: LMDBBackend, checkpoint: CheckpointStatus) -> None:
+    if checkpoint.problem and checkpoint.file is not None:
+        keep_corrupt(directory.path, checkpoint.file.parent, "checkpoint")
+    snapshot = backend.snapshot()
+    try:
+        create_checkpoint(directory.path, snapshot, StateMachine(backend).applied_index, bool, replace=True)
+    finally:
+        snapshot.release()
+    if checkpoint.problem:
+        directory.repair_count += 1
+        _log.error("corrupt checkpoint replaced with a copy of the store", problem=checkpoint.problem)
+
+
+def _salvage_journal(directory: StoreDirectory, index: int, may_drop_tail: Callable[[JournalCursor], bool]) -> bool:
+    """Copy the readable entries after `index` to a new journal, and return whether it may replace the corrupt one."""
+    cursor = JournalCursor(directory.journal, index)
+    with closing(FileJournal(directory.path / _NEW_JOURNAL)) as journal:
+        journal.reset(index)
+        with suppress(JournalCorrupt):
+            for entry in cursor.read_until(sys.maxsize):
+                journal.append(entry.index, entry.term, entry.data)
+        journal.sync()
+    if cursor.is_at_end() or may_drop_tail(cursor):
+        return True
+    shutil.rmtree(directory.path / _NEW_JOURNAL)
+    return False
+
+
+def _install_salvaged_journal(directory: StoreDirectory, error: JournalCorrupt) -> None:
+    sync_directory(directory.path)
+    kept = keep_corrupt(directory.path, directory.journal, "journal")
+    _finish_journal_replacement(directory)
+    directory.repair_count += 1
+    problem = str(error).rpartition(": ")[0]  # without the remedy
+    _log.error("corrupt journal replaced; it now starts after the store", problem=problem, kept=str(kept))
+
+
+def _finish_journal_replacement(directory: StoreDirectory) -> None:
+    """Install a new journal if the old one was moved aside. Otherwise the new one may be incomplete."""
+    new_journal = directory.path / _NEW_JOURNAL
+    if directory.journal.exists():
+        shutil.rmtree(new_journal, ignore_errors=True)
+    elif new_journal.exists():
+        new_journal.rename(directory.journal)
+        sync_directory(directory.path)

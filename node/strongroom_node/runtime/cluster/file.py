@@ -1,0 +1,86 @@
+"""The backend of `storage "file"`: a standalone node that checks its own files."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from strongroom_cluster.integrity.checker import StoreChecker
+from strongroom_cluster.replicas.decision import ReplicaState
+from strongroom_cluster.replicas.results import ClusterCheckResult, ReplicaResult
+from strongroom_cluster.replicas.service import CHECK_INTERVAL_SECONDS
+from strongroom_cluster.store import LocalStore
+from strongroom_node.ha.forwarder import ForwarderHooks
+from strongroom_node.ha.replica_checks import format_check_result
+from strongroom_node.runtime.cluster_backend import Loop, StandaloneBackend
+
+if TYPE_CHECKING:
+    from strongroom_node.runtime.core import Core
+
+_NODE_NAME: Final = "local"  # a standalone node has no ID
+
+
+class FileBackend(StandaloneBackend):
+    """Runs a check daily, on request, and when a record fails to decrypt. The last result is held in memory."""
+
+    def __init__(
+        self, store: LocalStore, checker: StoreChecker, core: "Core", hooks: ForwarderHooks | None = None
+    ) -> None:
+        super().__init__(core, hooks)
+        self.checker = checker
+        self._store = store
+        self._core = core
+        self._requested = asyncio.Event()
+        self._is_checking = False
+        self._result = ClusterCheckResult()
+        self._node_result = ReplicaResult()
+        store.on_replaced.append(core.on_state_replaced)
+        store.barrier.unreadable.on_found.append(lambda _key: checker.request_check())
+
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
+        """Return the loop of the checks."""
+        return {"store checks": self._run_checks}
+
+    def add_change_listener(self, listener: Callable[[], None]) -> None:
+        """Call `listener` after a repair has replaced the store."""
+        self._store.on_replaced.append(listener)
+
+    def request_check(self) -> int:
+        """Start a check, and return an index that only its result will exceed."""
+        self._result = ClusterCheckResult()  # a check writes nothing, so the last one may have the same index
+        self._requested.set()
+        return self._store.applied_index - 1
+
+    def describe(self) -> dict[str, Any]:
+        """Return the last result, in the format of a cluster's."""
+        is_busy = self._is_checking or self._requested.is_set()
+        return format_check_result(self._result) | {"in_progress": is_busy, "repairing": "", "progress": {}}
+
+    async def _run_checks(self) -> None:
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CHECK_INTERVAL_SECONDS):
+                    await self._requested.wait()
+            self._requested.clear()
+            self._is_checking = True
+            try:
+                await self._check()
+            finally:
+                self._is_checking = False
+
+    async def _check(self) -> None:
+        problems, is_intact = await self.checker.check()
+        now = self._core.now()
+        backend = self._store.shared_backend
+        self._node_result = ReplicaResult(
+            state=ReplicaState.MATCH if is_intact else ReplicaState.CORRUPT,
+            record_count=backend.count_records() if backend else 0,
+            unreadable_count=len(self._store.barrier.unreadable.list_keys()),
+            verified_at=now if is_intact else self._node_result.verified_at,
+            repaired_at=now if is_intact and problems else self._node_result.repaired_at,
+            error="" if is_intact else "; ".join(problems),
+        )
+        if not self._requested.is_set():
+            self._result = ClusterCheckResult(
+                index=self._store.applied_index, time=now, nodes={_NODE_NAME: self._node_result}
+            )

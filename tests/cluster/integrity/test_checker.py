@@ -1,0 +1,85 @@
+"""A running node checks its own files, repairs them while it serves, and copies no corrupt store."""
+
+import asyncio
+
+import pytest
+from support.harness.faults.corruption import find_file, flip_after
+from support.harness.polling import wait_until
+
+from strongroom_cluster.snapshots.stream import SnapshotParser, SnapshotStreamReader, stream_snapshot
+from strongroom_storage.digest import DIGEST_KEY
+from strongroom_storage.errors import StoreCorrupt
+
+
+@pytest.mark.parametrize(
+    ("part", "key", "problem"),
+    [
+        ("store", b"k/before", "record 'k/before' is different"),
+        ("checkpoint", b"k/before", "checkpoint-"),
+        ("journal", b"k/since", "journal is corrupt"),
+    ],
+)
+async def test_check_repairs_one_file_during_writes(node, part: str, key: bytes, problem: str) -> None:
+    flip_after(find_file(node.directory, part), key)
+    check = asyncio.create_task(node.store.checker.check())
+
+    async def write_until_done(name: str) -> None:
+        count = 0
+        while not check.done():
+            count += 1
+            await node.put(name, b"%d" % count)
+
+    await asyncio.gather(*map(write_until_done, "abc"))
+    assert check.result().is_intact
+    assert problem in check.result().problems[-1]
+    assert node.store.log.store_generation == (part == "store")
+    await node.assert_intact()
+    await node.stop(is_killed=True)
+    await node.start()
+    await node.assert_intact()
+    assert part == "journal" or node.list_kept() == [part]
+
+
+async def test_check_that_cannot_repair_names_the_record_and_keeps_serving(node) -> None:
+    flip_after(find_file(node.directory, "store"), b"k/before")
+    flip_after(find_file(node.directory, "journal"), b"k/since")
+    result = await node.store.checker.check()
+    assert not result.is_intact
+    assert "record 'k/before' is different" in result.problems
+    assert "restore a snapshot" in result.problems[-1]
+    await node.put("later")
+
+
+async def test_copy_of_a_corrupt_store_replaces_no_checkpoint_and_starts_a_repair(node) -> None:
+    checkpoint = find_file(node.directory, "checkpoint")
+    flip_after(find_file(node.directory, "store"), b"k/before", 0)
+    with pytest.raises(StoreCorrupt):
+        await node.checkpoint()
+    assert find_file(node.directory, "checkpoint") == checkpoint
+    await wait_until(lambda: node.store.local_repair_count)
+    await node.assert_intact()
+
+
+async def test_snapshot_of_a_corrupt_store_never_completes_and_starts_a_repair(node) -> None:
+    flip_after(find_file(node.directory, "store"), b"k/before")
+    data, is_last = SnapshotStreamReader(*node.store.open_read_view(), 1 << 20).read(0, 1 << 20)
+    parser = SnapshotParser()
+    parser.feed(data)
+    assert is_last
+    assert not parser.is_complete
+    await wait_until(lambda: node.store.local_repair_count)
+    await node.assert_intact()
+
+
+async def test_close_aborts_a_check(node) -> None:
+    flip_after(find_file(node.directory, "store"), b"k/before")
+    node.store.checker.request_check()
+    await asyncio.sleep(0)
+    await node.stop()
+    await node.start()
+    await node.assert_intact()
+
+
+def test_stale_digest_in_a_snapshot_of_an_earlier_release_is_dropped() -> None:
+    stream = b"".join(stream_snapshot(iter([(DIGEST_KEY, b"stale"), (b"a", b"1")]), 1, 1))
+    assert SnapshotParser().feed(stream) == [(b"a", b"1")]
