@@ -45,6 +45,7 @@ PROGRAMS = {
     "replica-check": "benchmarks.macro.replica_check",
     "templates": "benchmarks.micro.templates",
     "workers": "benchmarks.macro.workers",
+    "startup-check": "benchmarks.macro.startup_check",
     "verify": "benchmarks.macro.verify",
     "ui": "benchmarks.macro.ui",
 }

@@ -1,4 +1,4 @@
-"""A guided demo: three nodes form a cluster, lose their leader under load, and serve an agent.
+"""A guided demo: three nodes form a cluster, lose their leader under load, repair a store, and serve an agent.
 
 `make demo` runs it on Raft storage, and `make demo ARGS=--postgresql` on PostgreSQL. Both leave the servers running,
 and `make stop-demo` stops them. Their files are in run/demo/.
@@ -9,6 +9,7 @@ import asyncio
 import json
 import os
 import subprocess
+import textwrap
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -214,6 +215,29 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
     )
 
 
+def corrupt_a_store(nodes: Nodes, shares: list[str], token: str) -> None:
+    active = nodes.active()
+    node = next(node for node in nodes.nodes if node is not active)
+    nodes.kill(node)
+    (file,) = (node.folder / "data").rglob("store/data.mdb")
+    file.write_bytes(file.read_bytes().replace(b"sys/policy/acl/team", b"sys/policy/acl/teal"))
+    print_detail(f"{node.name} is killed, and a bit flips in its store: the policy `team` is now called `teal`")
+    nodes.start(node)
+    log_lines = (nodes.run / f"{node.name}.log").read_text().splitlines()
+    repair_lines = [line for line in log_lines if "is corrupt" in line]
+    if not repair_lines:
+        raise DemoFailed(f"{node.name} did not notice the corruption")
+    print_detail("It is restarted, and logs this before it accepts a connection:")
+    print_detail(textwrap.indent(textwrap.fill(repair_lines[-1].replace(f"{node.folder}/", ""), 110), "  "))
+    unseal(node, shares)
+    nodes.wait(lambda: node.health() in SERVES, f"{node.name} serves again")
+    policies = run_cli(node.address, token, "policy", "list").split()
+    if "team" not in policies or "teal" in policies:
+        raise DemoFailed(f"{node.name} serves from its corrupt store")
+    print_detail(f"  {', '.join(policies)}")
+    print_detail(run_cli(node.address, token, "operator", "raft", "verify"))
+
+
 def generate_database_credentials(address: str, token: str) -> None:
     folder = find_programs()
     if folder is None:
@@ -323,13 +347,16 @@ def run(folder: Path | None = None) -> None:
     print_step(8, "Kill the leader while clients write through all nodes")
     kill_the_leader(nodes, shares, token)
 
-    print_step(9, "Generate dynamic database credentials, and revoke their lease")
+    print_step(9, "Corrupt a node's store, and watch it being repaired")
+    corrupt_a_store(nodes, shares, token)
+
+    print_step(10, "Generate dynamic database credentials, and revoke their lease")
     generate_database_credentials(nodes.balancer_address, token)
 
-    print_step(10, "Check that the storage has no plaintext")
+    print_step(11, "Check that the storage has no plaintext")
     check_storage(nodes, password, token, database)
 
-    print_step(11, "Render the secret to a file with the agent, and update the secret")
+    print_step(12, "Render the secret to a file with the agent, and update the secret")
     render_with_the_agent(nodes, token, password)
     print_next_steps(nodes)
 

@@ -10,6 +10,11 @@ full-approvals: $(READY) ## Unwrap approved requests concurrently on three nodes
 full-offboarding: $(READY) ## Offboard people on three nodes with TLS and workers, and kill the active node during a revocation
 	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_offboarding.py
 
+.PHONY: full-corruption
+full-corruption: $(READY) ## Corrupt a stopped node's files 200 times, flip bits in LMDB's pages, and roll back a release
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/cluster/integrity tests/faults/test_corruption.py \
+	  tests/storage/backends/test_lmdb_verify.py
+
 .PHONY: full-acme
 full-acme: $(READY) ## Build certbot, lego, acme-client and instant-acme, and try them (needs Go, Node.js and Rust)
 	@mkdir -p $(ACME)/node
