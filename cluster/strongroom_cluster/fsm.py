@@ -5,6 +5,8 @@ from struct import Struct
 from typing import Final
 
 from strongroom_cluster.command import decode_write
+from strongroom_cluster.membership import MEMBERS_KEY
+from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX, RequestTraces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
@@ -31,12 +33,20 @@ GENERATION_CLASSES: Final = {
 CHECK_KEY: Final = b"core/raft/verify/check"
 """The check record. Each node hashes the state that it has after applying a write of this key (`replicas/`)."""
 
+# The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
+# its certificate. A primary must also know its secondaries, which it queries before it serves. The commit index is
+# saved whenever one of these records changes, so that a restart replays the change. Otherwise, a node could restart
+# with a CA that its peers no longer trust, and could never connect to them to learn the new CA. It
+# could also forget that a quorum recovery is committed, and admit the lost nodes.
+STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY, MEMBERS_KEY)
+
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 # Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
 _SHORT_PREFIX_BYTES: Final = min(map(len, _CLASS_PREFIXES))
 _SHORT_PREFIXES: Final = frozenset(
-    prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX, CHECK_KEY)
+    prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX, CHECK_KEY, *STARTUP_KEYS)
 )
+_INITIALS: Final = frozenset(prefix[0] for prefix in _SHORT_PREFIXES)
 
 _APPLIED_POSITION: Final = Struct(">QQ")
 
@@ -62,6 +72,8 @@ class StateMachine:
         """Reread the applied position from the backend. Call this after the entire store was replaced."""
         record = self.backend.get(APPLIED_KEY)
         self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED_POSITION.unpack(record)
+        self.may_have_new_startup_records = True
+        """Set by every change that may affect `STARTUP_KEYS`. The reader of those records clears it."""
         self.traces.discard_all()
         if self.on_entry is not None:
             self.on_entry(self.applied_index, self.applied_term, None)
@@ -76,18 +88,20 @@ class StateMachine:
         keys_and_payloads = decode_write(command)
         encoded_index = INDEX.pack(index)
         keys = keys_and_payloads[::2]
-        changes: list[Change] = [
-            (key, None if payload is None else encoded_index + payload)
-            for key, payload in zip(keys, keys_and_payloads[1::2], strict=True)
-            if key is not None
-        ]
-        candidate_keys = [key for key in keys if key is not None and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES]
-        changed_classes = {_find_generation_class(key) for key in candidate_keys if key.startswith(_CLASS_PREFIXES)}
-        for name in sorted(changed_classes):
-            counter = GENERATION_PREFIX + name
-            record = self.backend.get(counter)
-            count = 0 if record is None else INDEX.unpack(record)[0]
-            changes.append((counter, INDEX.pack(count + 1)))
+        changes: list[Change] = []
+        candidate_keys: list[bytes] = []
+        for key, payload in zip(keys, keys_and_payloads[1::2], strict=True):
+            if key is not None:
+                changes.append((key, None if payload is None else encoded_index + payload))
+                if key[0] in _INITIALS and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES:
+                    candidate_keys.append(key)
+        if candidate_keys:
+            self.may_have_new_startup_records = True
+            for name in sorted(list_generation_classes(candidate_keys)):
+                counter = GENERATION_PREFIX + name
+                record = self.backend.get(counter)
+                count = 0 if record is None else INDEX.unpack(record)[0]
+                changes.append((counter, INDEX.pack(count + 1)))
         self.advance(index, term, changes, command)
         if candidate_keys:
             self.traces.record_applied(index, keys)
@@ -105,6 +119,8 @@ class StateMachine:
             raise ValueError(f"entry {index} does not follow the applied index {self.applied_index}")
         all_changes = [*changes, (APPLIED_KEY, _APPLIED_POSITION.pack(index, term))]
         self.backend.apply(all_changes)
+        if not command:
+            self.may_have_new_startup_records = True
         if self.on_changes is not None:
             self.on_changes(all_changes)
         self.applied_index, self.applied_term = index, term

@@ -37,6 +37,8 @@ KEYRING_KEY: Final = b"core/keyring"
 # Keys that must be readable before unsealing. Only these may hold plain or root-key-encrypted records, and the barrier
 # rejects them for ordinary values. The key, not the flags, determines how a record must be encrypted.
 BOOTSTRAP_PREFIXES: Final = (KEYRING_KEY, b"core/seal", b"core/recovery", b"core/hsm/")
+# Every write tests its keys, and a test of the first byte is several times cheaper than `startswith`.
+_BOOTSTRAP_INITIALS: Final = frozenset(prefix[0] for prefix in BOOTSTRAP_PREFIXES)
 
 
 def encode_key(path: str) -> bytes:
@@ -65,7 +67,7 @@ def is_bootstrap_key(key: bytes) -> bool:
 def encode_value_key(path: str) -> bytes:
     """Return the storage key for an encrypted value. Raises KeyInvalid or KeyTooLong."""
     key = encode_key(path)
-    if is_bootstrap_key(key):
+    if key[0] in _BOOTSTRAP_INITIALS and is_bootstrap_key(key):
         raise KeyInvalid("this key is reserved for records that are readable while sealed")
     return key
 

@@ -1,6 +1,6 @@
 """An overlay of unapplied writes on the store, so that transactions can read them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from sortedcontainers import SortedList
 
@@ -17,12 +17,19 @@ class Overlay:
         self._writers: dict[bytes, int] = {}
         self._sorted_keys: SortedList[bytes] | None = None
 
-    def set(self, key: bytes, value: bytes | None, writer: int = 0) -> None:
-        """Set a key's value, or None for a deletion. `writer` identifies the transaction."""
+    def set(self, key: bytes, value: bytes | None) -> None:
+        """Set a key's value, or None for a deletion."""
         if self._sorted_keys is not None and key not in self.values:
             self._sorted_keys.add(key)
         self.values[key] = value
-        self._writers[key] = writer
+
+    def add_transaction_writes(self, writes: Mapping[bytes, bytes | None], writer: int) -> None:
+        """Set all keys that transaction `writer` has written."""
+        for key, value in writes.items():
+            if self._sorted_keys is not None and key not in self.values:
+                self._sorted_keys.add(key)
+            self.values[key] = value
+            self._writers[key] = writer
 
     def remove_transaction_writes(self, keys: Iterable[bytes], writer: int) -> None:
         """Remove the entries that transaction `writer` set, except those that a later transaction has overwritten."""

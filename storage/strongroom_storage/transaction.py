@@ -206,14 +206,15 @@ class Transaction:
         return await state.write_future
 
     def _write(self, path: str, value: bytes | None) -> None:
-        self._require_open()
-        key = encode_value_key(self._prefix + path)
         state = self._state
+        if not state.is_open:
+            self._require_open()
+        key = encode_value_key(self._prefix + path)
         state.size_bytes += len(key) + (0 if value is None else len(value))
         if state.size_bytes > TRANSACTION_BYTES_MAX:
             raise ValueTooLarge(f"the transaction is larger than {TRANSACTION_BYTES_MAX} bytes")
         state.writes.set(key, value)
-        if key.startswith(_NAMESPACE_KEY_PREFIX):
+        if key[0] == _NAMESPACE_KEY_PREFIX[0] and key.startswith(_NAMESPACE_KEY_PREFIX):  # the first test is cheaper
             state.has_tenant_keys = True
 
     def _create_seeker(self, prefix: bytes) -> Seek:

@@ -93,7 +93,7 @@ def test_overlay_removes_only_the_writes_of_the_given_transaction(steps: list[tu
     overlay, model = Overlay(), {}
     for number, (key, is_deletion, action) in enumerate(steps):
         value = None if is_deletion else bytes([number])
-        overlay.set(key, value, number)
+        overlay.add_transaction_writes({key: value}, number)
         model[key] = (number, value)
         if action == 2:
             overlay.seek(b"")  # builds the sorted index

@@ -326,14 +326,15 @@ def _apply_changes(changes: Sequence[Change], writer: Any) -> int:
     replace, pop = cursor.replace, cursor.pop
     change = 0
     for key, record in changes:
+        key_checksum = crc32(key)
         if record is None:
             old_record = pop(key)
         else:
             old_record = replace(key, record)
-            checksum = crc32(record, crc32(key))
+            checksum = crc32(record, key_checksum)
             change += checksum * checksum
         if old_record is not None:
-            checksum = crc32(old_record, crc32(key))
+            checksum = crc32(old_record, key_checksum)
             change -= checksum * checksum
     return change
 

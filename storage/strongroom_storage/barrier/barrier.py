@@ -252,15 +252,14 @@ class Barrier:
             raise BarrierSealed("the barrier is sealed")
         if self.fence.prefixes is not None:
             self.fence.check_keys(writes)
-        operations: list[Operation] = [
-            (key, None if value is None else encrypt_record(key, value)) for key, value in writes.items()
-        ]
+        operations: list[Operation] = []
+        for key, value in writes.items():
+            operations.append((key, None if value is None else encrypt_record(key, value)))
         write_future = self._log.submit([*replicated, *operations] if replicated else operations)
         self.transaction_count += 1
         self._writes_in_flight += 1
         transaction_number = self.transaction_count
-        for key, value in writes.items():
-            self.in_flight.set(key, value, transaction_number)
+        self.in_flight.add_transaction_writes(writes, transaction_number)
         write_future.add_done_callback(
             partial(self._complete_write, write_future, list(writes), transaction_number, decoded)
         )

@@ -183,6 +183,9 @@ def resolve_max_versions(config: Config, secret: SecretMetadata) -> int:
     return max(config.max_versions, secret.max_versions) or VERSIONS_DEFAULT
 
 
+_NO_VERSIONS: Final = range(0)
+
+
 def add_version(
     config: Config, secret: SecretMetadata, now: int, author: Author, origin: tuple[int, int] | None = None
 ) -> tuple[SecretMetadata, range]:
@@ -194,10 +197,10 @@ def add_version(
     oldest = secret.oldest_version
     max_versions = resolve_max_versions(config, secret)
     first = current - len(versions) + 1
-    trimmed_versions = range(first, first)
+    trimmed_versions = _NO_VERSIONS
     if current - oldest >= max_versions:
         oldest = current - max_versions + 1
-        trimmed_versions = range(first, max(first, oldest))
+        trimmed_versions = range(first, oldest)
         versions = versions[len(trimmed_versions) :]
     changed = msgspec.structs.replace(
         secret,
