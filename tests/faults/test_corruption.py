@@ -61,8 +61,11 @@ def test_verify_rebuilds_a_single_node_or_names_the_record(tmp_path, storage, ha
         result = run_verify(cluster, node)
         assert result.returncode == 0, result.stderr
         assert {node.request("GET", "kv/payroll", token=token).status for _ in range(4)} == {403}
-        gauges = {gauge["Name"]: gauge["Value"] for gauge in cluster.root(node, "GET", "sys/metrics").body["Gauges"]}
-        assert 0 < gauges["vault.store.used_bytes"] < gauges["vault.store.allocated_bytes"]
+        gauges = {
+            gauge["Name"].rpartition(".store.")[2]: gauge["Value"]
+            for gauge in cluster.root(node, "GET", "sys/metrics").body["Gauges"]
+        }
+        assert 0 < gauges["used_bytes"] < gauges["allocated_bytes"]
 
         cluster.root(node, "PUT", "kv/later", {"value": "1"})
         flip_after(find_file(node.data, "store"), DENY_KEY)

@@ -94,7 +94,10 @@ class LiveStoreCheck:
             raise StoreFull(f"{problem}; there is no space to rebuild it: free disk space and restart") from error
         if failure:
             self.is_quarantined = is_readable and not self._is_accepted and self._request_repair(failure)
-            if not self.is_quarantined:
+            if self.is_quarantined:
+                remedy = "if the node cannot unseal or is not repaired, let it rejoin with an empty directory"
+                _log.error("corrupt store needs a repair from other nodes", problem=failure, remedy=remedy)
+            else:
                 self._fail_unless_accepted(failure, is_readable=is_readable)
 
     def _rebuild(self, problem: str) -> str:

@@ -7,8 +7,10 @@ import asyncio
 import os
 import random
 import shutil
+import time
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from cluster.integrity.conftest import ROOT_KEY
@@ -17,7 +19,15 @@ from support.harness.faults.corruption import PARTS, corrupt_randomly, edit_mark
 from support.harness.polling import wait_until
 
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
-from strongroom_storage.errors import CommitUnknown, NotActive, StoreCorrupt
+from strongroom_cluster.replicas.service import ReplicaChecks
+from strongroom_storage.errors import (
+    BarrierUninitialized,
+    CommitUnknown,
+    FrameInvalid,
+    NotActive,
+    RootKeyInvalid,
+    StoreCorrupt,
+)
 
 pytestmark = pytest.mark.integration
 
@@ -89,6 +99,24 @@ class Trial:
         assert await cluster.stores[victim].checker.check() == ((), True)
         return outcome
 
+    async def repair_from_peers(self, store) -> None:
+        """Run the comparison of replicas, as unsealed nodes do, until it releases the quarantine."""
+        stores = self.cluster.stores
+
+        async def forward(sender: str, receiver: str, payload: bytes) -> bytes:
+            return await checks[receiver].handle_message(sender, payload)
+
+        checks = {
+            name: ReplicaChecks(stores[name].replica, partial(forward, name), stores.keys, time.time) for name in stores
+        }
+        async with asyncio.TaskGroup() as group:
+            tasks = [
+                group.create_task(run()) for each in checks.values() for run in (each.run_member, each.run_coordinator)
+            ]
+            await wait_until(lambda: not store.quarantine.is_active, 60)
+            for task in tasks:
+                task.cancel()
+
     async def restart(self, node_id: str) -> str:
         """Start a node, or else do what its error says."""
         cluster = self.cluster
@@ -98,7 +126,14 @@ class Trial:
             if "with an empty directory" not in str(error):
                 raise
         else:
-            return "repaired" if store.local_repair_count else "started"
+            if not store.quarantine.is_active:
+                return "repaired" if store.local_repair_count else "started"
+            with suppress(FrameInvalid, RootKeyInvalid, BarrierUninitialized):  # its keyring may be corrupt too
+                store.barrier.unseal(ROOT_KEY)
+            if not store.barrier.is_sealed:
+                await self.repair_from_peers(store)
+                return "repaired by peers"
+            await cluster.stores.pop(node_id).close()
         await cluster.change_members(lambda members: members.without(node_id))
         shutil.rmtree(cluster.folder / node_id)
         await cluster.change_members(lambda members: members.with_learner(node_id, cluster.addresses[node_id]))
@@ -108,7 +143,7 @@ class Trial:
         return "rejoined"
 
 
-@pytest.mark.parametrize("batch", [0, *(pytest.param(batch, marks=pytest.mark.slow) for batch in range(1, 10))])
+@pytest.mark.parametrize("batch", [0, *(pytest.param(batch, marks=pytest.mark.slow) for batch in range(1, 20))])
 async def test_no_read_is_wrong_and_each_node_returns_or_names_the_remedy(tmp_path, batch: int) -> None:
     cluster = Cluster(tmp_path)
     try:
@@ -116,7 +151,9 @@ async def test_no_read_is_wrong_and_each_node_returns_or_names_the_remedy(tmp_pa
             await cluster.start(node_id)
         trial = Trial(cluster, int(os.environ.get("STRONGROOM_SEED", "1")) * 100 + batch)
         await trial.write(len(NAMES))
-        outcomes = Counter([await trial.run_round() for _ in range(20)])
+        for node_id in cluster.stores:
+            await trial.assert_reads(node_id)
+        outcomes = Counter([await trial.run_round() for _ in range(10)])
     finally:
         await cluster.close()
     print(outcomes)
