@@ -16,6 +16,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.replicas.decision import UNREADABLE
 from strongroom_cluster.replicas.messages import CheckFailed, ChunkQuery, SendMessage
 from strongroom_cluster.replicas.replica import CopySource, Replica
@@ -115,7 +116,7 @@ class ReplicaRepairer:
             replica.on_repaired()
             replica.quarantine.release()
             self.repair_count += 1
-            kept_file = await asyncio.to_thread(_keep_file, replica.directory, old_file)
+            kept_file = await asyncio.to_thread(keep_corrupt, replica.directory, old_file, "store")
             _log.warning("store repaired", index=changes.index, corrupt_file=str(kept_file))
 
     @asynccontextmanager
@@ -135,11 +136,6 @@ class ReplicaRepairer:
                     yield copy, digest
             finally:
                 await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
-
-
-def _keep_file(directory: Path, file: Path) -> Path:
-    (directory / "corrupt").mkdir(mode=0o700, exist_ok=True)
-    return file.replace(directory / "corrupt" / "store")
 
 
 def _require_no_loss(replica: Replica, key: bytes, record: bytes) -> None:
