@@ -71,6 +71,7 @@ class ApplyTimes:
         self._now = now
         self._indexes = array("Q")
         self._times = array("d")
+        self._start_index = applied_index
         self.record(applied_index)
 
     def record(self, index: int) -> None:
@@ -80,6 +81,11 @@ class ApplyTimes:
             del self._times[: APPLY_TIMES_MAX // 2 : 2]
         self._indexes.append(index)
         self._times.append(self._now())
+
+    def is_exact(self, index: int) -> bool:
+        """Return whether `find_time` has an entry's own time."""
+        position = bisect_left(self._indexes, index)
+        return index > self._start_index and position < len(self._indexes) and self._indexes[position] == index
 
     def find_time(self, index: int) -> float:
         """Return when an entry was applied, or the next known time after that."""

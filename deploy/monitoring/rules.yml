@@ -95,6 +95,18 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots", runbook: runbooks/StrongroomBackupFailing.md}
+      - alert: StrongroomBackupDefect
+        # A repair can finish between two scrapes, so this fires for an hour after the defect was found.
+        expr: |-
+          time() - max by (job, snapshot_config_name) (vault_autosnapshots_last_defect_time) < 3600
+          or max by (job, snapshot_config_name) (vault_autosnapshots_check_gaps) > 0
+        labels: {severity: warning}
+        annotations: {summary: "the backups of the schedule {{ $labels.snapshot_config_name }} have or recently had a defect", runbook: runbooks/StrongroomBackupDefect.md}
+      - alert: StrongroomBackupCheckFailing
+        expr: max by (job, snapshot_config_name) (vault_autosnapshots_check_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "the backups of the schedule {{ $labels.snapshot_config_name }} cannot be listed or repaired", runbook: runbooks/StrongroomBackupCheckFailing.md}
       - alert: StrongroomBackupUnverified
         # Every node reports the same replicated times. An hour is the timeout of a verification.
         expr: |-

@@ -13,6 +13,7 @@ from strongroom_cluster.port import ClusterLog, ClusterStore
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
+from strongroom_node.backup.health.monitor import BackupMonitor
 from strongroom_node.backup.log_archive.service import LogArchiveService
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.automated import AutoSnapshots, SnapshotObserver
@@ -122,7 +123,12 @@ class ClusterComponents(ABC):
         auto_verifier = SnapshotVerifier(store.directory, "auto", hooks.seal_info)
         directories = AllowedDirectories(store.directory, node_info.snapshot_dirs)
         destinations = DestinationOpener(
-            store.barrier, directories, lambda: hooks.get_snapshot_source().cluster_id, hooks.get_hold_state, now
+            store.barrier,
+            directories,
+            lambda: hooks.get_snapshot_source().cluster_id,
+            hooks.get_hold_state,
+            lambda: store.history.last_entry.log_index,
+            now,
         )
         self.auto_snapshots = AutoSnapshots(
             store.barrier,
@@ -132,8 +138,10 @@ class ClusterComponents(ABC):
             hooks.get_snapshot_observer,
             lambda: hooks.seal_info.seal_record_keys,
             now,
+            node_info.node_id,
         )
         self.log_archives = LogArchiveService(store.barrier, store.log, store.history, self.auto_snapshots, now)
+        self.backup_monitor = BackupMonitor(store.barrier, store.history, self.auto_snapshots, self.log_archives, now)
         self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
         store.barrier.add_format_blockers(self._list_older_nodes)

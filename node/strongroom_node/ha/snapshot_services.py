@@ -2,6 +2,7 @@
 
 from typing import Protocol
 
+from strongroom_node.backup.health.monitor import BackupMonitor
 from strongroom_node.backup.log_archive.service import LogArchiveService
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
@@ -20,6 +21,11 @@ class SnapshotServices(Protocol):
     @property
     def auto_snapshots(self) -> AutoSnapshots:
         """Return the scheduler of automated snapshots."""
+        ...
+
+    @property
+    def backup_monitor(self) -> BackupMonitor:
+        """Return the periodic check of the schedules' backups."""
         ...
 
     @property

@@ -1,14 +1,23 @@
 """Turn a rebuilt state into that of a new cluster, which shares no peer, site or backup series with the old one."""
 
+import time
 from typing import Final
 
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
-from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, SERIES_KEY, STATUS_PREFIX
+from strongroom_node.backup.snapshots.layout import (
+    PROGRESS_PREFIX,
+    SERIES_KEY,
+    STATUS_PREFIX,
+    Origin,
+    build_series_id,
+    parse_series_tag,
+)
 from strongroom_node.core.ceremonies.rewrap import rewrap_for_target
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.recovery.errors import RecoveryFailed
 from strongroom_node.recovery.target import TargetStore
+from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.errors import SealError
 from strongroom_storage.seal.protocol import Seal
 
@@ -30,13 +39,20 @@ _DROPPED_PREFIXES: Final = (
 )
 
 
-async def detach_from_old_cluster(state: TargetStore) -> None:
-    """Delete the records that describe the old cluster, and start a key term that it does not use."""
+async def detach_from_old_cluster(state: TargetStore, log_index: int) -> None:
+    """Delete the records that describe the old cluster, and start a key term that it does not use.
+
+    The new backup series records that it continues the old one at `log_index`.
+    """
+    old_series_id = state.barrier.root_view.get(SERIES_KEY)
     keys = [key for prefix in _DROPPED_PREFIXES for key, _ in state.store.iter_records(prefix)]
     state.store.apply([(key, None) for key in keys])
     await state.barrier.keyring.rotate()  # two clusters would each count only their own encryptions under one key
     with state.barrier.root_view.transaction() as tx:
         tx.put(CONTINUITY_ENABLED_KEY, b"1")
+        if old_series_id is not None:
+            origin = Origin(parse_series_tag(old_series_id.decode()), log_index)
+            tx.put(SERIES_KEY, build_series_id(time.time(), random_bytes(4), origin).encode())
     await tx.commit()
 
 

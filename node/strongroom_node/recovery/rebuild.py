@@ -59,6 +59,11 @@ class RebuiltState:
     keys: ReplayedKeys | None = None
     warnings: tuple[str, ...] = ()
 
+    @property
+    def covered_index(self) -> int:
+        """Return the index up to which the state lacks no write. Entries without a command may follow `index`."""
+        return self.index if self.reader is None else self.reader.covered_index
+
 
 class _ObjectFile(io.RawIOBase):
     """A blocking view of an object's chunks. `read` returns one chunk, whatever its size."""

@@ -145,7 +145,7 @@ class _Recovery:
             seal_warnings = run(wrap_for_new_seal(state, self._seal, self._unlocker.seal, combined_key))
             if not self._options.is_drill:  # a drill omits the other seals on purpose
                 report["warnings"] += seal_warnings
-            run(detach_from_old_cluster(state))
+            run(detach_from_old_cluster(state, rebuilt.covered_index))
             if rebuilt.is_rekeyed:
                 report["warnings"].append(run(repeat_rekey(state)))
             if later_log is not None:

@@ -264,6 +264,7 @@ class Core:
     async def _stop_unsealed_work(self) -> None:
         """Leave the cluster, and stop all work that needs an unsealed barrier."""
         await self._stop_drill()
+        await self._flush_log_archives()
         await self.audit_manager.prepare_for_seal()
         await self.background.stop()
         await self.active_duties.stop()
@@ -271,6 +272,10 @@ class Core:
         await self.replication.close()
         await self.namespaces.close()
         await self.components.node.plugin_host.stop_processes()
+
+    async def _flush_log_archives(self) -> None:
+        if self.cluster.snapshot_services is not None:
+            await self.cluster.snapshot_services.log_archives.flush()
 
     async def _stop_drill(self) -> None:
         if self.drills is not None:
@@ -482,6 +487,7 @@ class Core:
         self.components.watchers.close(SEALED)
         self.components.event_feed.close()
         await self._stop_drill()
+        await self._flush_log_archives()  # the other nodes may be stopping too
         return not self.store.barrier.is_sealed and await self.cluster.transfer_leadership()
 
 

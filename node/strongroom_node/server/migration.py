@@ -7,6 +7,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.snapshots.stream import ReadView
+from strongroom_node.backup.snapshots.layout import SERIES_KEY
 from strongroom_node.config import values
 from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
@@ -36,13 +37,16 @@ ReportProgress = Callable[[int, int], None]
 
 _PROGRESS_INTERVAL_RECORDS: Final = 1000
 
+_SERIES_KEY: Final = SERIES_KEY.encode()
+"""Not copied: the source may run again, and two clusters with one series would delete each other's backups."""
+
 
 class MigrationFailed(Exception):
     """Nothing was copied; the message says why."""
 
 
 class _CountingView:
-    """A view that reports the progress of each pass over its records. The first complete pass finds their total."""
+    """The records to copy. Each pass over them reports its progress, and the first complete one finds their total."""
 
     def __init__(self, view: ReadView, on_progress: ReportProgress) -> None:
         self._view = view
@@ -55,7 +59,8 @@ class _CountingView:
             if count % _PROGRESS_INTERVAL_RECORDS == 0:
                 self._on_progress(count, self._total)
             count += 1
-            yield item
+            if item[0] != _SERIES_KEY:
+                yield item
         self._on_progress(count, self._total)
         self._total = count
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
+from strongroom_node.backup.health.monitor import BackupMonitor
 from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.log_archive.service import LogArchiveService
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
@@ -80,6 +81,7 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
         yield from collect_snapshot_metrics(cluster.auto_snapshots)
         yield from collect_drill_metrics(cluster.auto_snapshots, store.barrier)
     yield from collect_archive_metrics(cluster.log_archives)
+    yield from collect_backup_check_metrics(cluster.backup_monitor)
 
 
 def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable[MetricReading]:
@@ -106,6 +108,8 @@ def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading
         labels = (("snapshot_config_name", name),)
         status = schedules.get_status(name)
         yield MetricReading("autosnapshots.consecutive.errors", status.consecutive_errors, labels)
+        if defect_time := schedules.get_last_defect(name)[1]:
+            yield MetricReading("autosnapshots.last.defect.time", int(defect_time), labels)
         if status.finished_at:
             yield MetricReading("autosnapshots.last.success.time", int(status.finished_at), labels)
             yield MetricReading("autosnapshots.last.verified.time", int(status.verification_passed_at), labels)
@@ -132,6 +136,14 @@ def collect_drill_metrics(schedules: AutoSnapshots, barrier: Barrier) -> Iterabl
         result = RecoveryDrillStore(barrier).get_result()
         yield MetricReading("autosnapshots.drill.failed", int(result is not None and bool(result.problems)))
         yield MetricReading("autosnapshots.drill.last.time", 0 if result is None else int(result.end_time))
+
+
+def collect_backup_check_metrics(monitor: BackupMonitor) -> Iterable[MetricReading]:
+    """Yield the result of each schedule's latest check. Only the active node has any."""
+    for name, check in monitor.iter_checks():
+        labels = (("snapshot_config_name", name),)
+        yield MetricReading("autosnapshots.check.failing", float(bool(check.error)), labels)
+        yield MetricReading("autosnapshots.check.gaps", len(check.gaps), labels)
 
 
 def _get_latest_value(ring: ObservationRing) -> float:

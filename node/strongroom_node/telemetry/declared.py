@@ -50,6 +50,18 @@ DECLARED: Final = (
         (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
+        "autosnapshots.check.failing",
+        "gauge",
+        "1 if the latest check found a defect in the backup or could not list it, on the active node",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
+        "autosnapshots.check.gaps",
+        "gauge",
+        "Places at which the retained log archive lacks an object, on the active node",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
         "autosnapshots.consecutive.errors",
         "gauge",
         "Automatic snapshots that failed since the last one was saved",
@@ -60,6 +72,12 @@ DECLARED: Final = (
         "autosnapshots.drill.last.time",
         "gauge",
         "Unix time of the last recovery drill, or 0, if a schedule archives the log",
+    ),
+    MetricDeclaration(
+        "autosnapshots.last.defect.time",
+        "gauge",
+        "Unix time at which a defect of the backup was last found; absent if there was none",
+        (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
         "autosnapshots.last.success.time",

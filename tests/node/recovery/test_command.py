@@ -27,6 +27,7 @@ async def test_latest_state_is_planned_then_written_once_and_starts_on_hold(rig)
         await old.put("a", SECRET)
         await old.archive()
         await old.put("not-archived")
+        await old.service.close()  # as in a crash, there is no last upload
     code, out, _ = await rig.command()
     assert (code, "As of:" in out, out.endswith("add -yes.\n")) == (2, True, True)
     assert (await rig.recover())["later"] is None

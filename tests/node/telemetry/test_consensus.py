@@ -40,6 +40,7 @@ async def node(tmp_path):
         store=store,
         autopilot=Autopilot(),
         auto_snapshots=SimpleNamespace(names=list),
+        backup_monitor=SimpleNamespace(iter_checks=list),
         log_archives=SimpleNamespace(iter_lags=list),
         forwarder=SimpleNamespace(unknown_outcomes=3),
         is_active=True,

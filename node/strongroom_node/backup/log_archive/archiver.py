@@ -12,6 +12,7 @@ from strongroom_node.backup.log_archive.backlog import Backlog
 from strongroom_node.backup.log_archive.progress import ArchiveProgress, ProgressStore
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.log_archive.writer import LogSource, SavedSnapshot, SegmentWriter
+from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX
 from strongroom_node.sdk.errors import ClusterOnHold, RequestError, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_storage.errors import StorageError
@@ -20,11 +21,15 @@ _log = structlog.get_logger("core.snapshot")
 
 _ERROR_CHARACTERS_MAX: Final = 500
 
+STALL_SECONDS: Final = 10.0
+"""After this long, the status reports an upload that the object store is still retrying."""
+
 
 class LogArchiver:
     """Continues the stored timeline if this node's log does. Otherwise it requests a snapshot, which starts a new one.
 
     `open_writer` returns the writer for the schedule's current destination, or raises RequestError.
+    `request_snapshot` receives the defect that the snapshot repairs, or "".
     """
 
     def __init__(
@@ -32,7 +37,7 @@ class LogArchiver:
         name: str,
         source: LogSource,
         open_writer: Callable[[], Awaitable[SegmentWriter]],
-        request_snapshot: Callable[[], None],
+        request_snapshot: Callable[[str], None],
     ) -> None:
         self._name = name
         self._source = source
@@ -47,19 +52,27 @@ class LogArchiver:
         self._is_on_hold = False
         self._gap_message = ""
         self._error = ""
+        self._needs_timeline = False
+        self._upload_started_at: float | None = None
+
+    @property
+    def progress(self) -> ArchiveProgress | None:
+        """Return the end of the current timeline, or None if this node has found that it cannot continue one."""
+        return None if self._is_loaded and self._backlog is None else self._progress
 
     @property
     def status(self) -> ArchiveStatus:
         """Return the status as of the last attempt."""
         since = self._interrupted_at if self._backlog is None else self._backlog.oldest_write_time or 0.0
         since = 0.0 if self._is_on_hold else since
-        error = "; ".join(filter(None, (self._gap_message, self._error)))
+        error = "; ".join(filter(None, (self._gap_message, self._error or self._describe_stall())))
         progress = self._progress
         if progress is None:
             return ArchiveStatus(unarchived_since=since, error=error)
         segment = progress.segment
+        is_current = self._backlog is not None and not self._needs_timeline
         return ArchiveStatus(
-            segment.last_index, segment.time, progress.recoverable_from, progress.gap_time, since, error
+            segment.last_index, segment.time, progress.recoverable_from, progress.gap_time, since, error, is_current
         )
 
     async def archive(self) -> None:
@@ -67,23 +80,28 @@ class LogArchiver:
         async with self._lock:
             try:
                 await self._catch_up()
-                if self._backlog is None:
-                    self._request_snapshot()
+                if self._backlog is None or self._needs_timeline:
+                    self._request_snapshot("")
             except (RequestError, StorageError, ClusterError) as error:
                 self._record_error(error)
+
+    def end_timeline(self) -> None:
+        """Let the next snapshot start a timeline, which needs no earlier object. Uploads continue until then."""
+        self._needs_timeline = True
 
     async def add_snapshot(self, snapshot: SavedSnapshot) -> None:
         """Authenticate a saved snapshot in the log, or start a timeline with it. Raises Unavailable."""
         async with self._lock:
             try:
                 writer = await self._catch_up(snapshot.index) or await self._open_writer()
-                continued = None if self._backlog is None else self._progress
+                continued = None if self._needs_timeline else self.progress
                 progress = continued or writer.start_timeline(snapshot, self._progress)
                 await self._record_progress(await writer.upload(progress, snapshot))
             except (RequestError, StorageError, ClusterError) as error:
                 self._record_error(error)
                 raise Unavailable(f"the snapshot cannot be added to the log archive: {self._error}") from error
             if continued is None:
+                self._needs_timeline = False
                 _log.info("log archive timeline started", schedule=self._name, timeline=progress.segment.timeline)
 
     async def record_oldest_snapshot(self, started_at: int) -> None:
@@ -103,22 +121,45 @@ class LogArchiver:
         """Upload what is due now, and at least up to `required_index`. Return the writer if it was needed."""
         end_index = self._source.history.last_entry.log_index
         try:
-            await self._load()
-            is_due = self._backlog is not None and await self._backlog.scan()
+            if self._backlog is not None:
+                await self._backlog.scan()  # the lag must grow even if the destination cannot be opened
             writer = await self._open_writer()
             self._is_on_hold = False
-            if self._backlog is not None and self._progress is not None and self._progress.location != writer.location:
+            if self._progress is not None and self._progress.location != writer.location:
                 self._interrupt()
+                self._progress = None
+            await self._load()
+            is_due = self._backlog is not None and await self._backlog.scan()
             while self._backlog is not None and (progress := self._progress) is not None:
                 if progress.segment.last_index >= (end_index if is_due else required_index):
                     break
+                self._upload_started_at = self._source.now()
                 await self._record_progress(await writer.upload(progress))
                 is_due = await self._backlog.scan()
         except LogTruncated as error:
             self._record_gap(str(error))
             return None
+        finally:
+            self._upload_started_at = None
+        self._detect_clock_step()
         self._error = ""
         return writer
+
+    def _detect_clock_step(self) -> None:
+        """End a timeline that is dated in the future. Its times never decrease, so all later ones would be wrong."""
+        progress = self.progress
+        if (
+            progress
+            and not self._needs_timeline
+            and progress.segment.time > self._source.now() + CLOCK_SKEW_SECONDS_MAX
+        ):
+            self.end_timeline()
+            time = format_micros(progress.segment.time_micros)
+            self._request_snapshot(f"the log archive is dated {time}, in the future: a clock is or was wrong")
+
+    def _describe_stall(self) -> str:
+        seconds = 0.0 if self._upload_started_at is None else self._source.now() - self._upload_started_at
+        return f"an upload has had no response for {seconds:.0f} seconds" if seconds >= STALL_SECONDS else ""
 
     async def _load(self) -> None:
         """Continue from the stored progress. Raises LogTruncated."""

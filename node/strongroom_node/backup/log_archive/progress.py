@@ -7,7 +7,7 @@ import msgspec
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import LogHistory
-from strongroom_node.backup.log_archive.names import SegmentName
+from strongroom_node.backup.log_archive.names import KeySetName, SegmentName
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
@@ -20,7 +20,7 @@ class ArchiveProgress(msgspec.Struct, frozen=True):
     """The last segment of a timeline, and the digest of its object. Times are Unix seconds; 0 means never.
 
     `location` is the URL of the log prefix. `key_check` identifies the key that encrypted the segment. `gap_time` is
-    when an earlier timeline last ended without having archived all its writes.
+    when an earlier timeline last ended without having archived all its writes. `key_set` is the latest one.
     """
 
     location: str
@@ -29,6 +29,7 @@ class ArchiveProgress(msgspec.Struct, frozen=True):
     key_check: bytes
     recoverable_from: float
     gap_time: float = 0.0
+    key_set: KeySetName | None = None
 
 
 _decode_progress: Final = msgspec.msgpack.Decoder(ArchiveProgress).decode

@@ -64,6 +64,12 @@ class LogReader:
         self._is_snapshot_verified = False
         self._complete_count = 0  # the leading segments without an entry after the target
 
+    @property
+    def covered_index(self) -> int:
+        """Return `reached_index`, or the end of its segment if only entries without a command follow."""
+        complete_index = self.plan.segments[self._complete_count - 1].last_index if self._complete_count else 0
+        return max(self.reached_index, complete_index)
+
     async def verify_snapshot(self, contents: ArchiveContents) -> None:
         """Check that a loaded snapshot is the plan's, and precedes the target. Raises SnapshotRejected.
 
@@ -83,6 +89,7 @@ class LogReader:
         """Yield the commands between the snapshot and the target. Raises ArchiveGap."""
         target = self.plan.target
         is_past_target = False
+        has_clock_step = False
         async with aclosing(self._read_chain(self.plan.segments)) as segments:
             async for segment in segments:
                 for entry in segment.content.entries:
@@ -93,11 +100,14 @@ class LogReader:
                         if target.time is not None and entry.index <= segment.content.last_estimated_index:
                             self.warnings.append(_describe_estimate(entry, segment.content))
                         continue
+                    has_clock_step = segment.content.has_clock_step
                     self.reached_index = entry.index
                     self.reached_time = max(self.reached_time, entry.time_micros / MICROSECONDS)
                     yield ArchivedEntry(entry.index, entry.time_micros / MICROSECONDS, entry.command)
                 self.segments_read += 1
                 self._complete_count += not is_past_target
+        if has_clock_step and target.time is not None:
+            self.warnings.append("a clock stepped back near the target, so later writes may be included; use -to-index")
 
     async def read_later_entries(self) -> AsyncGenerator[ArchivedEntry]:
         """Yield the commands after the target, up to the end of its timeline. Raises ArchiveGap."""

@@ -50,13 +50,15 @@ class SnapshotReference(msgspec.Struct, frozen=True):
 class Segment(msgspec.Struct, frozen=True):
     """The content of a segment. `parent_digest` is the SHA-256 of the previous segment's object.
 
-    Entries up to `last_estimated_index` may have been committed long before their time.
+    Entries up to `last_estimated_index` may have been committed long before their time. With `has_clock_step`, any
+    entry may also have been committed after it.
     """
 
     parent_digest: bytes
     entries: list[SegmentEntry]
     snapshot: SnapshotReference | None = None
     last_estimated_index: int = 0
+    has_clock_step: bool = False
 
 
 _decode_segment: Final = msgspec.msgpack.Decoder(Segment).decode

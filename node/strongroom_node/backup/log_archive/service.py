@@ -25,6 +25,7 @@ from strongroom_storage.errors import NotActive, StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.backup.log_archive.archiver import LogArchiver
+    from strongroom_node.backup.log_archive.progress import ArchiveProgress
     from strongroom_node.backup.log_archive.writer import WriterCache
 
 _log = structlog.get_logger("core.snapshot")
@@ -34,6 +35,12 @@ KEEP_LOG_BYTES: Final = 512 << 20
 
 SCHEDULE_POLL_INTERVAL_SECONDS: Final = 1.0
 """How soon a standby starts to retain its log and to note times for a new archive. A check is one empty listing."""
+
+FLUSH_TIMEOUT_SECONDS: Final = 2.0
+"""How long a bucket that does not respond can delay a shutdown, a seal or a restore."""
+
+RETRY_DELAY_SECONDS: Final = 5.0
+"""Retry delay after a failed upload, unless `archive_interval` is shorter."""
 
 _HISTORY_READER: Final = "archive"
 
@@ -63,6 +70,10 @@ class LogArchiveService:
     def get_status(self, name: str) -> ArchiveStatus:
         """Return the status of a schedule's archive. Only the active node has one."""
         return self._archivers[name][0].status if name in self._archivers else ArchiveStatus()
+
+    def get_progress(self, name: str) -> "ArchiveProgress | None":
+        """Return the end of the timeline that a schedule with `archive_log` writes, if there is one."""
+        return self._get_archiver(name).progress
 
     def iter_lags(self) -> Iterator[tuple[str, ArchiveStatus, float]]:
         """Yield each archive's name, its status, and the age in seconds of its oldest write that is not archived."""
@@ -113,6 +124,19 @@ class LogArchiveService:
         """Upload what is due for a schedule now."""
         await self._get_archiver(name).archive()
 
+    async def flush(self) -> None:
+        """Upload the remaining writes before this node stops archiving. Does nothing on a standby."""
+        try:
+            async with asyncio.timeout(FLUSH_TIMEOUT_SECONDS):
+                await asyncio.gather(*(archiver.archive() for archiver, _ in self._archivers.values()))
+        except TimeoutError:
+            _log.warning("latest writes not archived", reason="the upload timed out")
+
+    def end_timeline(self, name: str) -> None:
+        """Let a schedule's next snapshot start a new timeline."""
+        if name in self._archivers:
+            self._archivers[name][0].end_timeline()
+
     async def prune(self, name: str) -> None:
         """Delete the part of a schedule's archive that precedes its oldest snapshot."""
         schedule = self._schedules.get_schedule(name)
@@ -122,7 +146,9 @@ class LogArchiveService:
 
         try:
             with closing(await self._schedules.open_destination(name)) as destination:
-                await delete_obsolete_objects(destination.store, destination.series, partial(self._record_oldest, name))
+                await delete_obsolete_objects(
+                    destination.store, destination.series, self._now(), partial(self._record_oldest, name)
+                )
         except (RequestError, StorageError) as error:
             _log.warning("old log segments not deleted", schedule=name, reason=str(error))
 
@@ -173,6 +199,8 @@ class LogArchiveService:
         while True:
             deadline = time.monotonic() + interval_seconds
             await self.archive(name)
+            if self.get_status(name).error:
+                deadline = min(deadline, time.monotonic() + RETRY_DELAY_SECONDS)
             await asyncio.sleep(max(0.0, deadline - time.monotonic()))
 
     async def _prune_when_requested(self) -> None:

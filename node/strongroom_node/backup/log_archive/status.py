@@ -13,6 +13,8 @@ class ArchiveStatus:
     gap_time: float = 0.0
     unarchived_since: float = 0.0
     error: str = ""
+    is_current: bool = False
+    """Whether the archive continues with this node's log, and waits for no snapshot."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,14 @@
 """Upload the next segment of a timeline, after the key set that it needs."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
 
 from strongroom_cluster.history import ApplyTimes, CommittedEntry, LogHistory
+from strongroom_node.backup.log_archive.histories import list_key_sets
 from strongroom_node.backup.log_archive.key_set import KeySet, encode_key_set, read_key_records
 from strongroom_node.backup.log_archive.names import ID_BYTES, NO_PARENT, KeySetName, SegmentName, compute_snapshot_tag
 from strongroom_node.backup.log_archive.progress import ArchiveProgress, compute_key_check
@@ -18,9 +23,13 @@ from strongroom_node.backup.log_archive.segment import (
 from strongroom_node.backup.object_stores.store import ObjectExists, ObjectStore
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.backup.snapshots.destination import Destination
+from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
+
+_KEY_SET_MICROS_MAX: Final = 200_000_000_000 * MICROSECONDS
+"""The year 8307. An added object that is dated at the end of the calendar must not leave the next set nameless."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +62,11 @@ class SegmentWriter:
         self._store = store
         self._log_prefix = log_prefix
         self._uploaded_key_set: KeySet | None = None
+        self._last_key_set_micros = 0
 
     def start_timeline(self, snapshot: SavedSnapshot, previous: ArchiveProgress | None) -> ArchiveProgress:
-        """Return the progress that precedes a new timeline's first segment, which sorts after `previous`."""
-        time_micros = max(seconds_to_micros(snapshot.time), previous.segment.time_micros if previous else 0)
+        """Return the progress that precedes a new timeline's first segment."""
+        time_micros = seconds_to_micros(snapshot.time)
         start = SegmentName(time_micros, _generate_id(), 0, snapshot.index, snapshot.index, NO_PARENT, NO_PARENT)
         return ArchiveProgress(self.location, start, b"", b"", snapshot.time, previous.gap_time if previous else 0.0)
 
@@ -66,7 +76,7 @@ class SegmentWriter:
         Raises LogTruncated, or the error of the object store or of the leadership check.
         """
         source = self._source
-        name, entries = await self._collect_entries(progress.segment, snapshot)
+        name, segment = await self._collect_entries(progress.segment, snapshot)
         # A deposed leader would date its segment after those of its successor, and hide them from a reader.
         await source.confirm_leadership()
         keys = source.barrier.keys
@@ -74,50 +84,72 @@ class SegmentWriter:
         key_term = keys.require_keyring().active
         key_check = compute_key_check(key_term)
         reference = None if snapshot is None else SnapshotReference(snapshot.sums, seconds_to_micros(snapshot.time))
-        data = encrypt_segment(name, Segment(progress.digest, entries, reference), key_term)
+        data = encrypt_segment(name, replace(segment, parent_digest=progress.digest, snapshot=reference), key_term)
         key_set = KeySet(name.timeline, key_term.term, read_key_records(source.barrier.backend))
+        key_set_name = progress.key_set
         # Each snapshot gets a key set, so that everything before the oldest snapshot can be deleted.
         if snapshot is not None or key_set != self._uploaded_key_set:
-            await self._upload_key_set(key_set, max(name.time_micros, seconds_to_micros(source.now())), keys.root_key())
+            previous = key_set_name if snapshot is None else None
+            key_set_name = await self._upload_key_set(key_set, keys.root_key(), name, previous)
         await self._store.create(self._log_prefix + name.path, data)
         return ArchiveProgress(
-            self.location, name, compute_digest(data), key_check, progress.recoverable_from, progress.gap_time
+            self.location,
+            name,
+            compute_digest(data),
+            key_check,
+            progress.recoverable_from,
+            progress.gap_time,
+            key_set_name,
         )
 
     async def _collect_entries(
         self, parent: SegmentName, snapshot: SavedSnapshot | None
-    ) -> tuple[SegmentName, list[SegmentEntry]]:
+    ) -> tuple[SegmentName, Segment]:
         source = self._source
         now_micros = seconds_to_micros(source.now())
         end = source.history.last_entry
         committed = await source.history.read_after(parent.last_index, COMMANDS_BYTES_MAX)
         last_index = committed[-1].log_index if committed else parent.last_index
-        entries, time_micros = self._add_times(committed, parent.time_micros + 1)
+        segment = self._add_times(committed, parent.time_micros + 1, end.term)
+        time_micros = segment.entries[-1].time_micros if segment.entries else parent.time_micros + 1
         if last_index >= end.log_index:
             time_micros = max(time_micros, now_micros)
         tag = "" if snapshot is None else compute_snapshot_tag(snapshot.object_name)
         name = SegmentName(
             time_micros, parent.timeline, end.term, parent.last_index, last_index, parent.id, _generate_id(), tag
         )
-        return name, entries
+        return name, segment
 
-    def _add_times(self, committed: list[CommittedEntry], time_micros: int) -> tuple[list[SegmentEntry], int]:
-        """Return the commands with times that start at `time_micros` or later and never decrease, and the last time."""
-        find_time = self._source.apply_times.find_time
+    def _add_times(self, committed: list[CommittedEntry], time_micros: int, own_term: int) -> Segment:
+        """Date the commands from `time_micros` on, never decreasing. The result has no parent yet."""
+        apply_times = self._source.apply_times
         entries = []
-        for index, _, command in committed:
+        last_estimated_index = 0
+        has_clock_step = False
+        for index, term, command in committed:
             if command:
-                time_micros = max(time_micros, round(find_time(index) * MICROSECONDS))
+                applied_at = apply_times.find_time(index)
+                time_micros = max(time_micros, round(applied_at * MICROSECONDS))
                 entries.append(SegmentEntry(index, time_micros, command))
-        return entries, time_micros
+                has_clock_step |= time_micros / MICROSECONDS - applied_at > CLOCK_SKEW_SECONDS_MAX
+                # As a standby, this node may have applied an earlier term's entry long after its commit.
+                if has_clock_step or term != own_term or not apply_times.is_exact(index):
+                    last_estimated_index = index
+        return Segment(b"", entries, None, last_estimated_index, has_clock_step)
 
-    async def _upload_key_set(self, key_set: KeySet, time_micros: int, root_key: bytes) -> None:
-        name = KeySetName(time_micros, key_set.fingerprint)
-        try:
+    async def _upload_key_set(
+        self, key_set: KeySet, root_key: bytes, segment: SegmentName, previous: KeySetName | None
+    ) -> KeySetName:
+        """Upload a key set under a name that sorts last, because a recovery takes that one for the current keys."""
+        if previous is None:
+            previous = max(await list_key_sets(self._store, self._log_prefix), default=KeySetName(0, ""))
+        earliest_micros = max(min(previous.time_micros, _KEY_SET_MICROS_MAX), self._last_key_set_micros) + 1
+        self._last_key_set_micros = max(earliest_micros, segment.time_micros, seconds_to_micros(self._source.now()))
+        name = KeySetName(self._last_key_set_micros, key_set.fingerprint)
+        with suppress(ObjectExists):  # the previous leader uploaded the same keys, and did not record it
             await self._store.create(self._log_prefix + name.path, encode_key_set(name, key_set, root_key))
-        except ObjectExists:
-            return  # a retry at the same time; the next segment uploads the set under a later name
         self._uploaded_key_set = key_set
+        return name
 
 
 class WriterCache:

@@ -22,17 +22,21 @@ from strongroom_node.backup.snapshots.schedule import (
     SCHEDULES_MAX,
     ScheduleStatus,
     SnapshotSchedule,
-    append_saved_name,
     apply_changes,
     compute_next_start,
     compute_next_verification,
     decode_schedule,
+    decode_status,
+    is_dated_in_future,
+    is_on_schedule,
     list_inapplicable_fields,
+    record_snapshot,
 )
 from strongroom_node.backup.snapshots.stream import ArchiveStream, SnapshotStreamer
 from strongroom_node.backup.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import FLAGS_OFFSET
 from strongroom_storage.errors import StorageError
@@ -42,12 +46,13 @@ _log = structlog.get_logger("core.snapshot")
 POLL_INTERVAL_SECONDS_MAX: Final = 60.0
 _SEAL_POLL_INTERVAL_SECONDS: Final = 5.0
 _HOLD_POLL_INTERVAL_SECONDS: Final = 1.0
+_STATUSES_IN_DOUBT_MAX: Final = 8
 _SERIES_FORMAT: Final = 5
 _ERROR_CHARACTERS_MAX: Final = 500
 _NAME: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}")
 _TIMING_FIELDS: Final = frozenset({"interval", "retain", "archive_log", "archive_interval"})
 """The fields that can be changed while the bucket is down."""
-_FAILURES: Final = (OSError, DirectoryNotAllowed, RequestError, StorageError)
+BACKUP_FAILURES: Final = (OSError, DirectoryNotAllowed, RequestError, StorageError)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +95,9 @@ class AutoSnapshots:
         observer: Callable[[], SnapshotObserver],
         list_seal_record_keys: Callable[[], Sequence[bytes]],
         now: Callable[[], float],
+        node_id: str,
     ) -> None:
+        self.node_id = node_id
         self._barrier = barrier
         self._list_seal_record_keys = list_seal_record_keys
         self._schedules = barrier.view(SCHEDULE_PREFIX)
@@ -101,7 +108,9 @@ class AutoSnapshots:
         self._observer = observer
         self._now = now
         self._attempts: dict[str, SnapshotAttempt] = {}
-        self._unwritten_statuses: dict[str, ScheduleStatus] = {}  # not committed, e.g. because the disk is full
+        # A status that was not committed, e.g. because the disk is full, and then those that it replaces.
+        self._unwritten_statuses: dict[str, tuple[ScheduleStatus | None, ...]] = {}
+        self._defects: dict[str, tuple[str, float]] = {}  # stored with the next snapshot
         self._requested_names: set[str] = set()
         self._listeners: list[Callable[[str], None]] = []
         self._changed = asyncio.Event()
@@ -121,16 +130,19 @@ class AutoSnapshots:
         return self._schedules.get_cached(name, decode_schedule) if _NAME.fullmatch(name) else None
 
     def get_status(self, name: str) -> ScheduleStatus:
-        """Return the status of a schedule's latest attempts."""
-        stored_status = self._statuses.get_cached(name, _decode_status) or ScheduleStatus()
-        unwritten_status = self._unwritten_statuses.get(name)
-        return (
-            unwritten_status
-            if unwritten_status is not None
-            and (unwritten_status.attempted_at, unwritten_status.verified_at)
-            > (stored_status.attempted_at, stored_status.verified_at)
-            else stored_status
-        )
+        """Return the status of a schedule's latest attempts. A copy disregards the status that it inherited."""
+        status = self._statuses.get_cached(name, decode_status)
+        if status in (unwritten := self._unwritten_statuses.get(name, ())):  # otherwise another node has written one
+            status = unwritten[0]
+        if status is None:
+            return ScheduleStatus()
+        series = self.get_series(name)
+        return status if status.position[0] in {"", series and series.series_id} else ScheduleStatus()
+
+    def get_last_defect(self, name: str) -> tuple[str, float]:
+        """Return the latest defect of a schedule's backups, and when it was found, even if it has been repaired."""
+        status = self.get_status(name)
+        return self._defects.get(name, (status.defect, status.defect_found_at))
 
     def get_attempt(self, name: str) -> SnapshotAttempt | None:
         """Return the schedule's snapshot in progress, if any. Only the active node has this information."""
@@ -164,7 +176,7 @@ class AutoSnapshots:
             if (schedule.location, schedule.bucket) != (tested.location, tested.bucket):
                 raise BadRequest(f'the schedule "{name}" was modified concurrently; check it and retry')
             tx.put(name, msgpack.encode(schedule))
-            if stored is not None and _has_moved(stored, schedule):  # the new location needs its first snapshot
+            if stored is None or _has_moved(stored, schedule):  # the new location needs its first snapshot
                 tx.for_view(self._statuses).delete(name)
                 self._unwritten_statuses.pop(name, None)
         await tx.commit()
@@ -184,6 +196,7 @@ class AutoSnapshots:
         self._unwritten_statuses.pop(name, None)
         await tx.commit()
         self.usage.pop(name, None)
+        self._defects.pop(name, None)
         self._notify(name)
 
     # For the log archive
@@ -199,8 +212,16 @@ class AutoSnapshots:
             raise BadRequest(f'the schedule "{name}" was deleted or changed')
         return await self.destinations.open_series(name, schedule)
 
-    def request_snapshot(self, name: str) -> None:
-        """Take a schedule's next snapshot now, or after the retry delay if its last one failed."""
+    def report_defect(self, name: str, defect: str) -> None:
+        """Record a defect of a schedule's backups for the log, the status and the metrics."""
+        if self._defects.get(name, ("",))[0] != (defect := defect[:_ERROR_CHARACTERS_MAX]):
+            _log.error("backup is defective", schedule=name, reason=defect)
+            self._defects[name] = (defect, self._now())
+
+    def request_snapshot(self, name: str, defect: str = "") -> None:
+        """Take a snapshot now, or after the retry delay if the last one failed. `defect` is reported."""
+        if defect:
+            self.report_defect(name, defect)
         self._requested_names.add(name)
         self._changed.set()
 
@@ -216,6 +237,7 @@ class AutoSnapshots:
 
     async def run(self) -> None:
         """Save and verify snapshots one at a time until cancelled."""
+        self.destinations.end_tenure()
         while True:
             self._changed.clear()
             if delay := await self.run_next_step():
@@ -233,12 +255,18 @@ class AutoSnapshots:
         now = self._now()
         delay = POLL_INTERVAL_SECONDS_MAX
         next_starts: list[tuple[float, str]] = []
-        for name, schedule in self.iter_schedules():
+        schedules = dict(self.iter_schedules())
+        for name, schedule in schedules.items():
             if self.destinations.is_paused(schedule):
                 delay = _HOLD_POLL_INTERVAL_SECONDS
                 continue
             status = self.get_status(name)
-            is_needed = name in self._requested_names or self._needs_current_seals(schedule, status)
+            if is_dated_in_future(status, now):
+                time_text = format_rfc3339(int(max(status.attempted_at, status.verified_at)))
+                self.report_defect(
+                    name, f"the last snapshot is dated {time_text}, in the future: a clock is or was wrong"
+                )
+            is_needed = name in self._requested_names or self.needs_current_seals(schedule, status)
             is_immediate = is_needed and not status.consecutive_errors
             next_starts.append((now if is_immediate else compute_next_start(schedule, status, now), name))
         due = [name for start, name in sorted(next_starts) if start <= now]
@@ -247,12 +275,13 @@ class AutoSnapshots:
         if unverified and not healthy:
             await self.verify_snapshot(unverified[0])
         elif due:
-            await self.take_snapshot((healthy or due)[0])
+            name = (healthy or due)[0]
+            await self.take_snapshot(name, is_scheduled=is_on_schedule(schedules[name], self.get_status(name), now))
         else:
             return min([delay, *(start - now for start, _ in next_starts)])
         return 0.0
 
-    def _needs_current_seals(self, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
+    def needs_current_seals(self, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
         """Return whether only an earlier seal or key, which may soon be deleted, opens a schedule's backups."""
         return not schedule.archive_log and status.seal_digest not in {b"", self._compute_seal_digest()}
 
@@ -260,8 +289,8 @@ class AutoSnapshots:
         records = map(self._barrier.backend.get, self._list_seal_record_keys())
         return hashlib.sha256(msgpack.encode([record and record[FLAGS_OFFSET:] for record in records])).digest()
 
-    async def take_snapshot(self, name: str) -> None:
-        """Save a schedule's snapshot now and record the outcome."""
+    async def take_snapshot(self, name: str, *, is_scheduled: bool = True) -> None:
+        """Save a schedule's snapshot now and record the outcome. Only a scheduled one counts toward `retain`."""
         schedule, previous_status = self.get_schedule(name), self.get_status(name)
         if schedule is None:
             return
@@ -270,28 +299,38 @@ class AutoSnapshots:
         seal_digest = self._compute_seal_digest()
         try:
             with closing(await self.destinations.open(name, schedule)) as target:
+                previous_status = await self._store_position(name, schedule)
                 url = await self._save(name, target, started_at)
-                status = ScheduleStatus(
-                    attempted_at=started_at,
-                    started_at=started_at,
-                    url=url,
+                defect, defect_found_at = self.get_last_defect(name)
+                self._defects.pop(name, None)
+                status = replace(
+                    record_snapshot(schedule, previous_status, url, started_at, is_scheduled=is_scheduled),
                     finished_at=self._now(),
-                    verification_passed_at=previous_status.verification_passed_at,
-                    passed_url=previous_status.passed_url,
                     seal_digest=seal_digest,
-                    saved_names=append_saved_name(schedule, previous_status, url),
+                    node_id=self.node_id,
+                    defect=defect,
+                    defect_found_at=min(defect_found_at, self._now()),
+                    verification_passed_at=min(previous_status.verification_passed_at, started_at),
                 )
                 if not schedule.has_series:  # first, because the status needs space on the same disk
                     await self._rotate(name, target, status)
                 if await self._store_status(name, schedule, status) and schedule.has_series:
                     await self._rotate(name, target, status)
-        except _FAILURES as error:
+        except BACKUP_FAILURES as error:
             errors = previous_status.consecutive_errors + 1
-            reason = _describe_failure(error)
+            reason = describe_failure(error)
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=errors)
             self._observer().record_snapshot_failed(name)
             failed = replace(previous_status, consecutive_errors=errors, attempted_at=started_at, error=reason)
-            await self._store_status(name, schedule, failed)
+            await self._store_status(name, schedule, replace(failed, verified_at=min(failed.verified_at, started_at)))
+
+    async def _store_position(self, name: str, schedule: SnapshotSchedule) -> ScheduleStatus:
+        """Store the series and the index of this write, so that a cluster restored from the snapshot knows both."""
+        status = self.get_status(name)
+        if (series := self.get_series(name)) is not None:
+            status = replace(status, series_id=series.series_id, log_index=self.destinations.get_applied_index() + 1)
+            await self._store_status(name, schedule, status)
+        return status
 
     async def verify_snapshot(self, name: str) -> None:
         """Verify a schedule's latest snapshot as it is stored, and record the result."""
@@ -304,8 +343,8 @@ class AutoSnapshots:
                 verified = await self._record_verdict(name, schedule, status, verdict)
                 if verified is not None and schedule.has_series:  # the previous verified one is no longer needed
                     await self._rotate(name, target, verified)
-        except _FAILURES as error:
-            failure = VerificationFailed(FailureReason.IO_ERROR, _describe_failure(error))
+        except BACKUP_FAILURES as error:
+            failure = VerificationFailed(FailureReason.IO_ERROR, describe_failure(error))
             await self._record_verdict(name, schedule, status, Verdict().with_failure(failure))
 
     async def _record_verdict(
@@ -338,7 +377,8 @@ class AutoSnapshots:
             if current_schedule is None or _has_moved(schedule, current_schedule):
                 return False
             tx.put(name, msgpack.encode(status))
-        self._unwritten_statuses[name] = status
+        in_doubt = self._unwritten_statuses.get(name, ())[:_STATUSES_IN_DOUBT_MAX]  # their writes may yet be committed
+        self._unwritten_statuses[name] = (status, self._statuses.get_cached(name, decode_status), *in_doubt)
         try:
             await tx.commit()
         except StorageError as error:  # keep the status in memory, so that the snapshot is not due again at once
@@ -376,8 +416,8 @@ class AutoSnapshots:
         try:
             sizes = await target.rotate(status, record_deletion)
             self.usage[name] = (len(sizes), sum(sizes))
-        except _FAILURES as error:
-            _log.error("old automatic snapshots not deleted", schedule=name, reason=_describe_failure(error))
+        except BACKUP_FAILURES as error:
+            _log.error("old automatic snapshots not deleted", schedule=name, reason=describe_failure(error))
         if deleted_paths:
             self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
         self._notify(name)
@@ -387,9 +427,6 @@ def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:
     return (before.has_series or after.has_series) and before.location != after.location
 
 
-def _describe_failure(error: Exception) -> str:
+def describe_failure(error: Exception) -> str:
+    """Return the message of one of the `BACKUP_FAILURES`, shortened for a status."""
     return ("; ".join(error.messages) if isinstance(error, RequestError) else str(error))[:_ERROR_CHARACTERS_MAX]
-
-
-def _decode_status(packed: bytes) -> ScheduleStatus:
-    return msgpack.decode(packed, type=ScheduleStatus)

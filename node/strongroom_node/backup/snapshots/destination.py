@@ -16,6 +16,7 @@ from strongroom_node.backup.object_stores.store import (
 from strongroom_node.backup.snapshots.layout import Series, list_snapshots
 from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, select_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
+from strongroom_node.backup.snapshots.tenure import WriterTenure
 from strongroom_node.backup.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import ObjectUnusable, RequestError, SystemRejected, SystemUnreachable
@@ -39,13 +40,15 @@ class Destination:
     store: ObjectStore
     series: Series
     schedule: SnapshotSchedule
+    tenure: WriterTenure
 
     async def save(self, chunks: ArchiveStream, started_at: float, on_start: Callable[[str], None]) -> str:
         """Upload one snapshot and return its URL, which `on_start` receives first."""
         async with self._limit_duration() as deadline:
             existing_bytes = sum(snapshot.size for snapshot in await list_snapshots(self.store, self.series))
             first_chunk = await anext(chunks)
-            name = self.series.build_snapshot_name(self.schedule.file_prefix, started_at, chunks.index, random_bytes(4))
+            nonce = self.tenure.generate_nonce()
+            name = self.series.build_snapshot_name(self.schedule.file_prefix, started_at, chunks.index, nonce)
             on_start(f"{self.store.url}/{name}")
 
             async def iter_content() -> AsyncGenerator[bytes]:
@@ -73,9 +76,9 @@ class Destination:
         """Delete the snapshots that `select_expired` selects, and return the sizes of the others."""
         async with self._limit_duration():
             snapshots = await list_snapshots(self.store, self.series)
-            latest, passed = self._get_name(status.url), self._get_name(status.passed_url)
-            saved = set(map(self._get_name, status.saved_names))
-            for snapshot in select_expired(snapshots, self.schedule.retain, latest, passed, saved):
+            if foreign := self.tenure.find_foreign_snapshot(snapshots, self.schedule.file_prefix):
+                raise ObjectUnusable(f"another cluster has written {self.store.url}/{foreign.name}")
+            for snapshot in select_expired(snapshots, self.schedule, status):
                 await self.store.delete(snapshot.name)
                 snapshots.remove(snapshot)
                 on_delete(f"{self.store.url}/{snapshot.name}")
@@ -128,6 +131,18 @@ async def probe_store(store: ObjectStore, *, may_write: bool) -> list[str]:
             return await _probe_writes(store)
     except TimeoutError:
         raise SystemUnreachable(f"{store.url} did not respond within {PROBE_TIMEOUT_SECONDS:.0f} seconds") from None
+
+
+async def probe_recovery_listing(store: ObjectStore) -> list[str]:
+    """Make the listings with which a recovery starts, and return a warning if they fail. Backups need neither."""
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
+            await list_snapshots(store)
+    except (RequestError, TimeoutError) as error:
+        return [
+            f"a recovery with these credentials could not find the backups: {str(error) or 'the listing timed out'}"
+        ]
+    return []
 
 
 async def _probe_writes(store: ObjectStore) -> list[str]:

@@ -6,6 +6,7 @@ from typing import Final
 
 from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
 from strongroom_node.backup.io_thread import IOThread
+from strongroom_node.backup.object_stores.store import StoredObject
 from strongroom_node.backup.snapshots.directory import (
     INCOMPLETE_SUFFIX,
     SUFFIX,
@@ -14,8 +15,8 @@ from strongroom_node.backup.snapshots.directory import (
     SnapshotDirectory,
     SnapshotFile,
 )
-from strongroom_node.backup.snapshots.layout import format_timestamp
-from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule
+from strongroom_node.backup.snapshots.layout import StoredSnapshot, format_timestamp, parse_snapshot
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, count_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
@@ -70,17 +71,25 @@ class FlatFiles:
     async def rotate(self, status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
         """Delete the oldest snapshots in excess of `retain`, and return the sizes of the others.
 
-        Files that are dated after the latest snapshot do not count, or they would displace it.
+        Files that are dated after the latest snapshot do not count, or they would displace it. If a wrong
+        clock made the cluster take them, they are deleted, because a recovery would take them for the latest.
         """
         with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
             stored = await self._list_files(directory, SUFFIX)
             latest = status.url.rpartition("/")[2]
-            counted = [snapshot for snapshot in stored if snapshot.name <= latest]
-            expired = counted[: -self._schedule.retain]
+            sizes = {snapshot.name: snapshot.size for snapshot in stored if snapshot.name <= latest}
+            expired = stored[: count_expired(sizes, self._schedule, status)]
+            expired += [snapshot for snapshot in stored[len(sizes) :] if snapshot.name in status.unscheduled_names]
             for snapshot in expired:
                 await self._io_thread.run(directory.delete, snapshot.name)
                 on_delete(str(directory.path / snapshot.name))
-        return [snapshot.size for snapshot in stored[len(expired) :]]
+        return [snapshot.size for snapshot in stored if snapshot not in expired]
+
+    async def list_snapshots(self) -> list[StoredSnapshot]:
+        """List the schedule's snapshots on this node, oldest first."""
+        with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
+            files = await self._list_files(directory, SUFFIX)
+        return [snapshot for file in files if (snapshot := parse_snapshot(StoredObject(file.name, file.size)))]
 
     def close(self) -> None:
         """Stop the I/O thread."""

@@ -446,8 +446,9 @@ def _read_backup_records(barrier: Barrier) -> dict[str, bytes]:
     schedules = barrier.view(SCHEDULE_PREFIX)
     paths = [SERIES_KEY]
     for name in schedules.walk():
+        paths.append(STATUS_PREFIX + name)  # with an older one, a snapshot would be due and displace the latest
         if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.has_series:
-            paths += (SCHEDULE_PREFIX + name, STATUS_PREFIX + name)
+            paths.append(SCHEDULE_PREFIX + name)
     return {path: value for path in paths if (value := barrier.root_view.get(path)) is not None}
 
 

@@ -2,14 +2,14 @@
 
 import math
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
 from strongroom_node.backup.object_stores.buckets import BUCKET_TYPES, SECRET_FIELDS, Bucket
-from strongroom_node.backup.snapshots.layout import StoredSnapshot
+from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX, StoredSnapshot, parse_snapshot_url
 from strongroom_node.backup.snapshots.verdict import NOT_VERIFIED
 from strongroom_node.sdk.errors import BadRequest
 
@@ -20,6 +20,11 @@ INTERVAL_SECONDS_MIN: Final = 60
 RETAINED_MAX: Final = 1000
 RETRY_DELAY_SECONDS: Final = 300.0
 """Retry delay after a failure, unless the schedule's interval is shorter."""
+
+_OVERDUE_SECONDS_MAX: Final = 86400
+_UNSCHEDULED_NAMES_MAX: Final = 256
+_GROWTH_FACTOR: Final = 1.25
+"""How much larger than the latest snapshot the next one is assumed to be."""
 
 _PREFIX_CHARACTERS_MAX: Final = 100
 _FILE_PREFIX: Final = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]*")
@@ -47,6 +52,11 @@ class SnapshotSchedule(Struct, frozen=True, kw_only=True):
     def has_series(self) -> bool:
         """Return whether the objects belong to a series, which needs storage format 5; see `layout.py`."""
         return self.bucket is not None or self.archive_log
+
+    @property
+    def retained_count(self) -> int:
+        """Return how many scheduled snapshots are retained. With one, an archive's period would end at each."""
+        return max(self.retain, 2) if self.archive_log else self.retain
 
     @property
     def location(self) -> tuple[object, ...]:
@@ -87,7 +97,11 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
     `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
     the seals and key holders that can open the snapshot at `url`. `saved_names` has the file names of the latest
-    `retain` snapshots in a bucket, where others may be able to add objects.
+    scheduled snapshots in a bucket, where others may be able to add objects. `unscheduled_names` do not count toward
+    `retain`, and the current interval started at `scheduled_at`. `node_id` saved the snapshot at `url`.
+
+    A state with this record has the writes of `series_id` up to `log_index`, which tells a copy where it branched.
+    `defect` is the latest reason for a repair, and was found at `defect_found_at`.
     """
 
     consecutive_errors: int = field(name="errors", default=0)
@@ -103,6 +117,26 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     passed_url: str = ""
     seal_digest: bytes = b""
     saved_names: tuple[str, ...] = ()
+    unscheduled_names: tuple[str, ...] = ()
+    scheduled_at: float = 0.0
+    node_id: str = ""
+    series_id: str = ""
+    log_index: int = 0
+    defect: str = ""
+    defect_found_at: float = 0.0
+
+    @property
+    def position(self) -> tuple[str, int]:
+        """Return the series' ID, or "" if it is unknown, and an index that the state has reached in its log."""
+        snapshot = parse_snapshot_url(self.url)
+        if snapshot is None:
+            return self.series_id, self.log_index
+        return snapshot.series.series_id if snapshot.series else self.series_id, max(self.log_index, snapshot.index)
+
+
+def decode_status(packed: bytes) -> ScheduleStatus:
+    """Decode a stored status."""
+    return msgpack.decode(packed, type=ScheduleStatus)
 
 
 def decode_schedule(packed: bytes) -> SnapshotSchedule:
@@ -160,10 +194,24 @@ def _validate_bucket_prefix(prefix: str) -> None:
 
 def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: float) -> float:
     """Return when the next snapshot is due. It is due at once if the schedule is new or a run was missed."""
-    if not status.attempted_at:
+    if not status.attempted_at or is_dated_in_future(status, now):
         return now
-    delay = min(schedule.interval, RETRY_DELAY_SECONDS) if status.consecutive_errors else schedule.interval
-    return status.attempted_at + delay
+    if status.consecutive_errors:
+        return status.attempted_at + min(schedule.interval, RETRY_DELAY_SECONDS)
+    return (status.scheduled_at or status.attempted_at) + schedule.interval
+
+
+def is_dated_in_future(status: ScheduleStatus, now: float) -> bool:
+    """Return whether the clock has stepped back behind the latest attempt, or behind a verification to be retried."""
+    retried_at = status.verified_at if status.verified_result == NOT_VERIFIED else 0.0
+    return max(status.attempted_at, retried_at) > now + CLOCK_SKEW_SECONDS_MAX
+
+
+def is_on_schedule(schedule: SnapshotSchedule, status: ScheduleStatus, now: float) -> bool:
+    """Return whether a snapshot at this time ends an interval. One that is days late may be due to a wrong clock."""
+    overdue_seconds = now - (status.scheduled_at or status.started_at) - schedule.interval
+    was_late = status.scheduled_at == status.started_at and status.url.endswith(status.unscheduled_names[-1:])
+    return not status.url or 0 <= overdue_seconds <= (math.inf if was_late else _OVERDUE_SECONDS_MAX)
 
 
 def compute_next_verification(status: ScheduleStatus) -> float:
@@ -178,28 +226,61 @@ def compute_next_verification(status: ScheduleStatus) -> float:
     return status.verified_at + max(RETRY_DELAY_SECONDS, status.verified_at - status.finished_at)
 
 
-def append_saved_name(schedule: SnapshotSchedule, status: ScheduleStatus, url: str) -> tuple[str, ...]:
-    """Return a status's `saved_names` after a snapshot was saved at `url`."""
-    if schedule.storage_type not in BUCKET_TYPES:
-        return ()  # each node may have its own directory, so the cluster's latest names say little about this one
-    return (*status.saved_names, url.rpartition("/")[2])[-schedule.retain :]
+def record_snapshot(
+    schedule: SnapshotSchedule, status: ScheduleStatus, url: str, started_at: float, *, is_scheduled: bool
+) -> ScheduleStatus:
+    """Return the status after a snapshot was saved at `url`. An unscheduled one does not postpone the next."""
+    file_name = url.rpartition("/")[2]
+    if not is_scheduled:
+        status = replace(status, unscheduled_names=(*status.unscheduled_names, file_name)[-_UNSCHEDULED_NAMES_MAX:])
+    elif schedule.bucket is not None:  # each node may have its own directory, about which these names say little
+        status = replace(status, saved_names=(*status.saved_names, file_name)[-schedule.retained_count :])
+    interval_start = status.scheduled_at or status.started_at
+    is_within_interval = not is_scheduled and 0 <= started_at - interval_start < schedule.interval
+    return replace(
+        status,
+        consecutive_errors=0,
+        error="",
+        attempted_at=started_at,
+        started_at=started_at,
+        scheduled_at=interval_start if is_within_interval else started_at,
+        url=url,
+        verified_at=0.0,
+        verified_result="",
+        verified_error="",
+    )
 
 
 def select_expired(
-    snapshots: Sequence[StoredSnapshot], retain: int, latest: str, passed: str, saved: Collection[str] = ()
+    snapshots: Sequence[StoredSnapshot], schedule: SnapshotSchedule, status: ScheduleStatus
 ) -> list[StoredSnapshot]:
     """Return the snapshots of a series, oldest first, that may be deleted.
 
-    `latest` names this node's latest snapshot. Later ones are a successor's, and do not count. `passed` names the last
-    one that passed verification. It is retained, and if it is missing, then so are all others.
-
-    If `saved` has names, only those count toward `retain`. Otherwise the right to add objects with such names would be
-    enough to have real snapshots deleted. The others expire once they are older than all retained snapshots.
+    Those after the status's latest snapshot are a successor's, and do not count. The last one that passed verification
+    is retained, and if it is missing, then so are all others.
     """
-    names = [snapshot.name for snapshot in snapshots]
+    names = [snapshot.name.rpartition("/")[2] for snapshot in snapshots]
+    latest = status.url.rpartition("/")[2]
+    passed = status.passed_url.rpartition("/")[2]
     if latest not in names or passed not in names:
         return []
-    counted = [name for name in names[: names.index(latest) + 1] if not saved or name in saved]
-    if len(counted) < retain:
-        return []
-    return [snapshot for snapshot in snapshots[: names.index(counted[-retain])] if snapshot.name != passed]
+    sizes = {names[position]: snapshots[position].size for position in range(names.index(latest) + 1)}
+    return [
+        snapshots[position] for position in range(count_expired(sizes, schedule, status)) if names[position] != passed
+    ]
+
+
+def count_expired(sizes: Mapping[str, int], schedule: SnapshotSchedule, status: ScheduleStatus) -> int:
+    """Return how many snapshots precede the retained period, given their sizes by file name, oldest first.
+
+    Only scheduled snapshots count, and in a bucket only `saved_names`: otherwise the right to add objects would be
+    enough to have real snapshots deleted. Those beyond `retain` yield to `local_max_space`, or backups would stop.
+    """
+    scheduled_names = set(status.saved_names or sizes).difference(status.unscheduled_names)
+    positions = [position for position, name in enumerate(sizes) if name in scheduled_names]
+    count = positions[-schedule.retained_count] if len(positions) >= schedule.retained_count else 0
+    retained = list(sizes.values())[count:]
+    limit = schedule.local_max_space or math.inf
+    while len(retained) > schedule.retain and sum(retained) + retained[-1] * _GROWTH_FACTOR > limit:
+        del retained[0]
+    return len(sizes) - len(retained)

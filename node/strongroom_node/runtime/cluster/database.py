@@ -33,7 +33,12 @@ from strongroom_node.registration.lock import ConsulLock
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
-from strongroom_node.telemetry.consensus import collect_archive_metrics, collect_drill_metrics, collect_snapshot_metrics
+from strongroom_node.telemetry.consensus import (
+    collect_archive_metrics,
+    collect_backup_check_metrics,
+    collect_drill_metrics,
+    collect_snapshot_metrics,
+)
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary
 from strongroom_storage.errors import StorageError
@@ -216,6 +221,7 @@ class DatabaseBackend(ClusterComponents):
             "snapshots": self.auto_snapshots.run,
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
+            "backup check": self.backup_monitor.run,
             "format": self._upgrade_format_when_supported,
         }
 
@@ -401,5 +407,6 @@ class DatabaseBackend(ClusterComponents):
                     else collect_drill_metrics(self.auto_snapshots, self.store.barrier)
                 ),
                 *collect_archive_metrics(self.log_archives),
+                *collect_backup_check_metrics(self.backup_monitor),
             ]
         )

@@ -107,6 +107,7 @@ class RaftBackend(RaftCluster):
             "snapshots": self.auto_snapshots.run,
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
+            "backup check": self.backup_monitor.run,
         }
 
     def list_peers(self) -> Mapping[str, Peer]:

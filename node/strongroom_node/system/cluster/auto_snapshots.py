@@ -2,10 +2,13 @@
 
 from typing import TYPE_CHECKING, Any
 
+from strongroom_node.backup.health.report import CheckResult, build_recovery_command
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
+from strongroom_node.backup.snapshots.layout import parse_snapshot_url
 from strongroom_node.backup.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.backup.snapshots.schedule import compute_next_start
+from strongroom_node.backup.snapshots.verdict import BAD, GOOD
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Duration, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -64,6 +67,11 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
         return None
     status = auto_snapshots.get_status(name)
     attempt = auto_snapshots.get_attempt(name)  # the snapshot in progress, if any
+    services = require_snapshot_support(engine)
+    check = services.backup_monitor.get_check(name)
+    is_verdict_outdated = status.verified_result == GOOD and check.url == status.url and check.error
+    snapshot = parse_snapshot_url(status.url)
+    defect, defect_time = auto_snapshots.get_last_defect(name)
     return Response(
         data={
             "consecutive_errors": status.consecutive_errors,
@@ -75,18 +83,40 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "snapshot_start": _format_time(attempt.started_at if attempt is not None else 0),
             "snapshot_url": attempt.url if attempt is not None else "",
             "verified_time": _format_time(status.verified_at),
-            "verified_result": status.verified_result,
-            "verified_error": status.verified_error,
-            **_describe_archive(require_snapshot_support(engine).log_archives.get_status(name)),
+            "verified_result": check.result if is_verdict_outdated else status.verified_result,
+            "verified_error": check.error if is_verdict_outdated else status.verified_error,
+            "backup_name": "" if snapshot is None else snapshot.backup_name,
+            "recovery_command": build_recovery_command(schedule, status.url),
+            "last_defect": defect,
+            "last_defect_time": _format_time(defect_time),
+            **_describe_recovery(services.backup_monitor.build_report(name, schedule)),
+            **_describe_archive(services.log_archives.get_status(name), check),
         }
     )
 
 
-def _describe_archive(status: ArchiveStatus) -> dict[str, int | str]:
+def _describe_recovery(report: CheckResult) -> dict[str, Any]:
+    periods = [
+        {"from": format_rfc3339(each.start_time), "to": format_rfc3339(each.end_time)} for each in report.periods
+    ]
+    return {
+        "recovery_result": report.result,
+        "recovery_error": report.error,
+        "recovery_checked_time": _format_time(report.checked_at),
+        "recoverable_periods": periods,
+        "recoverable_until": periods[-1]["to"] if periods else "",
+        "gaps": list(report.gaps),
+    }
+
+
+def _describe_archive(status: ArchiveStatus, check: CheckResult) -> dict[str, int | str]:
     """Describe a log archive. Its times are exact, so that they are valid targets of a recovery."""
+    recoverable_from = 0.0 if check.result == BAD else status.recoverable_from
+    if 0 < recoverable_from < check.unbroken_since <= status.archived_time:  # earlier objects were deleted
+        recoverable_from = check.periods[-1].start_time
     times = {
         "archived_time": status.archived_time,
-        "recoverable_from": status.recoverable_from,
+        "recoverable_from": recoverable_from,
         "last_gap_time": status.gap_time,
     }
     return {

@@ -12,7 +12,7 @@ _NODE_IDENTITY: Final = "If empty, the node's own identity is used."
 _KEY_FILE_CHARACTERS_MAX: Final = 64 << 10
 
 _FIELDS: Final[Mapping[str, Field]] = {
-    "retain": Int("Number of snapshots to retain; older ones are deleted."),
+    "retain": Int("Number of scheduled snapshots to retain, at least 2 with archive_log; older ones are deleted."),
     "path_prefix": Text(
         "Prefix in the bucket, or the directory: below snapshots/ in the storage directory, or an allowed directory."
     ),

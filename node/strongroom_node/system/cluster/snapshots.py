@@ -60,6 +60,7 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
         raise BadRequest("no snapshot provided: send it as the request body")
     modes_before = await read_modes(engine.core)
     barrier = engine.components.barrier
+    await snapshot_services.log_archives.flush()  # the writes that the restore discards stay recoverable
     schedules_before = list_schedule_names(barrier.backend)
     keys_before = StoredKeys.from_backend(barrier.backend.get)
     await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)

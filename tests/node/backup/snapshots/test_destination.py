@@ -21,7 +21,7 @@ from strongroom_node.backup.snapshots import destination, opener
 from strongroom_node.backup.snapshots.layout import list_snapshots
 from strongroom_node.backup.snapshots.verdict import BAD, Verdict
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
-from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
+from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError, SystemRejected
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 from strongroom_storage.errors import CommitUnknown
 from strongroom_storage.transaction import Transaction
@@ -329,14 +329,14 @@ async def test_cluster_on_hold_uploads_nothing_until_it_is_activated(node, bucke
 
 async def test_local_schedule_with_an_archive_has_a_series_and_its_space_limit(node):
     await node.request("update", CONFIG + "daily", **LOCAL, archive_log=True)
-    for _ in range(2):
+    for _ in range(3):
         await run_scheduler(node)
     directory = node.store.directory / "snapshots/daily" / node.auto.get_series("daily").snapshot_prefix
-    (file,) = directory.iterdir()
+    earlier, file = sorted(directory.iterdir())  # an archive retains a whole interval
     await node.request("update", CONFIG + "daily", local_max_space=file.stat().st_size + 100)
     await run_scheduler(node)
     assert "local_max_space" in (await read_status(node))["last_snapshot_error"]
-    assert list(directory.iterdir()) == [file]
+    assert sorted(directory.iterdir()) == [earlier, file]
 
 
 async def restore(node, content, path="snapshot"):
@@ -416,3 +416,14 @@ async def test_seal_change_is_followed_by_a_snapshot_that_the_new_seal_opens(nod
     await node.request("update", "sys/rotate")
     await run_scheduler(node, after_seconds=1)
     assert await get_latest_name(node, bucket) == name
+
+
+@pytest.mark.parametrize("denied_prefix", ["", "snapshots/"])
+async def test_bucket_test_warns_if_a_listing_of_the_recovery_fails(node, bucket, monkeypatch, denied_prefix):
+    def list_objects(prefix="", **options):
+        if prefix == denied_prefix:
+            raise SystemRejected("access denied")
+        return MemoryObjectStore.list(bucket, prefix, **options)
+
+    monkeypatch.setattr(bucket, "list", list_objects)
+    assert "could not find the backups: access denied" in (await configure(node)).warnings[0]

@@ -3,7 +3,7 @@
 import pytest
 
 from strongroom_node.backup.snapshots.layout import StoredSnapshot
-from strongroom_node.backup.snapshots.schedule import SnapshotSchedule, apply_changes, select_expired
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, apply_changes, select_expired
 from strongroom_node.sdk.errors import BadRequest
 
 S3 = {
@@ -103,4 +103,5 @@ def test_node_identity_is_allowed_only_for_an_endpoint_in_its_environment(
 )
 def test_retention_spares_the_last_verified_snapshot_and_those_of_a_successor(retain, latest, passed, expired):
     snapshots = [StoredSnapshot(name, 1, 0, 0, None) for name in "abcde"]
-    assert "".join(snapshot.name for snapshot in select_expired(snapshots, retain, latest, passed)) == expired
+    selected = select_expired(snapshots, SnapshotSchedule(retain=retain), ScheduleStatus(url=latest, passed_url=passed))
+    assert "".join(snapshot.name for snapshot in selected) == expired

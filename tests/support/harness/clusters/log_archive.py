@@ -72,16 +72,18 @@ class ArchivingNode:
             await self.node.init()
         else:
             self.node.token, self.node.share = previous.token, previous.share
-            await self.node.unseal()
+            await self.unseal()
         await self.stop_duties()
 
     async def stop_duties(self) -> None:
         await wait_until(lambda: self.core.active_duties.is_running)
         await self.core.duties.stop()
         await self.service.close()
+        self.cluster.auto_snapshots.destinations.end_tenure()
         self.remember_root_key()
 
     async def restart(self) -> None:
+        await self.service.close()  # as in a crash, there is no last upload
         await self.core.stop()
         await self.start()
 
@@ -153,14 +155,14 @@ def use_object_store(node: RaftNode, store, *, is_manual: bool = True) -> None:
     async def open_fake(name, schedule):
         destination = await open_series(name, schedule)
         destination.close()
-        return _UnverifiedDestination(store, destination.series, schedule)
+        return _UnverifiedDestination(store, destination.series, schedule, destination.tenure)
 
     async def do_nothing():
         await asyncio.Event().wait()
 
     cluster.auto_snapshots.destinations.open_series = open_fake
     if is_manual:
-        cluster.auto_snapshots.run = cluster.log_archives.run = do_nothing
+        cluster.auto_snapshots.run = cluster.log_archives.run = cluster.backup_monitor.run = do_nothing
 
 
 @asynccontextmanager
@@ -204,16 +206,19 @@ class Recovery:
         return {key: barrier.read(key) for key in self.state}
 
 
-async def recover(store, unwrap, **target) -> Recovery:
+async def recover(store, unwrap, backup_name="", **target) -> Recovery:
     """Recover from the first usable snapshot. Raises ArchiveError or SealError."""
     recovery_target = RecoveryTarget(**target)
-    backup, _ = await choose_backup(store, recovery_target)
+    backup, warnings = await choose_backup(store, recovery_target, backup_name)
     rejections = []
     async for plan in backup.iter_plans(store, recovery_target):
         try:
-            return await _recover_plan(store, unwrap, plan, rejections)
+            recovery = await _recover_plan(store, unwrap, plan, rejections)
         except SnapshotRejected as error:
             rejections.append(str(error))
+        else:
+            recovery.warnings += warnings
+            return recovery
     raise SnapshotRejected("; ".join(rejections))
 
 

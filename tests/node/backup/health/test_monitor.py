@@ -1,0 +1,184 @@
+"""The periodic check finds what a recovery would miss, reports it, and repairs it with a snapshot."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from support.fakes.object_store import MemoryObjectStore
+from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
+from support.harness.clusters.log_archive import AUTO, SCHEDULE, use_object_store
+from support.harness.polling import wait_until
+from support.harness.raft_node import running_raft_node
+
+from strongroom_node.backup.health import check, monitor
+from strongroom_node.backup.log_archive import service
+from strongroom_node.backup.log_archive.archiver import STALL_SECONDS
+from strongroom_node.backup.snapshots.verdict import BAD, Verdict
+from strongroom_node.telemetry.consensus import collect_backup_check_metrics, collect_snapshot_metrics
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+async def node(tmp_path):
+    async with running_backed_up_node(tmp_path) as node:
+        yield node
+
+
+def read_metric(node, name: str) -> float | None:
+    cluster = node.cluster
+    readings = (
+        *collect_backup_check_metrics(cluster.backup_monitor),
+        *collect_snapshot_metrics(cluster.auto_snapshots),
+    )
+    return {reading.name: reading.value for reading in readings}.get(f"autosnapshots.{name}")
+
+
+async def write_segments(node, names: str) -> None:
+    for name in names:
+        await node.write(name)
+        await node.archive()
+
+
+@pytest.mark.parametrize(
+    ("suffix", "selection"),
+    [("", slice(None)), (".snap", slice(None)), (".seg", slice(None)), (".seg", slice(1)), (".seg", slice(-2, -1)),
+     (".seg", slice(-1, None)), (".keys", slice(-1, None))],
+    ids=["everything", "snapshot", "log", "first segment", "middle segment", "last segment", "latest key set"],
+)  # fmt: skip
+async def test_deleted_object_fails_the_status_after_an_election_until_a_snapshot_repairs_it(node, suffix, selection):
+    await node.rekey()
+    await write_segments(node, "abc")
+    assert ((await node.check())["recovery_result"], read_metric(node, "last.defect.time")) == ("good", None)
+    for name in node.list_objects(suffix)[selection]:
+        del node.bucket.objects[name]
+    await node.service.close()
+    failed = await node.check()
+    assert (failed["recovery_result"], failed["verified_result"], failed["recoverable_from"]) == ("bad", "bad", "")
+    assert read_metric(node, "check.failing") == 1
+    status = await node.settle()
+    assert (status["recovery_result"], status["next_snapshot_start"]) == ("good", failed["next_snapshot_start"])
+    assert (read_metric(node, "check.failing"), bool(read_metric(node, "last.defect.time"))) == (0, True)
+    assert node.cluster.auto_snapshots.get_status("daily").defect == status["last_defect"] != ""
+    assert list_secrets(await node.recover_as_shown()) == set("abc")
+
+
+async def test_gap_before_the_latest_snapshot_is_found_by_a_full_check_and_shortens_the_period(node, monkeypatch):
+    monkeypatch.setattr(check, "SMALL_ARCHIVE_SEGMENTS_MAX", 0)
+    monkeypatch.setattr(check, "FULL_CHECK_EVERY", 5)
+    await write_segments(node, "abc")
+    before = await node.settle(DAY)
+    del node.bucket.objects[node.list_objects(".seg")[2]]
+    node.bucket.calls.clear()
+    assert (await node.check())["gaps"] == []
+    assert [action for action, _ in node.bucket.calls] == ["list"] * 3
+    for _ in range(4):
+        status = await node.check()
+    assert (status["recovery_result"], len(status["gaps"]), read_metric(node, "check.gaps")) == ("good", 1, 1)
+    assert before["recoverable_from"] < status["recoverable_from"] == status["recoverable_periods"][1]["from"]
+    del node.bucket.objects[node.list_objects(".seg")[-1]]
+    assert (await node.check())["recovery_result"] == "bad"
+
+
+async def test_archive_beyond_the_memory_limit_is_assessed_from_a_later_snapshot_without_a_gap(node, monkeypatch):
+    monkeypatch.setattr(check, "EARLIER_SEGMENTS_MAX", 2)
+    await write_segments(node, "abc")
+    status = await node.settle(DAY)
+    assert (status["recovery_result"], status["gaps"], len(status["recoverable_periods"])) == ("good", [], 1)
+
+
+async def test_outage_and_lost_responses_are_no_defect(node):
+    node.bucket.loses_responses = True
+    await write_segments(node, "a")
+    node.bucket.loses_responses = False
+    await node.restart()
+    assert (await node.read_status())["recovery_result"] == "not_verified"
+    node.bucket.is_down = True
+    status = await node.settle()
+    assert (status["recovery_result"], status["verified_result"]) == ("not_verified", "not_verified")
+    assert read_metric(node, "check.failing") == 1
+    node.bucket.is_down = False
+    status = await node.settle()
+    assert (status["recovery_result"], status["last_defect"], len(node.list_objects(".snap"))) == ("good", "", 1)
+    assert status["recoverable_until"] == status["archived_time"]
+
+
+async def test_defect_that_returns_is_repaired_with_growing_delays(node):
+    results = []
+    for seconds in (0, 0, 0, 0, 120, 120, 120):
+        node.bucket.objects.clear()
+        results.append((await node.settle(seconds))["recovery_result"])
+    assert results == ["good", "good", "good", "bad", "good", "bad", "good"]
+
+
+async def test_local_file_that_is_deleted_or_bad_is_replaced_unless_another_node_saved_it(tmp_path, monkeypatch):
+    async def verify_file(_descriptor):
+        return verdicts.pop() if verdicts else Verdict()
+
+    async with running_backed_up_node(tmp_path, archive_log=False) as node:
+        schedules = node.cluster.auto_snapshots
+        verdicts = [Verdict(result=BAD)]
+        monkeypatch.setattr(schedules._verifier, "verify_file", verify_file)
+        status = await node.settle(DAY)
+        assert (status["recovery_result"], "failed verification" in status["last_defect"]) == ("good", True)
+        Path(status["recovery_command"].partition("-from=")[2]).unlink()
+        with monkeypatch.context() as patch:
+            patch.setattr(schedules, "node_id", "other")
+            assert ((await node.settle())["recovery_result"], read_metric(node, "check.failing")) == ("not_verified", 0)
+        status = await node.settle()
+        assert (status["recovery_result"], "is missing" in status["last_defect"]) == ("good", True)
+
+
+async def test_duties_refill_an_emptied_bucket_and_retry_long_before_the_archive_interval(tmp_path, monkeypatch):
+    monkeypatch.setattr(monitor, "CHECK_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr(service, "RETRY_DELAY_SECONDS", 0.05)
+    bucket = MemoryObjectStore()
+    async with running_raft_node(tmp_path / "n0") as node:
+        use_object_store(node, bucket, is_manual=False)
+        await node.request("update", f"{AUTO}/config/daily", **SCHEDULE, archive_interval=3600)
+        cluster = node.cluster
+        schedule = cluster.auto_snapshots.get_schedule("daily")
+        await wait_until(lambda: cluster.backup_monitor.build_report("daily", schedule).result == "good")
+        bucket.objects.clear()
+        await wait_until(
+            lambda: bucket.objects and cluster.backup_monitor.build_report("daily", schedule).result == "good"
+        )
+        bucket.is_full = True
+        await node.request("update", f"{AUTO}/config/daily", archive_interval=3601)
+        await wait_until(lambda: cluster.log_archives.get_status("daily").error)
+        bucket.is_full = False
+        await wait_until(lambda: not cluster.log_archives.get_status("daily").error)
+        await node.request("delete", f"{AUTO}/config/daily")
+        await wait_until(lambda: read_metric(node, "check.failing") is None)
+
+
+@pytest.mark.parametrize("event", ["shutdown", "leadership transfer", "seal", "restore"])
+async def test_last_write_is_uploaded_before_the_node_stops_archiving(node, event):
+    snapshot = await node.save()
+    await node.write("a")
+    if event == "shutdown":
+        await node.core.stop()
+        await node.start()
+    elif event == "leadership transfer":
+        await node.core.transfer_leadership()
+    elif event == "seal":
+        await node.request("update", "sys/seal")
+        await wait_until(lambda: node.store.barrier.is_sealed)
+    else:
+        await node.restore(snapshot)
+        assert (await node.read_status())["recovery_result"] == "not_verified"
+    assert list_secrets(await node.recover()) == {"a"}
+
+
+async def test_upload_without_a_response_is_reported_and_does_not_block_the_last_upload(node, monkeypatch):
+    monkeypatch.setattr(service, "FLUSH_TIMEOUT_SECONDS", 0)
+    await node.write("a")
+    node.bucket.responsive.clear()
+    upload = asyncio.ensure_future(node.archive())
+    await node.bucket.has_waiting_call.wait()
+    node.clock.advance(STALL_SECONDS)
+    error = (await node.read_status())["last_archive_error"]
+    await node.service.flush()
+    node.bucket.responsive.set()
+    await upload
+    assert ("no response for 10 seconds" in error, (await node.read_status())["last_archive_error"]) == (True, "")
