@@ -11,8 +11,8 @@ from joserfc import jwt
 from joserfc.jwk import ECKey
 from support.harness.clients.scim import ENTERPRISE, GROUP, PATCH, POLICY, USER
 
-SETUPS = (("okta", "email"), ("okta", "sub"), ("entra", "sub"))
-"""The providers, with the user claims that the Connect page and the tutorial of 0.5.0 gave them."""
+SETUPS = (("okta", "email"), ("okta", "sub"), ("entra", "sub"), ("entra", "oid"))
+"""The providers, with the user claims that the Connect page and the tutorial of 0.5.0 gave them, and today's."""
 TEAMS = ("developers", "platform", "billing")
 REDIRECT_URI = "http://localhost:8250/oidc/callback"
 LEAVE_DATE = "urn:ietf:params:scim:schemas:extension:Acme:2.0:User:leaveDate"
@@ -65,6 +65,7 @@ class Company:
         self.clock = clock
         self.is_entra = setup[0] == "entra"
         self.claim = setup[1]
+        self.needs_new_claim = setup == ("entra", "sub")
         self.name = "-".join(setup)
         self.client = f"identity/scim/client/{self.name}"
         self.teams = {"ann": {"developers", "platform"}, "bob": {"platform", "billing"}, "cy": {"billing"}}
@@ -161,6 +162,8 @@ class Company:
         client = {"oidc_client_id": "app", "oidc_client_secret": "s", "jwt_supported_algs": "ES256"}
         self.call("PUT", f"auth/{name}/config", oidc_discovery_url=self.issuer, default_role="people", **client)
         role = {"groups_claim": "groups", "allowed_redirect_uris": REDIRECT_URI, "token_max_ttl": "8h"}
+        if self.claim == "oid":
+            role["bound_claims"] = {"groups": [self.get_group_claim(team) for team in TEAMS]}
         self.call("PUT", f"auth/{name}/role/people", user_claim=self.claim, **role)
         for team in TEAMS:
             policy = f'path "{name}/data/{team}" {{ capabilities = ["read"] }}\n'
@@ -179,7 +182,7 @@ class Company:
         self.call("PUT", "auth/token/create-orphan", token, policies=["default"])
 
     def enable_scim(self):
-        if self.is_entra:
+        if self.needs_new_claim:
             self.call(
                 "PUT", f"auth/{self.name}/role/people", user_claim="oid", claim_mappings={"sub": "previous_alias"}
             )
@@ -201,7 +204,7 @@ class Company:
         for person in self.teams:
             self.provision_user(person)
         assert self.ids["ann"] == self.logins["ann"]["entity_id"]
-        if self.is_entra:
+        if self.needs_new_claim:
             assert self.list_problems() == {"unconfirmed_users"}
             self.log_in("cy")
             assert self.link() == ["merge"]
@@ -217,6 +220,7 @@ class Company:
         return set(self.call("GET", f"{self.client}/status")["problems"])
 
     def change_people(self):
+        self.teams["guest"] = {"developers"}
         assert self.try_login("guest").status == 403
         self.teams["dee"] = {"developers"}
         self.provision_user("dee")

@@ -1,4 +1,4 @@
-"""A client manages NAME/link, and administrators change only what it does not manage."""
+"""A client manages only what it created, and administrators change only what it does not manage."""
 
 from dataclasses import replace
 
@@ -226,7 +226,7 @@ async def test_invalid_client_is_rejected(okta, entra, node):
         ("okta", {"alias_mount_accessor": ""}, "cannot be changed"),
         ("new", {**free, "alias_mount_accessor": "auth_none"}, "invalid mount accessor"),
         ("new", {**free, "alias_mount_accessor": local}, "local mount"),
-        ("new", {**free, "allow_user_adoption": True}, "only what it created"),
+        ("new", {**free, "allow_user_adoption": True}, "NAME/link"),
         ("a b", free, "a client name has"),
     ):
         assert message in (await node.expect_error("update", f"identity/scim/client/{name}", **data)).messages[0]
