@@ -13,7 +13,6 @@ from typing import Any
 
 from support.harness.clients.scim import register_cluster_client, register_provider
 from support.harness.clusters.cluster import Cluster, running_cluster
-from support.harness.due_work import revoke_all_due
 from support.harness.edge import edge
 from support.harness.node import running_node
 
@@ -74,14 +73,15 @@ async def measure_deactivations(token_count: int) -> list[Figure]:
             node = await stack.enter_async_context(running_node())
             await create_tokens(node.core.components.tokens, count)
             providers[count] = await register_provider(node, await stack.enter_async_context(edge(node.core)))
-            await revoke_all_due(node.core.components.expiration)  # builds the entity index
+            await node.core.components.offboarding.build_indexes()  # the fake clock does not reach its task
         gc.freeze()  # a server has the tokens in its store, and not on its heap
         for number in range(DEACTIVATIONS + 1):
             for count, provider in providers.items():
                 user_id = await provider.create_user(f"u{number}")
                 await provider.log_in(f"u{number}")
                 started = time.process_time()
-                assert (await provider.replace(f"Users/{user_id}", active=False)).status == 200
+                reply = await provider.replace(f"Users/{user_id}", active=False)
+                assert reply.status == 200, reply.body
                 await provider.node.core.components.offboarding.revoke_holdings(user_id)
                 costs[count] += (time.process_time() - started) * 1e6 / DEACTIVATIONS if number else 0.0
     return [

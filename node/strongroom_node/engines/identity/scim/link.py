@@ -153,6 +153,7 @@ PATHS = (
         },
         reaches=Reach.CHECKED_BY_HANDLER,
         help="Link existing entities and groups to a SCIM client, after a plan.",
+        title="Link to a SCIM client",
         description="By default, the plan covers all entities and groups with an alias on the client's auth method. "
         "The caller must be allowed to read and update each of them.",
     ),

@@ -225,5 +225,6 @@ PATHS = (
         },
         reaches=(Equivalent(Operation.LIST, "entity/id/", applies_to=Operation.READ),),
         help="Read whether a SCIM client's deactivations reach the people who log in.",
+        title="SCIM client status",
     ),
 )

@@ -104,11 +104,18 @@ const PlanFields = ({ plan, warning }) => [
 function ProviderFields(state) {
 	const namespace = currentNamespace();
 	const auth = state.tokens[state.path];
+	const flags = ["role", "entity-alias", "policy"].map((flag) => `-${flag}=scim-${state.path.split("/").at(-1)}`);
 	const url = [location.origin, "v1", ...namespace.split("/").filter(Boolean), "identity/scim/v2"].join("/");
 	return [
 		h("p", null, "Enable provisioning at your provider, and assign everyone who may log in, with their groups."),
 		state.attribute === "externalId" && Notice("info", "In Entra ID, map a user's objectId to externalId."),
 		Snippet({ title: "SCIM URL", text: url }),
+		!auth &&
+			Snippet({
+				title: "Create another token",
+				text: formatCLI({ cli: ["token", "create", ...flags] }, namespace),
+				help: "Only if the provider has none, and this guide created the client.",
+			}),
 		auth && [
 			h(
 				"div",
