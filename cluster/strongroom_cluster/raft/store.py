@@ -392,8 +392,7 @@ def _open_store(
         cleanup.pop_all()
     checkpointer = Checkpointer(
         path, backend, journal, machine, settings.checkpoint_bytes_min, settings.checkpoint_entries_min,
-        context.sync_speed,
-        decode_typed_entry,
+        context.sync_speed, decode_typed_entry,
     )  # fmt: skip
     log.after_apply(lambda index: None if context.quarantine.is_active else checkpointer.after_apply(index))
     files = StoreFiles(directory, backend, journal, checkpointer)

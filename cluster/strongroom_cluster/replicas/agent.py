@@ -1,7 +1,7 @@
 """Every node's part in a check: hash the state at the check record, and act on the outcome."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from typing import Final
@@ -42,7 +42,8 @@ FREE_SPACE_SHARE_MAX: Final = 0.1
 class _PinnedState:
     """This node's state at one check record."""
 
-    def __init__(self, replica: Replica) -> None:
+    def __init__(self, replica: Replica, on_expired: Callable[[], None]) -> None:
+        self._on_expired = on_expired
         self.index = replica.machine.applied_index
         self.term = replica.machine.applied_term
         self.view = replica.backend.open_read_view()
@@ -60,7 +61,13 @@ class _PinnedState:
     def renew(self) -> None:
         if self._expiry is not None:
             self._expiry.cancel()
-        self._expiry = asyncio.get_running_loop().call_later(PIN_TTL_SECONDS, self.close)
+        self._expiry = asyncio.get_running_loop().call_later(PIN_TTL_SECONDS, self._expire)
+
+    def _expire(self) -> None:
+        was_open = not self.view.is_closed
+        self.close()
+        if was_open:
+            self._on_expired()
 
     def close(self) -> None:
         if self._expiry is not None:
@@ -71,9 +78,13 @@ class _PinnedState:
 
 
 class ReplicaAgent:
-    """Responds to the active node's messages between `start` and `stop`."""
+    """Responds to the active node's messages between `start` and `stop`.
 
-    def __init__(self, replica: Replica, send: SendMessage) -> None:
+    `on_check_missed` is called if a check has passed this node by, or was interrupted.
+    """
+
+    def __init__(self, replica: Replica, send: SendMessage, *, on_check_missed: Callable[[], None]) -> None:
+        self._on_check_missed = on_check_missed
         self.repairer = ReplicaRepairer(replica)
         self.checked_index = 0
         """The index of the last check that compared this node with enough others."""
@@ -111,7 +122,7 @@ class ReplicaAgent:
 
     def _pin_state(self) -> None:
         self._abort_all()
-        self._pin = _PinnedState(self._replica)
+        self._pin = _PinnedState(self._replica, self._on_check_missed)
 
     def _require_pin(self, index: int) -> _PinnedState:
         if self._pin is None or self._pin.index != index:

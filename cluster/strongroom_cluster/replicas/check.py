@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 
 import structlog
 from msgspec.structs import replace
@@ -101,12 +102,17 @@ class ClusterCheck:
 
         async def query(node_id: str) -> None:
             try:
-                self.reports[node_id] = await self._send(node_id, DigestQuery(self.index))
+                self.reports[node_id] = await self._query_node(node_id)
             except ClusterError as error:
                 _log.debug("node left out of the check", node_id=node_id, reason=str(error))
                 self.reports.pop(node_id, None)
 
         await asyncio.gather(*map(query, node_ids))
+
+    async def _query_node(self, node_id: str) -> ReplicaReport:
+        with suppress(ClusterError):  # a change of leader aborts the requests to the previous one, so retry once
+            return await self._send(node_id, DigestQuery(self.index))
+        return await self._send(node_id, DigestQuery(self.index))
 
     async def _find_agreed_digest(self, digests: dict[str, bytes]) -> bytes | None:
         source = self._replica.load_from_database

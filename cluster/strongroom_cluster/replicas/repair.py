@@ -116,8 +116,9 @@ class ReplicaRepairer:
             replica.on_repaired()
             replica.quarantine.release()
             self.repair_count += 1
-            kept_file = await asyncio.to_thread(keep_corrupt, replica.directory, old_file, "store")
-            _log.warning("store repaired", index=changes.index, corrupt_file=str(kept_file))
+            with suppress(OSError):  # a file system without hard links has not kept it
+                await asyncio.to_thread(keep_corrupt, replica.directory, old_file, "store")
+            _log.warning("store repaired", index=changes.index)
 
     @asynccontextmanager
     async def _open_copy(self, source: CopySource, index: int) -> AsyncIterator[tuple[LMDBBackend, bytes]]:

@@ -61,7 +61,7 @@ class ReplicaChecks:
         now: Callable[[], float],
     ) -> None:
         self.replica = replica
-        self.agent = ReplicaAgent(replica, self._send)
+        self.agent = ReplicaAgent(replica, self._send, on_check_missed=self._on_check_missed)
         self.running_check: ClusterCheck | None = None
         self._forward = forward
         self._list_node_ids = list_node_ids
@@ -148,6 +148,10 @@ class ReplicaChecks:
     def _require_check(self) -> None:
         self._needed_after_index = self.replica.machine.applied_index
         self._need_changed.set()
+
+    def _on_check_missed(self) -> None:
+        if not self._needs_check():  # otherwise the backoff continues
+            self._require_check()
 
     def _needs_check(self) -> bool:
         replica = self.replica

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 from msgspec import msgpack
+from support.harness.polling import wait_until
 
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
@@ -167,6 +168,15 @@ async def test_nothing_changes_without_a_majority(replicas):
     assert replicas.quarantined == replicas.repaired == ""
     replicas.down = {"b", "c"}
     assert await replicas.check() == ["unverified", "unreachable", "unreachable"]
+
+
+async def test_node_that_missed_a_check_needs_another(replicas, monkeypatch):
+    await replicas.check()
+    assert not replicas.nodes["c"]._needs_check()
+    monkeypatch.setattr("strongroom_cluster.replicas.agent.PIN_TTL_SECONDS", 0)
+    replicas.down = {"c"}
+    await replicas.check()
+    await wait_until(replicas.nodes["c"]._needs_check)
 
 
 async def test_nodes_are_repaired_one_at_a_time(tmp_path):

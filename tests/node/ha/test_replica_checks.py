@@ -57,7 +57,10 @@ def run_cli(cluster, node, *arguments):
 
 
 def count_repairs(cluster):
-    return {node.name: node.log.count("store repaired") for node in cluster}
+    """Count also the repairs from a node's own files, which may come first on a busy machine."""
+    return {
+        node.name: node.log.count("store repaired") + node.log.count("corrupt storage repaired") for node in cluster
+    }
 
 
 @contextmanager
