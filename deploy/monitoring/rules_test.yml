@@ -98,13 +98,16 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'vault_replica_mismatches{job="strongroom", instance="one:8200"}', values: '0 1x30'}
-      - {series: 'vault_replica_repairs{job="strongroom", instance="one:8200"}', values: '1x90'}
     alert_rule_test:
       - eval_time: 5m
         alertname: StrongroomStoreCorrupt
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
             exp_annotations: {summary: "one:8200 reports a corrupt store that has not been repaired", runbook: runbooks/StrongroomStoreCorrupt.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_replica_repairs{job="strongroom", instance="one:8200"}', values: '1x90'}
+    alert_rule_test:
       - eval_time: 5m
         alertname: StrongroomStoreRepaired
         exp_alerts:
