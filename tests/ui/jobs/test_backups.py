@@ -1,6 +1,7 @@
 """Backups and drills. A drill changes the leader and a restore replaces all data, so they have a cluster of their own."""
 
 import re
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from playwright.sync_api import expect
@@ -152,4 +153,17 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
         ):
             expect(section).to_contain_text(text)
         expect(section).not_to_contain_text("depends on one key")
+        bars = section.get_by_role("img", name="Recoverable").locator("span")
+        expect(bars).to_have_count(1)
+
+        times = [(datetime.now(UTC) - timedelta(days=days)).isoformat() for days in (8, 4, 3, 1)]
+        broken = api.read(f"{PAGE}status/daily") | {"recovery_result": "bad", "gaps": ["a segment is missing"]}
+        broken["recoverable_periods"] = [{"from": times[0], "to": times[1]}, {"from": times[2], "to": times[3]}]
+        tab.page.route("**/v1/**/status/daily", lambda route: route.fulfill(json={"data": broken}))
+        tab.go("")
+        tab.go(PAGE)
+        expect(section).to_contain_text(re.compile("Not recoverable daily.*2 separate periods.*a segment is missing"))
+        first, second = (bar.bounding_box() for bar in bars.all())
+        assert second["width"] == pytest.approx(first["width"] / 2, abs=2)
+        assert second["x"] - first["x"] == pytest.approx(first["width"] * 5 / 4, abs=2)
         tab.check_accessibility()
