@@ -131,6 +131,8 @@ def unpack_archive(
         is_rekeyed = keyring is None
         root_key = unwrap_root_key(draft.store.get) if is_rekeyed else context.root_key
         keyring = None if root_key is None else _decrypt_keyring(draft.store.get, root_key)
+        if root_key is not None and keyring is None:
+            raise ArchiveInvalid("the snapshot's root key does not decrypt its keyring, so it could never be unsealed")
         if root_key is None or keyring is None or (is_rekeyed and not _shares_key_term(keyring, context.keys)):
             raise ArchiveKeysMismatch(is_unwrapped=keyring is not None)
         if not layout.is_authenticated_by(root_key, contents.sums, contents.sealed_sums):

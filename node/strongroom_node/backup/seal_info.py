@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from strongroom_storage.backend import Backend
+from strongroom_storage.entry import BOOTSTRAP_PREFIXES, FLAGS_OFFSET
 from strongroom_storage.seal.shares import ShareConfig
 
 
@@ -18,6 +20,11 @@ class ClusterSealInfo(Protocol):
         """Return the storage keys of the records that hold the seal configuration and the wrapped keys."""
         ...
 
+    @property
+    def has_auto_unseal(self) -> bool:
+        """Return whether the configured seal unseals without key shares."""
+        ...
+
     async def unwrap_snapshot_key(self, seal_type: str, wrapped: bytes) -> bytes:
         """Return a snapshot's root key, or this node's current root key under a Shamir seal. Raises SealError."""
         ...
@@ -27,3 +34,13 @@ class ClusterSealInfo(Protocol):
     ) -> bytes | None:
         """Return a snapshot's root key, or None if it needs key shares. Raises BadRequest if it cannot be unsealed."""
         ...
+
+
+def read_key_records(backend: Backend) -> dict[bytes, bytes]:
+    """Return the payloads of the keyring and of the seals' records."""
+    records = {}
+    for prefix in BOOTSTRAP_PREFIXES:
+        read_batch = backend.scan_records(prefix)
+        while (batch := read_batch(1)) and batch[0][0].startswith(prefix):
+            records[batch[0][0]] = batch[0][1][FLAGS_OFFSET:]
+    return records

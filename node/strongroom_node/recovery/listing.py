@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 from strongroom_node.backup.log_archive.backups import choose_backup
+from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.histories import History, list_histories
 from strongroom_node.backup.log_archive.key_set import KEY_SET_BYTES_MAX, decode_key_set
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
-from strongroom_node.backup.snapshots.download import read_snapshot_meta
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
 from strongroom_node.sdk.errors import RequestError

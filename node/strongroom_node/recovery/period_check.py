@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing
 from functools import partial
 
+from strongroom_node.backup.log_archive.download import download_snapshot
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
 from strongroom_node.backup.log_archive.histories import History, list_histories
 from strongroom_node.backup.log_archive.keys import RootKeyUnwrapper, unlock_archive
@@ -11,7 +12,6 @@ from strongroom_node.backup.log_archive.reader import LogReader
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.backup.log_archive.status import Period
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
-from strongroom_node.backup.snapshots.download import download_snapshot
 from strongroom_node.backup.snapshots.layout import list_snapshots
 from strongroom_node.recovery.destination import ProgressCallback
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339

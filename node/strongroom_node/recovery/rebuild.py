@@ -14,12 +14,12 @@ from typing import BinaryIO, Final, cast
 from strongroom_cluster.archive.layout import ArchiveContents
 from strongroom_node.backup.log_archive.backups import choose_backup
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
-from strongroom_node.backup.log_archive.key_set import read_key_records
 from strongroom_node.backup.log_archive.keys import ArchiveKeys, unlock_archive
 from strongroom_node.backup.log_archive.reader import LogReader
 from strongroom_node.backup.log_archive.replay import has_root_key, install_keys, replay_log
 from strongroom_node.backup.log_archive.selection import RecoveryPlan
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
+from strongroom_node.backup.seal_info import read_key_records
 from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, list_snapshots
 from strongroom_node.backup.snapshots.schedule import decode_schedule
 from strongroom_node.backup.snapshots.verdict import VerificationFailed

@@ -124,6 +124,8 @@ async def test_archive_with_another_root_key_needs_force(stage):
 async def test_archive_with_another_root_key_needs_a_key_term_of_the_cluster_and_a_valid_mac(stage):
     store = await create_store(root=OTHER_ROOT)
     keys = ClusterKeys(store.barrier.keys.keyring, 0)
+    with pytest.raises(ArchiveInvalid, match="could never be unsealed"):
+        stage.unpack(build_archive(store, OTHER_ROOT), seal_key=bytes(32), keys=keys)
     with pytest.raises(ArchiveKeysMismatch):  # anyone who can encrypt with the seal can build this archive
         stage.unpack(
             build_archive(store, OTHER_ROOT), seal_key=OTHER_ROOT, keys=ClusterKeys(Keyring.create(ROOT, 0), 0)

@@ -5,10 +5,10 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final
 
+from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.backup.object_stores.store import ObjectStore
-from strongroom_node.backup.snapshots.download import read_snapshot_meta
 from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, group_by_backup, list_snapshots
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 

@@ -17,6 +17,7 @@ from typing import BinaryIO, Final
 import msgspec
 
 from strongroom_node.backup.log_archive.backups import choose_backup
+from strongroom_node.backup.log_archive.download import download_snapshot
 from strongroom_node.backup.log_archive.errors import ArchiveError, SnapshotRejected
 from strongroom_node.backup.log_archive.names import parse_segment_name
 from strongroom_node.backup.log_archive.reader import CONCURRENT_READS_MAX
@@ -24,7 +25,6 @@ from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
-from strongroom_node.backup.snapshots.download import download_snapshot
 from strongroom_node.sdk.errors import RequestError
 
 MAGIC: Final = b"Strongroom log bundle 1\n"

@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec import Struct, msgpack
 
+from strongroom_node.backup.snapshots.layout import DRILL_RESULT_KEY
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 
@@ -11,7 +12,6 @@ MARKERS_MAX: Final = 32
 """The markers that are retained. A drill writes two, so that sixteen drills can run at the same time."""
 
 _MARKERS_KEY: Final = "core/raft/drill-markers"
-DRILL_RESULT_KEY: Final = "core/drill-recovery"  # unlike the markers, a recovered cluster does not inherit it
 
 
 class RecoveryDrillResult(Struct, frozen=True, kw_only=True):

@@ -12,10 +12,9 @@ import msgspec
 from strongroom_cluster.archive.layout import ChecksumAuthenticator, is_authenticated_by
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.names import ID_BYTES, KeySetName
-from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.crypto.aead import KEY_BYTES
-from strongroom_storage.entry import BOOTSTRAP_PREFIXES, FLAGS_OFFSET, FLAGS_PLAIN, KEYRING_KEY
+from strongroom_storage.entry import FLAGS_PLAIN, KEYRING_KEY
 from strongroom_storage.errors import FrameInvalid, StoreCorrupt
 
 KEY_SET_BYTES_MAX: Final = 8 << 20
@@ -53,16 +52,6 @@ class KeySet(msgspec.Struct, frozen=True, array_like=True):
             return Keyring.decrypt(root_key, KEYRING_KEY, self.records.get(KEYRING_KEY, b"")[1:])
         except (FrameInvalid, StoreCorrupt):
             return None
-
-
-def read_key_records(backend: Backend) -> dict[bytes, bytes]:
-    """Return the payloads of the records that a key set holds."""
-    records = {}
-    for prefix in BOOTSTRAP_PREFIXES:
-        read_batch = backend.scan_records(prefix)
-        while (batch := read_batch(1)) and batch[0][0].startswith(prefix):
-            records[batch[0][0]] = batch[0][1][FLAGS_OFFSET:]
-    return records
 
 
 def encode_key_set(name: KeySetName, key_set: KeySet, root_key: bytes) -> bytes:

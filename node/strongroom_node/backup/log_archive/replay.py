@@ -6,9 +6,10 @@ from contextlib import aclosing
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_node.backup.log_archive.errors import ArchiveError
-from strongroom_node.backup.log_archive.key_set import KeySet, read_key_records
+from strongroom_node.backup.log_archive.key_set import KeySet
 from strongroom_node.backup.log_archive.keys import ArchiveKeys
 from strongroom_node.backup.log_archive.reader import LogReader
+from strongroom_node.backup.seal_info import read_key_records
 from strongroom_storage.backend import Backend
 from strongroom_storage.entry import APPLIED_KEY, INDEX, KEYRING_KEY
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.history import ApplyTimes, CommittedEntry, LogHistory
 from strongroom_node.backup.log_archive.histories import list_key_sets
-from strongroom_node.backup.log_archive.key_set import KeySet, encode_key_set, read_key_records
+from strongroom_node.backup.log_archive.key_set import KeySet, encode_key_set
 from strongroom_node.backup.log_archive.names import ID_BYTES, NO_PARENT, KeySetName, SegmentName, compute_snapshot_tag
 from strongroom_node.backup.log_archive.progress import ArchiveProgress, compute_key_check
 from strongroom_node.backup.log_archive.segment import (
@@ -21,6 +21,7 @@ from strongroom_node.backup.log_archive.segment import (
     encrypt_segment,
 )
 from strongroom_node.backup.object_stores.store import ObjectExists, ObjectStore
+from strongroom_node.backup.seal_info import read_key_records
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.backup.snapshots.destination import Destination
 from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX

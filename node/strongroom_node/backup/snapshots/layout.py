@@ -23,6 +23,7 @@ from strongroom_node.backup.object_stores.store import ObjectStore, StoredObject
 SERIES_KEY: Final = "core/raft/snapshot-series"
 """The record with the ID of this cluster's series. Whatever creates a copy of the cluster must omit it."""
 
+DRILL_RESULT_KEY: Final = "core/drill-recovery"  # unlike a drill's markers, a recovered cluster does not inherit it
 SCHEDULE_PREFIX: Final = "core/raft/snapshot-auto/"
 STATUS_PREFIX: Final = "core/raft/snapshot-status/"
 

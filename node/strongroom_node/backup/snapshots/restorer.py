@@ -30,12 +30,16 @@ from strongroom_cluster.snapshots.staging import (
 )
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.backup.io_thread import IOThread
-from strongroom_node.backup.log_archive.drill import DRILL_RESULT_KEY
 from strongroom_node.backup.seal_info import ClusterSealInfo
-from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, SCHEDULE_PREFIX, SERIES_KEY, STATUS_PREFIX
+from strongroom_node.backup.snapshots.layout import (
+    DRILL_RESULT_KEY,
+    PROGRESS_PREFIX,
+    SCHEDULE_PREFIX,
+    SERIES_KEY,
+    STATUS_PREFIX,
+)
 from strongroom_node.backup.snapshots.restore_keys import explain_mismatch, read_cluster_keys, require_unchanged_keys
 from strongroom_node.backup.snapshots.schedule import decode_schedule
-from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
 from strongroom_storage.backend import Get
@@ -399,8 +403,7 @@ class SnapshotRestorer:
                 )
             )
         except ArchiveKeysMismatch as error:
-            snapshot_keys = StoredKeys.from_backend(seal_records.get)
-            raise BadRequest(explain_mismatch(error, snapshot_keys, StoredKeys(barrier.get_plain))) from error
+            raise BadRequest(explain_mismatch(error, has_auto_unseal=self._seal_info.has_auto_unseal)) from error
         if is_forced:
             await self._seal_info.require_restorable(seal_records.get, is_forced=True)
         if self._is_stopping:

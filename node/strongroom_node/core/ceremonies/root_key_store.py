@@ -277,6 +277,11 @@ class RootKeyStore:
         """Return the storage keys of the seal configuration and the wrapped keys."""
         return tuple(path.encode() for path in KEY_RECORD_PATHS)
 
+    @property
+    def has_auto_unseal(self) -> bool:
+        """Return whether the configured seal unseals without key shares."""
+        return self.seal.stores_keys
+
     async def require_restorable(
         self, get_record: Callable[[bytes], bytes | None], *, is_forced: bool = False
     ) -> bytes | None:

@@ -10,8 +10,9 @@ from support.harness.raft_node import Body, running_raft_node
 from support.samples.seal_sets import create_static_seals
 from support.takeover.recovery import replace_recovery_keys
 
-from strongroom_node.backup.snapshots.restore_keys import REKEYED_PATHS, read_cluster_keys
+from strongroom_node.backup.snapshots.restore_keys import REKEYED_PATHS, SHARE_BACKUP_PREFIX, read_cluster_keys
 from strongroom_node.core.ceremonies.bodies import RekeyBody, UnsealBody
+from strongroom_node.core.ceremonies.rekey import BACKUP_PREFIX
 
 pytestmark = pytest.mark.integration
 
@@ -79,8 +80,9 @@ async def test_restore_keeps_the_current_keys(node, change):
     await key_store.check_recovery_key(base64.b64decode(node.share))
 
 
-async def test_every_signing_key_that_a_rekey_replaces_is_kept(node):
+async def test_every_record_that_a_rekey_replaces_is_kept(node):
     components = node.core.components
+    assert SHARE_BACKUP_PREFIX == BACKUP_PREFIX
     assert set(REKEYED_PATHS) == {*components.tokens.build_rekey_records(), *components.wrapping.build_rekey_records()}
 
 
