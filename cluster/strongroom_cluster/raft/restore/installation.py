@@ -21,6 +21,7 @@ from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.replicas.quarantine import MARKER_FILE
 from strongroom_cluster.snapshots.intent import read_intent, write_intent
 from strongroom_cluster.snapshots.stream import (
     SNAPSHOT_WINDOW_BYTES,
@@ -68,10 +69,11 @@ class RaftFileJournal(FileJournal):
     def reset_to_applied_index(self, store: LMDBBackend, index: int) -> None:
         """Reset the journal to the store's applied `index`. Call at startup if the journal ends before that index.
 
-        The checkpoint is created first, so that the next start can repeat this after a crash.
+        The checkpoint is created first, so that the next start can repeat this after a crash. A quarantined store
+        gets its checkpoint after its repair.
         """
         directory = self._intent.parent
-        if index not in list_checkpoints(directory):
+        if index not in list_checkpoints(directory) and not (directory / MARKER_FILE).exists():
             snapshot = store.snapshot()
             try:
                 create_checkpoint(directory, snapshot, index, lambda: False)
