@@ -140,7 +140,7 @@ class Checkpointer:
             _log.error("checkpoint failed", index=index, error=str(error), retry_seconds=RETRY_DELAY_SECONDS)
             self._retry_at = _get_loop_time() + RETRY_DELAY_SECONDS
             if isinstance(error, StoreCorrupt):
-                self._backend.on_mismatch()
+                self._backend.report_mismatch()
         elif outcome.result():
             _log.info("checkpoint created", index=index)
             self._next_checkpoint_at_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)

@@ -72,10 +72,10 @@ class StoreChecker:
         loop = asyncio.get_running_loop()
 
         def schedule_check() -> None:
-            if self._timer is None:
+            if self._timer is None and not self._is_closed:
                 self._timer = loop.call_later(_PEER_REPAIR_SECONDS if can_peers_repair() else 0, self.request_check)
 
-        self._backend.on_mismatch = partial(loop.call_soon_threadsafe, schedule_check)
+        self._backend.on_mismatch.append(partial(loop.call_soon_threadsafe, schedule_check))
 
     def cancel_scheduled_check(self) -> None:
         """Cancel the check that a mismatch has scheduled. Call after the store was replaced."""
@@ -97,7 +97,6 @@ class StoreChecker:
         """Abort a check in progress and wait for its thread."""
         self._is_closed = True
         self.cancel_scheduled_check()
-        self._backend.on_mismatch = bool
         if self._task is not None:
             await asyncio.wait([self._task])
 
@@ -139,9 +138,9 @@ class StoreChecker:
                 raise
             finally:
                 snapshot.release()
-        if checkpoint is not None:
-            if checkpoint.problem and checkpoint.file is not None:
+            if checkpoint is not None and checkpoint.problem and checkpoint.file is not None:
                 await asyncio.to_thread(keep_corrupt, self._directory.path, checkpoint.file.parent, "checkpoint")
+        if checkpoint is not None:
             await self._checkpointer.create_now()
 
     async def _check_snapshot(self, snapshot: LMDBSnapshot, problems: list[str]) -> CheckpointStatus | None:

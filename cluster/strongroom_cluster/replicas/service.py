@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import structlog
@@ -71,7 +72,8 @@ class ReplicaChecks:
         self._needed_after_index = 0
         self._verified_learners: set[str] = set()
         self._learner_retry_at: dict[str, float] = {}
-        replica.on_replaced.append(self._require_check)
+        self._has_mismatch = False
+        replica.on_replaced.append(self._on_store_replaced)
         replica.quarantine.on_change.append(self._require_check)
         replica.barrier.unreadable.on_found.append(lambda _key: self._require_check())
 
@@ -135,6 +137,8 @@ class ReplicaChecks:
 
     async def run_member(self) -> None:
         """Take part in checks until cancelled, and request one after each event that calls for it."""
+        listener = partial(asyncio.get_running_loop().call_soon_threadsafe, self._on_mismatch)
+        self.replica.backend.on_mismatch.append(listener)
         self.agent.start()
         self._require_check()
         try:
@@ -143,7 +147,17 @@ class ReplicaChecks:
                 self._need_changed.clear()
                 await self._request_until_checked()
         finally:
+            self.replica.backend.on_mismatch.remove(listener)
             await self.agent.stop()
+
+    def _on_mismatch(self) -> None:
+        if not self._has_mismatch:  # once for each store, because the check finds the mismatch again
+            self._has_mismatch = True
+            self._require_check()
+
+    def _on_store_replaced(self) -> None:
+        self._has_mismatch = False
+        self._require_check()
 
     def _require_check(self) -> None:
         self._needed_after_index = self.replica.machine.applied_index
@@ -158,7 +172,11 @@ class ReplicaChecks:
         if replica.quarantine.is_active:
             return True
         is_alone = not set(self._list_node_ids()) - {replica.node_id}
-        if is_alone and replica.log.leader == replica.node_id and not replica.quarantine.is_suspect():
+        if (
+            is_alone
+            and replica.log.leader == replica.node_id
+            and not (self._has_mismatch or replica.quarantine.is_suspect())
+        ):
             own_result = read_result(replica.barrier).nodes.get(replica.node_id)
             if own_result is None or own_result.state is ReplicaState.MATCH:
                 return False  # its start has verified the files

@@ -92,7 +92,7 @@ class LMDBBackend:
         info = self._env.info()
         if info["last_txnid"]:
             require_all_pages(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
-        self.on_mismatch: Callable[[], object] = bool
+        self.on_mismatch: list[Callable[[], object]] = []
         """Called on the reader's thread when a page is unreadable, or a read view does not match the digest."""
         self.digest: int | None = None
         """The digest of the records that were written, or None if this store has none."""
@@ -124,8 +124,13 @@ class LMDBBackend:
         except lmdb.Error as error:
             raise self._build_corruption_error(error) from error
 
+    def report_mismatch(self) -> None:
+        """Call the `on_mismatch` listeners. Safe on any thread."""
+        for listener in tuple(self.on_mismatch):
+            listener()
+
     def _build_corruption_error(self, error: lmdb.Error) -> StoreCorrupt:
-        self.on_mismatch()
+        self.report_mismatch()
         return StoreCorrupt(
             f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
         )
@@ -276,7 +281,7 @@ class LMDBBackend:
 
     def _verify_digest(self, expected: int | None, actual: int) -> None:
         if expected not in {None, actual}:
-            self.on_mismatch()
+            self.report_mismatch()
             raise DigestMismatch(f"{self.file} is corrupt: its records do not match their digest")
 
     def _close_read_views(self) -> None:

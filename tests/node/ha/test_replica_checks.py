@@ -214,3 +214,10 @@ def test_restore_replication_and_switchover_raise_no_alarm(tmp_path):
         west.verify_replicas(sites.token)
         sites.switch_over(east, west)
         west.verify_replicas(sites.token)
+
+
+def test_snapshot_of_a_corrupt_store_fails_and_starts_a_repair(cluster):
+    node = cluster.leader()
+    with expect_repair(cluster, node):
+        corrupt_secret(cluster, node)
+        assert run_cli(cluster, node, "raft", "snapshot", "save", node.folder / "corrupt.snap").returncode != 0
