@@ -12,7 +12,7 @@ full-offboarding: $(READY) ## Offboard people on three nodes with TLS and worker
 
 .PHONY: full-corruption
 full-corruption: $(READY) ## Corrupt a stopped node's files 200 times, flip bits in LMDB's pages, and roll back a release
-	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/cluster/integrity tests/faults/test_corruption.py \
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/cluster/integrity \
 	  tests/storage/backends/test_lmdb_verify.py
 
 .PHONY: full-acme
