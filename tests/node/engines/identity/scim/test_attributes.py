@@ -16,7 +16,7 @@ TOLERATED = [
     {ENTERPRISE: {"manager": {"value": "1", "$ref": "../Users/1"}, "building": "7"}},
 ]
 REJECTED = [
-    {"titel": "Engineer"},
+    {"jobTitle": "Engineer"},
     {"active.value": False},
     {"urn:ietf:params:scim:schemas:core:1.0:User:active": False},
     {"userName": "scim-okta"},
