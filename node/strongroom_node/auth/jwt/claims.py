@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
+from strongroom_node.auth.jwt.remedies import suggest_claim_remedy
 from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
@@ -88,7 +89,11 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
     for name, bound in role.bound_claims.items():
         claim = find_claim(claims, name)
         if claim is None:
-            _note_missing_claim(name, "bound_claims")
+            note_failure(
+                f'The provider sent no claim "{name}".',
+                "The role requires it (bound_claims). Add it to the provider's ID tokens for this caller, or request "
+                "the scope that includes it (oidc_scopes).",
+            )
             raise BadRequest(f'error validating claims: claim "{name}" is missing')
         bound_values, claim_values = _wrap_in_list(bound), _wrap_in_list(claim)
         if role.bound_claims_type == "glob":
@@ -100,10 +105,7 @@ def check_bound_claims(claims: Claims, role: Role) -> None:
                 for claim_value in claim_values
             )
         if not matches:
-            note_failure(
-                f'The claim "{name}" has no value that the role allows.',
-                "Allow one of the token's values in the role (bound_claims). They must match in case too.",
-            )
+            note_failure(f'The claim "{name}" has no value that the role allows.', suggest_claim_remedy(name, role))
             raise BadRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'
             )

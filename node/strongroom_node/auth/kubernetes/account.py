@@ -103,13 +103,13 @@ def validate_token(token: str, role: Role, config: Config, now: float) -> Servic
     if not matches_any(account.name, role.account_names):
         note_failure(
             f'The role does not allow the service account "{account.name}".',
-            "Set the pod's serviceAccountName, or allow this account in the role (bound_service_account_names).",
+            "Set the pod's serviceAccountName, or create a role for this account (bound_service_account_names).",
         )
         raise PermissionDenied("service account name not authorized")
     if not role.namespace_selector and not matches_any(account.namespace, role.namespaces):
         note_failure(
             f'The role does not allow the namespace "{account.namespace}".',
-            "Run the pod in the role's namespace, or allow this one (bound_service_account_namespaces).",
+            "Run the pod in the role's namespace, or create a role for this one (bound_service_account_namespaces).",
         )
         raise PermissionDenied("namespace not authorized")
     return account

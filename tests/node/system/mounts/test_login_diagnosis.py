@@ -184,6 +184,34 @@ async def test_jwt_mistakes_say_what_to_change(node, provider, claims, reason, r
     await check_mistake(node, "auth/ci/login", login, reason, remedy)
 
 
+@pytest.mark.parametrize(
+    ("claim", "remedy"),
+    [
+        ("ref_protected", "Protect the branch"),
+        ("/ref_protected", "Protect the branch"),
+        ("environment_protected", "Protect the environment"),
+        ("ref", "Run the job on the role's branch"),
+        ("ref_type", "Run the job on the role's branch"),
+        ("event_name", "Outsiders"),
+        ("pipeline_source", "Outsiders"),
+        ("repository_id", "another owner"),
+        ("project_id", "another owner"),
+        ("email_verified", "Verify the user's email"),
+        ("amr", "second factor"),
+        ("tid", "organization"),
+        ("teams", "Add the user"),
+        ("other", "a caller that the role is meant for"),
+    ],
+)
+async def test_remedy_for_a_bound_claim_keeps_its_protection(node, provider, claim, remedy):
+    await set_up_ci(node, provider)
+    await node.request(
+        "update", "auth/ci/role/shop", role_type="jwt", groups_claim="teams", bound_claims={claim: "true"}
+    )
+    for claims, expected in (({claim.lstrip("/"): "false"}, remedy), ({}, "The role requires it")):
+        await check_mistake(node, "auth/ci/login", {"role": "shop", "jwt": provider.sign(**claims)}, claim, expected)
+
+
 async def test_claims_that_hold_tokens_are_not_reported(node, provider):
     await set_up_ci(node, provider)
     jwt = provider.sign(_claim_sources={"src1": {"access_token": "hidden"}})
