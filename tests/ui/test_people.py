@@ -193,3 +193,36 @@ def test_offboarding_shows_the_plan_revokes_the_token_and_lists_the_secret_to_ro
     tab.click("Close")
     tab.click("What to rotate")
     expect(dialog).to_contain_text("What this report cannot see")
+
+
+def test_people_show_who_is_locked_out_or_offboarded_and_can_be_unlocked(open_tab, api):
+    tenant, tab = api.create_namespace(), open_tab(bypass_csp=True)
+    tenant.write("sys/auth/userpass", type="userpass")
+    for name in ("ann", "anna", "bob", "new"):
+        tenant.write(f"auth/userpass/users/{name}", password="pw")
+
+    def log_in(name, password="pw"):
+        return tenant.send("POST", f"auth/userpass/login/{name}", {"password": password})
+
+    ids = {name: log_in(name)[1]["auth"]["entity_id"] for name in ("ann", "anna", "bob")}
+    tenant.write(f"sys/offboard/{ids['bob']}")
+    for name in ("Ann", "new") * 5:
+        log_in(name, "wrong")
+    people = f"identity/entity/id/?namespace={tenant.namespace}"
+    tab.log_in(tenant.token, people)
+    tab.check_accessibility()
+    rows = tab.page.locator("main tbody tr")
+    for state, names in {"Active": ["anna"], "Disabled": ["bob"], "Locked out": ["ann", "new"]}.items():
+        tab.page.get_by_label("State", exact=True).select_option(state)
+        expect(rows).to_have_text([re.compile(f"^{name}.*{state}") for name in names])
+    rows.last.get_by_role("button", name="Unlock").click()
+    tab.expect_text("Locked out (1)")
+    assert [log_in(name)[0] for name in ("new", "ann")] == [200, 403]
+
+    tab.go(f"identity/entity/id/{ids['ann']}?namespace={tenant.namespace}")
+    tab.expect_text("Locked out")
+    tab.click("Unlock")
+    expect(tab.page.locator("main[aria-busy=false]")).not_to_contain_text("Locked out")
+    assert log_in("ann")[0] == 200
+    tab.page.get_by_role("banner").locator("input").fill("unlock")
+    expect(tab.page.get_by_role("option", name="People")).to_be_visible()

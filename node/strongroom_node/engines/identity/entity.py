@@ -175,14 +175,15 @@ def _remove_excess_memberships(tx: Transaction, members: list[Entity]) -> bool:
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:
-    """List entity IDs, with the name and aliases of each entity."""
+    """List entity IDs, with the name and aliases of each entity, and `disabled` if it is."""
     ids = engine.store.view.list_page(keys.ENTITY, *request.page)
     info = {}
     async for entity_id in iter_time_sliced(ids):
         entity = engine.store.read_entity_uncached(entity_id)
         if entity is not None:
             aliases = [summarize_alias(engine, alias) for alias in entity.aliases]
-            info[entity_id] = pre_encode_if_many_records({"aliases": aliases, "name": entity.name}, len(ids))
+            state = {"disabled": True} if entity.disabled else {}
+            info[entity_id] = pre_encode_if_many_records({"aliases": aliases, "name": entity.name, **state}, len(ids))
     return listing(ids, info)
 
 

@@ -4,7 +4,7 @@
 //   path       The page's route. `matches(path, mount)` claims further routes.
 //   endpoint   An OpenAPI path of `sys/`. Without it the page is hidden, as in a namespace or during an upgrade.
 //   when       A further condition, such as a mount of some type.
-//   menu       `{group, title, icon}` of the sidebar entry (see SECTIONS in sidebar.js), shown if the token has `needs`: `[path, ...capabilities]`.
+//   menu       `{group, title, icon, keywords}` of the sidebar entry (see SECTIONS in sidebar.js), shown if the token has `needs`: `[path, ...capabilities]`.
 //   hasData    Resolves to whether the sidebar shows the entry. It runs once for each token and namespace, if the token has `needs`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
@@ -36,7 +36,7 @@ export const PAGES = [
 		id: "connect",
 		path: "sys/connect/",
 		matches: (path) => `${path}/`.startsWith("sys/connect/"),
-		menu: { group: "Access", title: "Connect", icon: "link" },
+		menu: { group: "Access", title: "Connect", icon: "link", keywords: "sso single sign-on" },
 		needs: ["sys/policies/acl/", "list"],
 		load: () => import("./connect/index.js"),
 		examples: CONNECTIONS.map(({ id }) => `sys/connect/${id}`),
@@ -73,7 +73,12 @@ export const PAGES = [
 		id: "people",
 		path: "identity/entity/id/",
 		matches: (path) => /^identity\/entity(\/id\/[^/]+)?$/.test(path),
-		menu: { group: "Access", title: "People", icon: "user" },
+		menu: {
+			group: "Access",
+			title: "People",
+			icon: "user",
+			keywords: "users unlock locked out lockout disabled offboarded",
+		},
 		needs: ["identity/entity/id/", "list"],
 		load: () => import("./people/index.js"),
 		examples: ["identity/entity"],

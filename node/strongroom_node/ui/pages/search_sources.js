@@ -106,7 +106,13 @@ async function findCertificates(text, signal, listExpiringFirst) {
 const listPages = () =>
 	listPermitted()
 		.filter((page) => page.menu)
-		.map(({ path, menu }) => ({ name: menu.title, path, icon: menu.icon, detail: menu.group }));
+		.map(({ path, menu }) => ({
+			name: menu.title,
+			path,
+			icon: menu.icon,
+			detail: menu.group,
+			keywords: menu.keywords,
+		}));
 
 const listMounts = () =>
 	catalog.mounts

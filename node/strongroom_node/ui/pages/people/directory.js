@@ -10,7 +10,7 @@ import { GROUPS, getChoices } from "../../references.js";
 export const ENTITY = "identity/entity/id/";
 export const GROUP = "identity/group/id/";
 const ALIASES = "identity/entity-alias/id/";
-const TYPES_NAMED_BY_ID = ["approle", "kubernetes"];
+const TYPES_NAMED_BY_ID = ["approle", "kubernetes", "ldap", "oidc", "jwt"];
 const PAGE_KEYS = 5000;
 const CONCURRENT_READS = 6; // as many as a browser sends to one server
 const MACHINE_TYPES = ["approle", "aws", "azure", "cert", "gcp", "kubernetes"];
@@ -48,7 +48,12 @@ export function formatName(entity) {
 	if (!hasGeneratedName(entity)) return shortenUUIDs(entity.name);
 	const [alias] = entity.aliases ?? [];
 	if (!alias) return `Entity ${entity.name.slice("entity_".length).slice(0, 8)}`;
-	return `${shortenUUIDs(formatLogin(alias))} (${alias.mount_path?.slice("auth/".length, -1) || "disabled mount"})`;
+	// A role that identifies people by an ID can map their readable names to metadata.
+	const claimed =
+		["oidc", "jwt"].includes(alias.mount_type) &&
+		!alias.name.includes("@") &&
+		(alias.metadata?.username ?? alias.metadata?.email);
+	return `${claimed || shortenUUIDs(formatLogin(alias))} (${alias.mount_path?.slice("auth/".length, -1) || "disabled mount"})`;
 }
 
 /** Return the path of the user behind an alias, or null. With a slash, the name would address another path. */
@@ -65,7 +70,7 @@ export async function readLoginPolicies(id) {
 	return [...new Set([...(user?.token_no_default_policy ? [] : ["default"]), ...(user?.token_policies ?? [])])];
 }
 
-// The list of entities omits the metadata of aliases, which has the names of roles and service accounts.
+// The list of entities omits the metadata of aliases, which has the names of people, roles and service accounts.
 async function addAliasMetadata(aliases, signal) {
 	if (!aliases.length || !(await loadCapabilities([ALIASES]))(ALIASES, "list")) return;
 	const metadata = new Map((await listAll(ALIASES, signal)).map((alias) => [alias.id, alias.metadata]));

@@ -16,6 +16,7 @@ import { REVOKE_OWNER } from "../leases.js";
 import { openPersonMFA } from "../mfa/person.js";
 import { AllOperations, UnreadableGroups } from "./common.js";
 import { ENTITY, findUserPath, formatLogin, formatName, GROUP, readGroups } from "./directory.js";
+import { loadLockouts } from "./lockouts.js";
 import { OFFBOARD, offboardPerson, showReport } from "./offboard.js";
 import {
 	deletePerson,
@@ -34,7 +35,7 @@ export async function openPerson({ path, signal }) {
 	const crumbs = [["identity/entity/", ENTITY], [entity ? `name/${entity.name}` : `id/${path.slice(ENTITY.length)}`]];
 	if (!entity) return () => Page({ title: "Not found", crumbs }, Empty({ icon: "user", title: "No such person" }));
 	const userPaths = entity.aliases.map(findUserPath).filter(Boolean);
-	const [can, membership, mfa] = await Promise.all([
+	const [can, membership, mfa, lockouts] = await Promise.all([
 		loadCapabilities([
 			path,
 			OWNERS,
@@ -45,6 +46,7 @@ export async function openPerson({ path, signal }) {
 		]),
 		readGroups(entity.group_ids, "parent_group_ids"),
 		openPersonMFA(entity),
+		loadLockouts(signal),
 	]);
 	const users = await Promise.all(
 		userPaths.filter((user) => can(user, "read")).map(async (user) => ({ path: user, data: await read(user) })),
@@ -64,7 +66,9 @@ export async function openPerson({ path, signal }) {
 		Page(
 			{
 				title: formatName(entity),
-				badge: entity.disabled && Badge("danger", "Disabled"),
+				badge: entity.disabled
+					? Badge("danger", "Disabled")
+					: lockouts.find(entity.aliases).length > 0 && Badge("warning", "Locked out"),
 				crumbs,
 				requests: () => [{ method: "GET", path }],
 				actions: [
@@ -85,7 +89,7 @@ export async function openPerson({ path, signal }) {
 				entity.inherited_group_ids.length > 0 && ["Through them", References(GROUPS, entity.inherited_group_ids)],
 				entity.metadata && ["Metadata", Value("metadata", entity.metadata, {})],
 			]),
-			Section({ title: "Logins" }, Logins(entity, can, users)),
+			Section({ title: "Logins" }, Logins(entity, can, users, lockouts)),
 			Section(
 				{ title: "Policies", actions: Explain() },
 				Policies(entity, membership.groups, users),
@@ -101,7 +105,7 @@ export async function openPerson({ path, signal }) {
 		);
 }
 
-function Logins(entity, can, users) {
+function Logins(entity, can, users, lockouts) {
 	if (!entity.aliases.length) return Muted("None, so this person cannot log in.");
 	const isDeleted = (alias) => users.some(({ path, data }) => !data && path === findUserPath(alias));
 	function Action(alias) {
@@ -113,7 +117,7 @@ function Logins(entity, can, users) {
 		label: "Logins",
 		rows: entity.aliases,
 		columns: [
-			{ title: "Name", cell: formatLogin },
+			{ title: "Name", cell: (alias) => h("div", { class: "row" }, formatLogin(alias), lockouts.Unlock([alias])) },
 			{
 				title: "Auth method",
 				cell: ({ mount_path: path }) => (path ? h("a", { href: link(path) }, path) : "Disabled"),
