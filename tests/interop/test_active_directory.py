@@ -7,7 +7,7 @@ import pytest
 from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 from support.servers.managed_directory import move_entry
-from support.servers.samba import BASE, LOCKOUT_THRESHOLD, PASSWORD, Unit, running_samba
+from support.servers.samba import BASE, LOCKOUT_THRESHOLD, NESTED_GROUPS_FILTER, PASSWORD, Unit, running_samba
 
 from strongroom_node.sdk.ldap.connection import Connection, DirectoryDisconnected, Modification, ModifyOperation
 from strongroom_node.sdk.ldap.entries import find_domain_accounts
@@ -224,6 +224,20 @@ async def test_login_gets_the_policies_of_the_users_groups(node, unit, settings)
     path = f"auth/ldap/login/{unit.name('app')}"
     assert "failed to bind" in str(await node.expect_error("update", path, "", password="wrong"))
     assert "team" in (await node.request("update", path, "", password=PASSWORD)).auth.policies
+
+
+@pytest.mark.parametrize(("use_token_groups", "policies"), [(False, {"parent"}), (True, {"parent", "admins"})])
+async def test_the_guides_filter_finds_nested_groups_only_below_the_base(node, unit, use_token_groups, policies):
+    await unit.add("parent", "group", member=unit.dn("team"))
+    async with unit.controller.connect() as admin:
+        outside = {"objectClass": [b"group"], "member": [unit.dn("app").encode()]}
+        await admin.add(f"CN={unit.name('admins')},CN=Users,{BASE}", outside)
+    settings = {"groupdn": unit.base, "groupfilter": NESTED_GROUPS_FILTER, "use_token_groups": use_token_groups}
+    await node.request("update", "auth/ldap/config", **settings)
+    for name in ("parent", "admins"):
+        await node.request("update", f"auth/ldap/groups/{unit.name(name)}", policies=name)
+    response = await node.request("update", f"auth/ldap/login/{unit.name('app')}", "", password=PASSWORD)
+    assert set(response.auth.policies) == {"default", *policies}
 
 
 async def test_an_empty_groupfilter_grants_no_groups(node, unit):

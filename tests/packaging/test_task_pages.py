@@ -166,7 +166,12 @@ def test_pod_reads_a_secret(tmp_path):
 def test_github_actions_job_reads_a_secret(tmp_path):
     with running_provider() as issuer, running_fake() as runner:
         (tmp_path / "ca.pem").write_text(issuer.certificate)
-        token = issuer.sign(aud="strongroom", repository="acme/shop", repository_id="74", ref="refs/heads/main")
+        claims = {"aud": "strongroom", "repository": "acme/shop", "repository_id": "74", "ref": "refs/heads/main"}
+        token = issuer.sign(**claims, event_name="push")
+        (tmp_path / "fork").write_text(issuer.sign(**claims, event_name="pull_request_target"))
+        reject_fork = Step(
+            "(strongroom write auth/github-actions/login role=shop jwt=@fork 2>&1 || true) | grep event_name\n"
+        )
         runner.add_response("GET", "/token", {"value": token})
         with running_dev({"SSL_CERT_FILE": str(tmp_path / "ca.pem")}) as server:
             variables = {
@@ -176,5 +181,5 @@ def test_github_actions_job_reads_a_secret(tmp_path):
                 "ACTIONS_ID_TOKEN_REQUEST_URL": f"{runner.address}/token?api-version=2.0",
                 "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "job-token",
             }
-            steps = [STORE_SECRET, *read_page("operations/github-actions"), REQUIRE_PASSWORD]
+            steps = [STORE_SECRET, *read_page("operations/github-actions"), REQUIRE_PASSWORD, reject_fork]
             run_steps(steps, tmp_path, ENVIRONMENT | variables)

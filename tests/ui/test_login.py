@@ -199,8 +199,9 @@ def test_mfa_passcode_is_requested_after_the_password(tab, api, userpass):
     tab.expect_title("Home")
 
 
-def test_oidc_login_works_on_a_mount_with_unauth_listing_visibility(open_tab, api):
+def test_oidc_login_works_on_a_mount_with_unauth_listing_visibility(open_tab, api, request):
     mount = unique("sso")
+    request.addfinalizer(lambda: api.send("DELETE", f"sys/auth/{mount}"))  # other tests would find it preselected
     with running_provider() as provider:
         api.write(f"sys/auth/{mount}", type="oidc", config={"listing_visibility": "unauth"})
         api.write(
@@ -216,7 +217,7 @@ def test_oidc_login_works_on_a_mount_with_unauth_listing_visibility(open_tab, ap
         api.write(f"auth/{mount}/role/staff", user_claim="sub", callback_mode="device")
         tab = open_tab(ignore_https_errors=True)
         tab.load()
-        tab.page.get_by_label("Method").select_option(f"{mount}/")
+        expect(tab.page.get_by_label("Method")).to_have_value(f"{mount}/")
         tab.click("Log in")
         expect(tab.page.get_by_role("alert")).to_contain_text("needs a role with callback_mode=client")
         api.write(f"auth/{mount}/role/staff", allowed_redirect_uris=[callback])

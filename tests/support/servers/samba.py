@@ -28,6 +28,7 @@ from strongroom_node.sdk.ldap.connection import Connection, DirectoryErrorResult
 
 BASE = "DC=corp,DC=test"
 ADMIN, PASSWORD = "Administrator@corp.test", "First-passw0rd"
+NESTED_GROUPS_FILTER = "(&(objectClass=group)(member:1.2.840.113556.1.4.1941:={{.UserDN}}))"
 LDAPS_PORT = 636
 LOCKOUT_THRESHOLD = 3
 START_SECONDS_MAX = 300.0

@@ -59,6 +59,15 @@ class Guide:
         self.tab.allow("status of 400")
         self.tab.log_in(self.api.token, f"sys/connect/{connection}?namespace={self.api.namespace}")
 
+    def reopen(self, connection):
+        self.tab.go(f"sys/connect/{connection}?namespace={self.api.namespace}")
+
+    def run_again(self, connection):
+        """Start another run on the mount of the first one."""
+        self.reopen(connection)
+        self.tab.expect_text("is connected already")
+        self.advance("Continue", "Access")
+
     def fill(self, fields):
         for label, value in fields.items():
             self.tab.fill(re.escape(label).replace("\\ ", " "), value)
@@ -91,3 +100,9 @@ class Guide:
 @pytest.fixture
 def guide(request, tls_tab, tls_api):
     return Guide(tls_tab, tls_api, request.path.stem.removeprefix("test_"))
+
+
+@pytest.fixture
+def dev_guide(request, open_tab, api):
+    """A guide on the dev server, for tests that need no real program and so are part of `make ui`."""
+    return Guide(open_tab(bypass_csp=True), api, request.path.stem.removeprefix("test_"))

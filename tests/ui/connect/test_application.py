@@ -111,3 +111,21 @@ def test_secret_id_in_memory_survives_a_missing_ca(tls_tab, tls_api, ca_pem, tmp
     assert status == 0, output
     assert json.loads((tmp_path / "secrets.json").read_text()) == ({"db": data} if kind == "kv" else data)
     assert not (tmp_path / "secret-id").exists()
+
+
+def test_a_second_application_gets_only_its_own_secrets_and_renews_for_a_day_at_most(guide):
+    api = guide.api
+    guide.open("application")
+    for name in ("shop", "mail"):
+        guide.reopen("application")
+        guide.fill({"Name": name, "Secret or folder in secret/": f"{name}/"})
+        guide.advance("Create role", "Host")
+    for own, other in (("shop", "mail"), ("mail", "shop")):
+        secret_id = {"secret_id": api.write(f"auth/approle/role/{own}/secret-id")["data"]["secret_id"]}
+        assert (
+            api.send("POST", "auth/approle/login", api.read(f"auth/approle/role/{other}/role-id") | secret_id)[0] == 400
+        )
+        auth = api.write("auth/approle/login", **api.read(f"auth/approle/role/{own}/role-id"), **secret_id)["auth"]
+        application = replace(api, token=auth["client_token"])
+        assert [application.send("GET", f"secret/data/{name}/db")[0] for name in (own, other)] == [404, 403]
+        assert application.write("auth/token/renew-self", increment="700h")["auth"]["lease_duration"] <= 24 * 3600

@@ -13,6 +13,14 @@ from support.fakes.vault import FakeResponse, FakeVault, running_fake
 from support.servers.server import clean_environment
 
 REPOSITORY = "acme-customer-identity/Reconciliation_Service.production"
+UNTRUSTED_CLAIMS = {
+    "github": {"event_name": ["pull_request_target", "pull_request", "issue_comment", "workflow_run", "issues", None]},
+    "gitlab": {
+        "pipeline_source": ["merge_request_event", "external_pull_request_event", "parent_pipeline", None],
+        "ref_protected": ["false"],
+        "ref_type": ["tag"],
+    },
+}
 
 
 def build_github_claims(repository, branch):
@@ -90,6 +98,29 @@ def run_test(guide, log, *texts):
     guide.expect_result(*texts)
 
 
+def check_second_run(guide, runner, connection, noun):
+    """Add a repository whose derived role name is taken, and try the callers that its role must reject."""
+    other = REPOSITORY.replace("_", "-")
+    guide.run_again(connection)
+    guide.fill({noun: other, "Numeric ID": "75", "Secret or folder in secret/": "other"})
+    guide.expect_error("Save role", "already exists")
+    guide.fill({"Role name": "other"})
+    guide.check_page(f"{connection}-access")
+    guide.advance("Save role", "Pipeline")
+    mount = {"github": "github-actions", "gitlab": "gitlab"}[connection]
+
+    def log_in(repository, **claims):
+        token = runner.sign(guide.api.address, repository, **claims)
+        return guide.api.send("POST", f"auth/{mount}/login", {"role": "other", "jwt": token})
+
+    own_id = {f"{noun.lower()}_id": "75"}
+    assert log_in(other, **own_id)[1]["auth"]["policies"] == ["default", f"{mount}-other"]
+    assert log_in(REPOSITORY)[0] == 400
+    for claim, values in UNTRUSTED_CLAIMS[connection].items():
+        for value in values:
+            assert log_in(other, **own_id, **{claim: value})[0] == 400, value
+
+
 @pytest.mark.parametrize(
     ("connection", "noun", "build_claims"),
     [("github", "Repository", build_github_claims), ("gitlab", "Project", build_gitlab_claims)],
@@ -131,3 +162,4 @@ def test_a_job_reads_its_secret_and_mistakes_say_what_to_change(
             guide, log.replace("encrypted:", "2026-01-01T00:00:00Z encrypted:"), "The login works", f"{secret}read"
         )
         guide.check_page(f"{connection}-success")
+        check_second_run(guide, runner, connection, noun)

@@ -26,6 +26,24 @@ def run_test(guide, token, *texts):
     guide.expect_result(*texts)
 
 
+def check_second_run(guide, cluster, first_token):
+    """Add another account, which cannot renew for long, nor at all once it is deleted."""
+    guide.run_again("kubernetes")
+    guide.fill({"Kubernetes namespace": NAMESPACE, "Service account": "mail", "Secret or folder in secret/": "mail"})
+    guide.fill({"Role name": "mail"})
+    guide.advance("Save role", "Pod")
+    apply(cluster, guide.read_snippet("Apply this manifest"))
+    assert guide.api.send("POST", "auth/kubernetes/login", {"role": "mail", "jwt": first_token})[0] == 403
+    token = create_token(cluster, NAMESPACE, "mail", "strongroom")
+    auth = guide.api.write("auth/kubernetes/login", role="mail", jwt=token)["auth"]
+    assert auth["policies"] == ["default", "kubernetes-mail"]
+    renewal = {"token": auth["client_token"], "increment": "700h"}
+    assert guide.api.write("auth/token/renew", **renewal)["auth"]["lease_duration"] <= 24 * 3600
+    assert cluster.call("DELETE", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/mail")[0] == 200
+    # Only the reviewer's lookup gives this error, and it does not depend on the login's JWT.
+    assert "service account no longer exists" in str(guide.api.send("POST", "auth/token/renew", renewal))
+
+
 def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
     guide.open("kubernetes")
     with running_kubernetes() as cluster:
@@ -62,3 +80,4 @@ def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
         wait_until(lambda: cluster.call("POST", reviews, review, reviewer)[0] == 201)
         run_test(guide, token, "The login works", "secret/data/ordersread", NAMESPACE)
         guide.check_page("success")
+        check_second_run(guide, cluster, token)

@@ -1,5 +1,6 @@
 """The guide for LDAP, with OpenLDAP."""
 
+from support.servers.samba import NESTED_GROUPS_FILTER
 from support.servers.slapd import BASE, GROUPS
 
 
@@ -20,7 +21,7 @@ def change_directory(guide, fields):
 def test_a_group_gets_access_and_mistakes_say_what_to_change(guide, slapd):
     guide.open("ldap")
     account = {"Search account": f"cn=svc1,ou=svc,{BASE}", "Search account's password": "mistyped"}
-    guide.fill({"Address": slapd.url, **account})
+    guide.fill({"Address": slapd.url, "Group search base": GROUPS, **account})
     guide.check_page("directory")
     guide.advance("Continue", "Access")
     guide.fill({"Group": "ops", "Secret or folder in secret/": guide.FOLDER})
@@ -30,7 +31,7 @@ def test_a_group_gets_access_and_mistakes_say_what_to_change(guide, slapd):
 
     change_directory(guide, {"Directory's CA certificate": slapd.ca_pem})
     run_test(guide, "ann.uid", "rejected the bind as the search account", "Check its full DN and its password")
-    change_directory(guide, {"Search account's password": "svc1-pw", "Group search base": GROUPS})
+    change_directory(guide, {"Search account's password": "svc1-pw"})
     run_test(guide, "ann", "no user with this name", "uid holds the login name")
     run_test(guide, "bob.uid", "not in the group ops", "No access")
     run_test(guide, "ann.uid", "The login works", "ldap-ops", f"cn=ann,ou=people,{BASE}", f"{guide.FOLDER}read")
@@ -51,3 +52,31 @@ def test_a_group_gets_access_and_mistakes_say_what_to_change(guide, slapd):
     guide.fill({"Group": "ops", "Secret or folder in secret/": "other/"})
     guide.expect_error("Save group", "The policy ldap-ops already exists")
     assert "other/" not in guide.api.read("sys/policies/acl/ldap-ops")["policy"]
+    guide.fill({"Team name": "other"})
+    guide.advance("Save group", "Test")
+    for group in ("dev", "g1"):  # eve's group g1 is outside the search base
+        guide.run_again("ldap")
+        guide.fill({"Group": group, "Secret or folder in secret/": f"{group}/"})
+        guide.advance("Save group", "Test")
+    for user, policies in {"ann": ["ldap-dev", "ldap-ops", "ldap-other"], "bob": ["ldap-dev"], "eve": []}.items():
+        login = guide.api.write(f"auth/ldap/login/{user}.uid", password=f"{user}-pw")
+        assert login["auth"]["policies"] == ["default", *policies]
+    assert guide.api.read("identity/group/name/ops")["member_entity_ids"] == [auth["entity_id"]]
+
+
+def test_active_directory_groups_are_searched_below_the_base(dev_guide):
+    """`tests/interop/test_active_directory.py` tries these settings on a domain controller."""
+    guide = dev_guide
+    guide.open("ldap")
+    guide.tab.page.locator("#job-product").select_option("ad")
+    account = {"Search account": "search@corp.test", "Search account's password": "pw"}
+    guide.fill({"Address": "dc.corp.test", "Group search base": " ", **account})
+    guide.expect_error("Continue", "Enter the group search base")
+    guide.fill({"Group search base": GROUPS})
+    guide.advance("Continue", "Access")
+    expected = {"groupdn": GROUPS, "groupfilter": NESTED_GROUPS_FILTER, "use_token_groups": False}
+    assert expected.items() <= guide.api.read("auth/ldap/config").items()
+
+    guide.api.write("auth/ldap/config", use_token_groups=True)  # as the guide of 0.5.0 did
+    guide.run_again("ldap")
+    guide.tab.expect_text("ignores its group search base")

@@ -78,9 +78,9 @@ def test_a_group_logs_in_and_mistakes_say_what_to_change(guide, provider, ca_pem
     guide.check_page("provider")
     guide.fill({"Issuer URL": f"{issuer}/.well-known/openid-configuration"})
     guide.advance("Continue", "Access")
-    guide.fill({"Role name": "developers", "Group": "Developers", "Secret or folder in secret/": guide.FOLDER})
+    guide.fill({"Team name": "developers", "Group": "Developers", "Secret or folder in secret/": guide.FOLDER})
     guide.check_page("access")
-    guide.advance("Save role", "Test")
+    guide.advance("Save team", "Test")
 
     guide.tab.allow("Unsafe attempt to initiate navigation")  # only the user can close the provider's error page
     popup = start_login(guide)
@@ -96,13 +96,13 @@ def test_a_group_logs_in_and_mistakes_say_what_to_change(guide, provider, ca_pem
     guide.advance("Back", "Provider")
     guide.fill({"Client secret": client["client_secret"]})
     guide.advance("Continue", "Access")
-    guide.advance("Save role", "Test")
+    guide.advance("Save team", "Test")
     start_login(guide)
     guide.expect_result('The claim "groups" has no value that the role allows', '["developers"]')
     guide.check_page("failure")
     guide.advance("Back", "Access")
     guide.fill({"Group": "developers"})
-    guide.advance("Save role", "Test")
+    guide.advance("Save team", "Test")
     start_login(guide)
     guide.expect_result('no claim "email_verified"', "enter sub as the user claim")
     write_email_scope(provider, is_verified=False)
@@ -112,7 +112,7 @@ def test_a_group_logs_in_and_mistakes_say_what_to_change(guide, provider, ca_pem
     start_login(guide)
     guide.expect_result("The login works", EMAIL, f"{guide.FOLDER}read")
     guide.check_page("success")
-    assert guide.api.read("auth/oidc/config")["default_role"] == "developers"
+    assert guide.api.read("auth/oidc/config")["default_role"] == "people"
 
     guide.tab.page.get_by_role("button", name="Log out").click()
     guide.tab.page.get_by_label("Method").select_option("oidc/")

@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -121,3 +122,25 @@ def test_sshd_accepts_the_guided_setup_and_mistakes_are_explained(guide, ca_pem,
         "permit-pty",
     ]
     assert "root is not a valid value" in host.run(sign.replace(f"={USER} ", "=root "), member)
+
+
+def test_a_second_role_keeps_the_ca_and_each_team_signs_only_for_its_account(guide):
+    guide.open("ssh")
+    keys = set()
+    for name in ("ops", "dev"):
+        guide.reopen("ssh")
+        guide.fill({"Name": name, "Accounts on the servers": name})
+        guide.advance("Create role", "Servers")
+        keys.add(guide.read_snippet("Save the CA's public key"))
+    (key,) = keys
+    for own, other in (("ops", "dev"), ("dev", "ops")):
+        token = guide.api.write("auth/token/create", policies=[f"ssh-{own}"])["auth"]["client_token"]
+        for role, changes, status in (
+            (own, {}, 200),
+            (other, {}, 403),
+            (own, {"valid_principals": f"{own},{other}"}, 400),
+            (own, {"cert_type": "host"}, 400),
+            (own, {"extensions": {"permit-port-forwarding": ""}}, 400),
+        ):
+            response = replace(guide.api, token=token).send("POST", f"ssh/sign/{role}", {"public_key": key, **changes})
+            assert response[0] == status, changes

@@ -1,6 +1,7 @@
 import { formatPipeline, PROVIDERS, parseAudience, parseRepository } from "/ui/pages/connect/ci_providers.js";
 import { extractCertificates, parseIssuer } from "/ui/pages/connect/guide.js";
 import { deriveBaseDN } from "/ui/pages/connect/ldap.js";
+import { checkExtensible, chooseUserClaim } from "/ui/pages/connect/oidc_role.js";
 import { quoteHCL, quoteYAML } from "/ui/pages/connect/quoting.js";
 
 function tryParse(parse, text) {
@@ -51,4 +52,17 @@ export function anIssuerIsAHostOrAURL(assertEqual) {
 export function theSearchBaseIsTheDomainOfTheSearchAccount(assertEqual) {
 	const accounts = ["CN=a,OU=b, DC=corp, DC=example", "a@corp.example", "cn=a,o=acme", "CORP\\a"];
 	assertEqual(accounts.map(deriveBaseDN), ["DC=corp, DC=example", "dc=corp,dc=example", "", ""]);
+}
+
+export function theUserClaimIsOneThatSCIMCanSend(assertEqual) {
+	assertEqual(chooseUserClaim("https://login.microsoftonline.com/tenant/v2.0", "profile email"), "oid");
+	assertEqual(chooseUserClaim("https://acme.okta.example", "profile email"), "email");
+	assertEqual(chooseUserClaim("https://acme.okta.example", "profile"), "sub");
+}
+
+export function noTeamIsAddedToARoleWhoseGroupsAreUnknown(assertEqual) {
+	const role = { role_type: "oidc", groups_claim: "groups", bound_claims: { groups: "dev" } };
+	const isRejected = (change) => tryParse(() => checkExtensible("a", { ...role, ...change }, "groups")) === null;
+	const changes = [{}, { role_type: "jwt" }, { bound_claims_type: "glob" }, { groups_claim: "" }];
+	assertEqual(changes.map(isRejected), [false, true, true, true]);
 }

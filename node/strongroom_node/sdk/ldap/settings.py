@@ -67,7 +67,7 @@ FIELDS: Final[dict[str, Field]] = {
         "Filter of the group search, with {{.UserDN}} and {{.Username}}; empty for no search.", label="Group filter"
     ),
     "anonymous_group_search": Bool("Search for groups with an anonymous bind."),
-    "use_token_groups": Bool("Read groups, including nested ones, from Active Directory's tokenGroups."),
+    "use_token_groups": Bool("Read direct and nested groups from Active Directory's tokenGroups; ignores groupdn."),
     "use_pre111_group_cn_behavior": Bool("Extract a group's name from its DN only if `CN` is in upper case."),
     "dereference_aliases": Text(
         "Follow aliases: never, finding, searching or always.", options=("never", "finding", "searching", "always")

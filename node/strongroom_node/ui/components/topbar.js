@@ -54,7 +54,11 @@ export function TopBar({ isMenuOpen, toggleMenu, widgets }) {
 		),
 		Button(
 			{ kind: "quiet account", icon: "user", onclick: openAccount },
-			h("span", { class: "wide" }, session.token?.meta?.username ?? session.token?.display_name),
+			h(
+				"span",
+				{ class: "wide" },
+				session.token?.meta?.username ?? session.token?.meta?.email ?? session.token?.display_name,
+			),
 			session.expiresAt > 0 &&
 				remaining < EXPIRY_NOTICE_SECONDS &&
 				h(

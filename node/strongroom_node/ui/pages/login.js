@@ -16,13 +16,16 @@ const METHODS = {
 	okta: "Okta",
 	radius: "RADIUS",
 };
+const PRESELECTED_TYPES = ["oidc", "ldap", "okta"];
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {
-	const { choice = "token", mount, namespace } = preferences.load("lastLogin") ?? {};
+	const { choice, mount, namespace } = preferences.load("lastLogin") ?? {};
 	if (namespace && !purpose && !location.hash) setNamespace(namespace);
 	const state = { choice, advertised: {}, values: { mount }, mfaStep: null, error: "", isBusy: false };
 	if (currentRoute().query.with) Object.assign(state, { choice: currentRoute().query.with, values: {} });
+	state.hasChosen = Boolean(state.choice);
+	state.choice ??= "token";
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
 	return () =>
@@ -47,8 +50,14 @@ async function loadMethods(state) {
 	const body = await send({ method: "GET", path: "sys/internal/ui/mounts", token: "" }).catch(() => {});
 	state.advertised = body?.data.auth ?? {};
 	if (!(state.choice in { ...METHODS, ...state.advertised })) state.choice = "token";
+	// The response can arrive after the user has started to type.
+	if (!state.hasChosen && !Object.values(state.values).some(Boolean))
+		state.choice = findProvider(state.advertised) ?? "token";
 	redraw();
 }
+
+const findProvider = (advertised) =>
+	PRESELECTED_TYPES.flatMap((type) => Object.keys(advertised).filter((path) => advertised[path].type === type))[0];
 
 const normalizeType = (type) => (type === "jwt" ? "oidc" : type);
 const findType = ({ choice, advertised }) => normalizeType(advertised[choice]?.type ?? choice);
@@ -64,12 +73,15 @@ function MethodFields(state) {
 	const mounts = Object.entries(advertised)
 		.filter(([, mount]) => mount.type !== "token" && normalizeType(mount.type) in METHODS)
 		.map(([path, mount]) => [path, mount.description ? `${mount.description} (${path})` : path]);
-	const onchange = (event) => Object.assign(state, { choice: event.target.value, values: {}, error: "" });
+	const listedTypes = mounts.map(([path]) => normalizeType(advertised[path].type));
+	const types = Object.entries(METHODS).map(([id, title]) => [
+		id,
+		listedTypes.includes(id) ? `${title} at another path` : title,
+	]);
+	const onchange = (event) =>
+		Object.assign(state, { choice: event.target.value, hasChosen: true, values: {}, error: "" });
 	return [
-		Field(
-			{ id: "method", label: "Method", tag: "select", value: choice, onchange },
-			Options([...Object.entries(METHODS), ...mounts]),
-		),
+		Field({ id: "method", label: "Method", tag: "select", value: choice, onchange }, Options([...mounts, ...types])),
 		type === "token" && Input(state, "token", "Token", { type: "password", error, oncreate: focusUnlessChoosing }),
 		type === "oidc" && Input(state, "role", "Role", { required: false, error, placeholder: "The default role" }),
 		type !== "token" &&

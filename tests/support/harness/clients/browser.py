@@ -149,6 +149,7 @@ class Tab:
 
     def log_in(self, token: str, route: str = "") -> None:
         self.load(route)
+        self.page.get_by_label("Method").select_option("token")
         self.page.get_by_label("Token").fill(token)
         self.page.keyboard.press("Enter")
         self.wait()

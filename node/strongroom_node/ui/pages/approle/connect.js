@@ -23,6 +23,12 @@ function createRoleStep(page, delivery) {
 		value: "1h",
 		help: "The agent renews the token.",
 	});
+	const maxTTL = createDuration({
+		id: "token-max-ttl",
+		label: "Maximum token TTL",
+		value: "24h",
+		help: "Then the agent logs in again. Until then, a token outlives its secret ID.",
+	});
 	const secretTTL = createDuration({
 		id: "secret-id-ttl",
 		label: "Secret ID TTL",
@@ -32,7 +38,12 @@ function createRoleStep(page, delivery) {
 	async function submit() {
 		const name = parseName(state.name, "The name");
 		const { secret, resource, policies } = access.describe(name);
-		const body = { token_policies: policies, token_ttl: tokenTTL.value || 0, secret_id_ttl: secretTTL.value || 0 };
+		const body = {
+			token_policies: policies,
+			token_ttl: tokenTTL.value || 0,
+			token_max_ttl: maxTTL.value || 0,
+			secret_id_ttl: secretTTL.value || 0,
+		};
 		await ensureMount(state.mount, ["approle"]);
 		await save([resource, { what: `role ${name}`, path: `${state.mount}role/${name}`, body }]);
 		await delivery.generate(state.mount, name, secret);
@@ -49,7 +60,7 @@ function createRoleStep(page, delivery) {
 			"details",
 			null,
 			h("summary", null, "Lifetimes"),
-			h("div", { class: "fields" }, tokenTTL.view(), secretTTL.view()),
+			h("div", { class: "fields" }, tokenTTL.view(), maxTTL.view(), secretTTL.view()),
 		),
 	];
 	return { title: "Access", action: "Create role", view, submit };

@@ -13,27 +13,28 @@ import { removeFieldNames } from "./test_login.js";
 const isConfigured = (config) =>
 	Boolean(config) && !(config.url === "ldap://127.0.0.1" && !config.userdn && !config.upndomain);
 
-async function listConfigured(types, signal) {
+async function readConfigs(types, signal) {
 	const paths = catalog.mounts.filter((mount) => mount.isAuth && types.includes(mount.type)).map(({ path }) => path);
 	const can = await loadCapabilities(paths.map((path) => `${path}config`));
 	const readable = paths.filter((path) => can(`${path}config`, "read"));
 	const configs = await Promise.all(readable.map((path) => read(`${path}config`, null, signal, PREVIEW)));
-	return readable.filter((_, index) => isConfigured(configs[index]));
+	return new Map(readable.flatMap((path, index) => (isConfigured(configs[index]) ? [[path, configs[index]]] : [])));
 }
 
 /**
  * Load the mounts of a connection's types. `view(...fields)` draws the path, and the fields of the configuration unless
  * the mount has one. `configure(buildConfig)` enables the mount and writes that configuration, but never over another.
+ * `getReusedConfig()` returns the configuration that the mount had before this run, if any.
  * @param {any} page
  * @param {{title: string, types: string[]}} connection
  * @param {{name: string, help: string, isListed?: boolean}} options `isListed` offers the mount on the login page.
  */
 export async function loadAuthMount(page, { title, types }, { name, help, isListed = false }) {
-	const configured = await listConfigured(types, page.signal);
+	const configured = await readConfigs(types, page.signal);
 	const state = { mount: page.query.mount ?? name, isSaved: false };
 	const getName = () => state.mount.trim().toLowerCase().replace(/\/$/, "");
 	const getPath = () => `auth/${getName()}/`;
-	const isReused = () => configured.includes(getPath());
+	const isReused = () => configured.has(getPath());
 	async function configure(buildConfig) {
 		const path = getPath();
 		if (!findMount(path)) parseName(getName(), "The mount path");
@@ -66,5 +67,5 @@ export async function loadAuthMount(page, { title, types }, { name, help, isList
 			: fields,
 	];
 	const formatPolicyName = (role) => `${getName()}-${role}`.toLowerCase().replace(/[^\p{L}\p{N}_-]+/gu, "-");
-	return { view, configure, getName, getPath, formatPolicyName };
+	return { view, configure, getName, getPath, formatPolicyName, getReusedConfig: () => configured.get(getPath()) };
 }

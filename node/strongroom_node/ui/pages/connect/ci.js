@@ -1,13 +1,28 @@
 // Let the jobs of one repository on GitHub Actions or GitLab log in with their ID token.
 
+import { Notice } from "../../components/basics.js";
 import { TextField } from "../../components/job_form.js";
 import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
-import { formatPipeline, PROVIDERS, parseAudience, parseRepository, parseRepositoryID } from "./ci_providers.js";
+import {
+	formatPipeline,
+	PROVIDERS,
+	parseAudience,
+	parseEvents,
+	parseRepository,
+	parseRepositoryID,
+} from "./ci_providers.js";
 import { createTokenReader } from "./ci_token.js";
-import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
+import {
+	CertificateField,
+	createGuide,
+	extractCertificates,
+	OptionalNameField,
+	parseIssuer,
+	Snippet,
+} from "./guide.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 import { testLogin } from "./test_login.js";
@@ -27,6 +42,18 @@ const IssuerFields = (state, provider, mount) =>
 			}),
 	);
 
+function EventsField(state, { trustedEvents }) {
+	const others = state.events.split(/[\s,]+/).filter((event) => event && !trustedEvents.includes(event));
+	return [
+		TextField(state, "events", "Events", { required: true, help: "Only jobs that these events start can log in." }),
+		others.length > 0 &&
+			Notice(
+				"warning",
+				`If outsiders can cause ${others.join(" or ")}, a job that runs their code exposes the secrets.`,
+			),
+	];
+}
+
 const RepositoryFields = (state, provider, access) => [
 	TextField(state, "repository", provider.noun, {
 		required: true,
@@ -35,8 +62,10 @@ const RepositoryFields = (state, provider, access) => [
 	}),
 	TextField(state, "repositoryID", "Numeric ID", { required: true, inputmode: "numeric", help: provider.idHelp }),
 	TextField(state, "branch", "Branch", { help: provider.branchHelp }),
+	EventsField(state, provider),
 	TextField(state, "audience", "Audience", { required: true, help: "Only tokens for this audience can log in." }),
 	access.view(),
+	OptionalNameField(state, "Role name"),
 	location.protocol === "https:" &&
 		CertificateField(state, "serverCA", "Strongroom's CA certificate", {
 			help: "Only if the runners do not trust this server's certificate yet.",
@@ -71,12 +100,16 @@ function buildRole(state, provider) {
 	const repository = parseRepository(state.repository);
 	const branch = state.branch.trim().replace(/^refs\/heads\//, "");
 	if (/[\s*]/.test(branch)) throw new Error("Enter one branch, without wildcards.");
-	const name = parseName(`${repository} ${branch}`.match(/[a-z0-9]+/gi)?.join("-"), provider.noun);
+	const derivedName = `${repository} ${branch}`.match(/[a-z0-9]+/gi)?.join("-");
+	const name = parseName(state.name?.trim() || derivedName, "The role name");
 	const body = {
 		role_type: "jwt",
 		user_claim: provider.userClaim,
 		bound_audiences: [parseAudience(state.audience)],
-		bound_claims: provider.buildClaims(repository, parseRepositoryID(state.repositoryID), branch),
+		bound_claims: {
+			...provider.buildClaims(repository, parseRepositoryID(state.repositoryID), branch),
+			[provider.eventClaim]: parseEvents(state.events),
+		},
 		token_ttl: "15m",
 		token_max_ttl: "1h",
 	};
@@ -86,7 +119,12 @@ function buildRole(state, provider) {
 export default async function open(page, connection) {
 	const provider = PROVIDERS[connection.id];
 	const mount = await loadAuthMount(page, connection, { name: provider.mount, help: "One serves all repositories." });
-	const state = { issuer: provider.issuer, branch: "main", audience: location.origin };
+	const state = {
+		issuer: provider.issuer,
+		branch: "main",
+		events: provider.trustedEvents.join(", "),
+		audience: location.origin,
+	};
 	const access = createAccess();
 	const save = createSaver();
 	async function saveRole() {

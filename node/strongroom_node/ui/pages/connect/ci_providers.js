@@ -33,6 +33,14 @@ export function parseRepositoryID(/** @type {string} */ text) {
 	return text.trim();
 }
 
+/** Return the events in a list, of which there must be at least one. */
+export function parseEvents(/** @type {string} */ text) {
+	const events = text.split(/[\s,]+/).filter(Boolean);
+	if (!events.length || !events.every((event) => /^[a-z_]+$/.test(event)))
+		throw new Error("Enter the name of each event, such as push, schedule.");
+	return events;
+}
+
 // Tokens go to curl through a pipe, which keeps them out of the process list.
 function formatReadScript(/** @type {Target} */ { origin, namespace, mountPath, role, ca, secret }) {
 	const formatAddress = (path) =>
@@ -84,7 +92,10 @@ export const PROVIDERS = {
 		issuer: "https://token.actions.githubusercontent.com",
 		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
 		idHelp: "This prints it: gh api repos/OWNER/NAME --jq .id",
-		branchHelp: "Leave it empty to allow every branch, tag and pull request.",
+		branchHelp: "Leave it empty to allow every branch and tag.",
+		// A branch is not enough: pull_request_target, issue_comment and workflow_run have the base or default branch as ref.
+		eventClaim: "event_name",
+		trustedEvents: ["push", "workflow_dispatch", "schedule", "release"],
 		file: "a workflow in .github/workflows/",
 		userClaim: "repository",
 		buildClaims: (repository, id, branch) => ({
@@ -100,7 +111,10 @@ export const PROVIDERS = {
 		issuer: "https://gitlab.com",
 		issuerHelp: "For your own GitLab, it is that server's address.",
 		idHelp: "It is the project ID, under Settings > General.",
-		branchHelp: "It must be protected. Leave it empty to allow every branch, tag and merge request.",
+		branchHelp: "It must be protected. Leave it empty to allow every branch and tag.",
+		// A fork's merge request can run in this project, and so can its child pipelines (parent_pipeline).
+		eventClaim: "pipeline_source",
+		trustedEvents: ["push", "web", "schedule", "api", "trigger"],
 		file: ".gitlab-ci.yml",
 		userClaim: "project_path",
 		// Otherwise a tag, or the branch of a fork's merge request, could have the same name.

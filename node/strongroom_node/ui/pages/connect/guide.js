@@ -87,6 +87,13 @@ export function CertificateField(state, name, label, options = {}) {
 	return h("div", { key: name }, DropZone({ onfile }, area, FileButton({ onfile, label: `Choose a file: ${label}` })));
 }
 
+/** Draw the field for a name that the guide derives unless `state.name` is set. Derived names can collide. */
+export const OptionalNameField = (state, label) =>
+	TextField(state, "name", label, {
+		placeholder: "Derived from the fields above",
+		help: "Only if that name is taken.",
+	});
+
 /** Return an issuer's URL from what people copy: its host, its URL, or the URL of its discovery document. */
 export function parseIssuer(/** @type {string} */ text) {
 	const address = text.trim().replace(/\/(\.well-known\/.*)?$/, "");

@@ -6,7 +6,7 @@ import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
-import { createGuide, extractCertificates, Snippet } from "./guide.js";
+import { createGuide, extractCertificates, OptionalNameField, Snippet } from "./guide.js";
 import {
 	formatAccountManifest,
 	formatPodSpec,
@@ -53,7 +53,7 @@ function ClusterFields(state, mount) {
 			title: "1. Save this manifest",
 			text: REVIEWER_MANIFEST,
 			file: "reviewer.yaml",
-			help: "Strongroom uses this account to verify the tokens of pods. It has no other permission.",
+			help: "Strongroom uses this account to verify the tokens of pods, and that their accounts still exist. It has no other permission.",
 		}),
 		Snippet({ title: "2. Run these commands", text: REVIEWER_COMMANDS }),
 		TextField(state, "output", "3. Paste their output", {
@@ -74,6 +74,7 @@ const WorkloadFields = (state, access) => [
 	TextField(state, "account", "Service account", { required: true, placeholder: "orders" }),
 	TextField(state, "audience", "Audience", { required: true, help: "Only tokens for this audience can log in." }),
 	access.view(),
+	OptionalNameField(state, "Role name"),
 ];
 
 function PodFields(state, mount) {
@@ -87,6 +88,18 @@ function PodFields(state, mount) {
 			text: `VAULT_ADDR=${quoteShell(location.origin)} \\\n  ${formatCLI({ cli }, currentNamespace())}`,
 			help: "The agent and Vault's client libraries take the same mount path, role and token file.",
 		}),
+		mount.getReusedConfig() &&
+			h(
+				"details",
+				null,
+				h("summary", null, "If the cluster's reviewer may not read service accounts yet"),
+				Snippet({
+					title: "Update the reviewer",
+					text: REVIEWER_MANIFEST,
+					file: "reviewer.yaml",
+					help: "Otherwise, a deleted account can renew its token for up to 24 hours.",
+				}),
+			),
 	];
 }
 
@@ -103,7 +116,7 @@ export default async function open(page, connection) {
 	const save = createSaver();
 	async function saveRole() {
 		const workload = parseWorkload(state);
-		const role = parseName(`${workload.namespace}-${workload.account}`, "The role name");
+		const role = parseName(state.name?.trim() || `${workload.namespace}-${workload.account}`, "The role name");
 		const { secret, resource, policies } = access.describe(mount.formatPolicyName(role));
 		const body = {
 			bound_service_account_namespaces: [workload.namespace],
@@ -111,6 +124,7 @@ export default async function open(page, connection) {
 			audience: workload.audience,
 			token_policies: policies,
 			token_ttl: "1h",
+			token_max_ttl: "24h", // a renewal succeeds unchecked while the API server is unreachable
 		};
 		await save([resource, { what: `role ${role}`, path: `${mount.getPath()}role/${role}`, body }]);
 		Object.assign(state, { workload, role, paths: [secret?.apiPath], outcome: null });

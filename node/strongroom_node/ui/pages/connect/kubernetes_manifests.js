@@ -4,7 +4,8 @@ import { quoteShell, quoteYAML } from "./quoting.js";
 
 const REVIEWER = "strongroom-reviewer";
 
-// system:auth-delegator would also allow subject access reviews.
+// system:auth-delegator would also allow subject access reviews. A renewal reads the service account. A Role for
+// that would be deleted together with the account's namespace, and the renewal would then succeed unchecked.
 export const REVIEWER_MANIFEST = `apiVersion: v1
 kind: ServiceAccount
 metadata: {name: ${REVIEWER}, namespace: kube-system}
@@ -22,6 +23,7 @@ kind: ClusterRole
 metadata: {name: ${REVIEWER}}
 rules:
   - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+  - {apiGroups: [""], resources: [serviceaccounts], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -1,19 +1,25 @@
 // Connect an LDAP directory or Active Directory for single sign-on.
 
+import { Notice } from "../../components/basics.js";
 import { SelectField, TextField } from "../../components/job_form.js";
 import { formatCLI } from "../../copy_as.js";
 import { h } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
-import { CertificateField, createGuide, extractCertificates, Snippet } from "./guide.js";
-import { createSaver } from "./resources.js";
+import { grantToGroup } from "./external_group.js";
+import { CertificateField, createGuide, extractCertificates, OptionalNameField, Snippet } from "./guide.js";
+import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
-import { testLogin } from "./test_login.js";
+import { describeMissingGroup, testLogin } from "./test_login.js";
 
+const DIRECT_GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))";
+// LDAP_MATCHING_RULE_IN_CHAIN follows nested groups. So does `use_token_groups`, but that ignores the search base.
+const NESTED_GROUPS = "(&(objectClass=group)(member:1.2.840.113556.1.4.1941:={{.UserDN}}))";
+const IGNORED_BASE = `This mount ignores its group search base, so a group of the same name anywhere in the domain gets the access. In its configuration, turn off use_token_groups, and set groupfilter to ${NESTED_GROUPS}.`;
 const PRODUCTS = {
-	openldap: { title: "OpenLDAP or compatible", userattr: "uid", use_token_groups: false },
-	ad: { title: "Active Directory", userattr: "sAMAccountName", use_token_groups: true },
+	openldap: { title: "OpenLDAP or compatible", userattr: "uid", groupfilter: DIRECT_GROUPS },
+	ad: { title: "Active Directory", userattr: "sAMAccountName", groupfilter: NESTED_GROUPS },
 };
 const PASSWORD = { required: true, type: "password", autocomplete: "new-password" };
 
@@ -25,10 +31,12 @@ export function deriveBaseDN(account = "") {
 }
 
 function buildConfig(state) {
-	const { userattr, use_token_groups } = PRODUCTS[state.product];
+	const { userattr, groupfilter } = PRODUCTS[state.product];
 	const address = state.url.trim();
 	const userdn = state.userDN?.trim() || deriveBaseDN(state.bindDN);
 	if (!userdn) throw new Error("Enter the user search base, such as ou=people,dc=example,dc=com.");
+	const groupdn = state.groupDN.trim();
+	if (!groupdn) throw new Error("Enter the group search base, such as ou=groups,dc=example,dc=com.");
 	return {
 		url: address.includes("://") ? address : `ldaps://${address}`,
 		starttls: true, // it applies only to ldap://, which would otherwise send passwords unencrypted
@@ -37,8 +45,8 @@ function buildConfig(state) {
 		bindpass: state.bindPassword,
 		userdn,
 		userattr: state.userAttribute?.trim() || userattr,
-		groupdn: state.groupDN?.trim() || deriveBaseDN(state.bindDN) || userdn,
-		use_token_groups,
+		groupdn,
+		groupfilter,
 		schema: state.product,
 		token_ttl: "8h",
 		token_max_ttl: "24h",
@@ -67,19 +75,22 @@ function DirectoryFields(state, mount) {
 		TextField(state, "userDN", "User search base", { placeholder }),
 		TextField(state, "userAttribute", "Login name attribute", { placeholder: PRODUCTS[state.product].userattr }),
 		TextField(state, "groupDN", "Group search base", {
-			placeholder,
+			required: true,
+			placeholder: `ou=groups,${deriveBaseDN(state.bindDN) || "dc=example,dc=com"}`,
 			help: "Groups match by name. Choose a part of the directory in which only administrators create them.",
 		}),
 	);
 }
 
-const GroupFields = (state, access) => [
+const GroupFields = (state, mount, access) => [
+	mount.getReusedConfig()?.use_token_groups && Notice("warning", IGNORED_BASE),
 	TextField(state, "group", "Group", {
 		required: true,
 		placeholder: "developers",
 		help: "Its name (cn). Other users can log in too, but get only the default policy.",
 	}),
 	access.view(),
+	OptionalNameField(state, "Team name"),
 ];
 
 function TestFields(state, mount) {
@@ -100,10 +111,11 @@ async function runTest(state, mount) {
 	state.outcome = null;
 	const path = `${mount.getPath()}login/${state.username.trim()}`;
 	const outcome = await testLogin({ path, data: { password: state.password }, paths: state.paths });
-	if (outcome.groups && !outcome.groups.some((name) => name.toLowerCase() === group.toLowerCase()))
+	const warning = describeMissingGroup(outcome.groups, group);
+	if (warning)
 		outcome.warnings = [
 			outcome.groups.length
-				? `The user is not in the group ${group}. Add the user to it, or go back and enter one of the groups below.`
+				? warning
 				: `The directory reports no groups for this user. Add the user to ${group}, or correct the group search base.`,
 		];
 	state.outcome = outcome;
@@ -118,9 +130,11 @@ export default async function open(page, connection) {
 	async function saveGroup() {
 		const group = state.group.trim();
 		if (/^cn=/i.test(group)) throw new Error("Enter only the group's name, such as developers, and not its DN.");
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(group));
-		const what = `mapping of the group ${group}`;
-		await save([resource, { what, path: `${mount.getPath()}groups/${group}`, body: { policies } }]);
+		if (!group) throw new Error("Enter the group.");
+		const name = state.name?.trim() ? parseName(state.name, "The team name") : group;
+		const { secret, resource, policies } = access.describe(mount.formatPolicyName(name));
+		const team = { mountPath: mount.getPath(), alias: group, name, policies };
+		await save([resource], (onUndo) => grantToGroup(team, onUndo));
 		Object.assign(state, { paths: [secret?.apiPath], outcome: null });
 	}
 	return createGuide(page, connection, [
@@ -129,7 +143,7 @@ export default async function open(page, connection) {
 			view: () => DirectoryFields(state, mount),
 			submit: () => mount.configure(() => buildConfig(state)),
 		},
-		{ title: "Access", view: () => GroupFields(state, access), action: "Save group", submit: saveGroup },
+		{ title: "Access", view: () => GroupFields(state, mount, access), action: "Save group", submit: saveGroup },
 		{
 			title: "Test",
 			view: () => TestFields(state, mount),

@@ -1,7 +1,7 @@
 // Connect an OpenID Connect provider for single sign-on.
 
 import { read } from "../../api.js";
-import { Button, Notice } from "../../components/basics.js";
+import { Button, Field, Notice } from "../../components/basics.js";
 import { SelectField, TextField } from "../../components/job_form.js";
 import { formatCLI } from "../../copy_as.js";
 import { h, redraw } from "../../render.js";
@@ -10,9 +10,11 @@ import { authorizeInPopup, formatRedirectURI } from "../oidc.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
 import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
+import { chooseUserClaim, isTeamRole } from "./oidc_role.js";
+import { addTeam, readRoles } from "./oidc_teams.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
-import { LOGIN_FAILED, testLogin } from "./test_login.js";
+import { describeMissingGroup, LOGIN_FAILED, testLogin } from "./test_login.js";
 
 const CLI_REDIRECT_URI = "http://localhost:8250/oidc/callback"; // the default of `login -method=oidc`
 const USEFUL_SCOPES = ["profile", "email", "groups"];
@@ -22,10 +24,9 @@ const MEMBERSHIPS = [
 	["group", "Members of one group"],
 	["everyone", "Everyone whom the provider admits to this application"],
 ];
-// Without this claim, a user who can edit their address could log in as another person's entity. Cognito sends text.
-const VERIFIED_EMAIL = { email_verified: [true, "true"] };
 const UNVERIFIED_EMAIL_REMEDY =
 	"Verify the email address at the provider. Or go back, and enter sub as the user claim under “Claims and scopes”.";
+const ROLE_NAME = "people";
 
 const listRedirectURIs = (mount) => [formatRedirectURI(mount.getName()), CLI_REDIRECT_URI];
 
@@ -35,26 +36,15 @@ const buildConfig = (state) => ({
 	oidc_client_id: state.clientID.trim(),
 	oidc_client_secret: state.clientSecret.trim(),
 	jwt_supported_algs: ALGORITHMS,
+	default_role: ROLE_NAME,
 });
 
-function buildRole(state, mount, policies) {
-	const groupsClaim = state.membership === "group" ? state.groupsClaim.trim() || "groups" : "";
-	const userClaim = state.userClaim.trim() || "sub";
-	return {
-		role_type: "oidc",
-		allowed_redirect_uris: listRedirectURIs(mount),
-		oidc_scopes: state.scopes.split(/[\s,]+/).filter(Boolean),
-		user_claim: userClaim,
-		groups_claim: groupsClaim,
-		bound_claims: {
-			...(groupsClaim && { [groupsClaim]: state.group.trim() }),
-			...(userClaim === "email" && VERIFIED_EMAIL),
-		},
-		token_policies: policies,
-		token_ttl: "8h",
-		token_max_ttl: "24h",
-	};
-}
+const parseSettings = (state, mount) => ({
+	userClaim: state.userClaim.trim() || state.defaultUserClaim,
+	groupsClaim: state.membership === "group" ? state.groupsClaim.trim() || "groups" : "",
+	scopes: state.scopes.split(/[\s,]+/).filter(Boolean),
+	redirectURIs: listRedirectURIs(mount),
+});
 
 const ProviderFields = (state, mount) =>
 	mount.view(
@@ -85,20 +75,62 @@ const ClaimFields = (state) =>
 		h(
 			"div",
 			{ class: "fields" },
-			TextField(state, "userClaim", "User claim", { help: "An email must be verified. For Entra ID, enter sub." }),
+			!state.existing.role &&
+				TextField(state, "userClaim", "User claim", {
+					help: "An email must be verified. An ID survives a change of address: oid for Entra ID, and otherwise sub.",
+				}),
 			state.membership === "group" && TextField(state, "groupsClaim", "Groups claim"),
 			TextField(state, "scopes", "Scopes", { help: "Chosen from those that the provider offers, besides openid." }),
 		),
 	);
 
+const Checkbox = (state, name, options) =>
+	Field({
+		id: `job-${name}`,
+		type: "checkbox",
+		checked: state[name],
+		onchange: (event) => (state[name] = event.target.checked),
+		...options,
+	});
+
+function ExistingRole(state) {
+	const { role, others } = state.existing;
+	return [
+		Notice(
+			"info",
+			`All teams log in through the role ${state.role}, which keeps its user claim, ${role.user_claim}.`,
+			isTeamRole(role) &&
+				` Saving moves its policies (${role.token_policies.join(", ")}) to an external group, whose members have them with every login.`,
+		),
+		others.length > 0 &&
+			Checkbox(state, "mergesRoles", {
+				label: `Also create groups with the policies of ${others.map(({ name }) => name).join(", ")}`,
+				help: "Their members then need no role name. These roles keep working.",
+			}),
+		state.membership === "group" &&
+			!role.groups_claim && [
+				Checkbox(state, "sendsGroups", {
+					label: "The provider sends the groups claim for every user",
+					required: true,
+					help: "The role does not read groups yet. Once it does, a login without that claim fails.",
+				}),
+				ClaimFields(state),
+			],
+	];
+}
+
 const RoleFields = (state, access) => [
-	TextField(state, "name", "Role name", { required: true, placeholder: "developers" }),
+	TextField(state, "name", "Team name", {
+		required: true,
+		placeholder: "developers",
+		help: "Its group and its policy are named after it.",
+	}),
 	SelectField(state, "membership", "Who may log in", MEMBERSHIPS),
 	state.membership === "group"
 		? TextField(state, "group", "Group", { required: true, help: "As the provider sends it. Entra ID sends its ID." })
 		: Notice("warning", "Restrict the application at the provider. A public one, such as Google, can admit anyone."),
 	access.view(),
-	ClaimFields(state),
+	state.existing.role ? ExistingRole(state) : ClaimFields(state),
 ];
 
 async function discoverScopes(state, mount) {
@@ -106,7 +138,24 @@ async function discoverScopes(state, mount) {
 	// Listing its scopes is optional for a provider.
 	const scopes = USEFUL_SCOPES.filter((scope) => (offered.length ? offered.includes(scope) : scope !== "groups"));
 	state.scopes ??= scopes.join(" ");
-	state.userClaim ??= scopes.includes("email") ? "email" : "sub";
+}
+
+async function saveProvider(state, mount) {
+	await mount.configure(() => buildConfig(state));
+	const mountPath = mount.getPath();
+	const config = mount.getReusedConfig() ?? buildConfig(state);
+	if (!config.oidc_client_id)
+		throw new Error(`${mountPath} has no client for logins in a browser. Enter another path.`);
+	await discoverScopes(state, mount);
+	const userClaim = chooseUserClaim(config.oidc_discovery_url, state.scopes);
+	if (state.userClaim === state.defaultUserClaim) state.userClaim = userClaim;
+	state.defaultUserClaim = userClaim;
+	state.role = config.default_role.toLowerCase() || ROLE_NAME;
+	state.isDefaultRole = Boolean(config.default_role);
+	// After Back, the role may be this run's own, whose claims can still change.
+	if (state.existing?.mountPath === mountPath) return;
+	state.existing = { mountPath, ...(await readRoles(mountPath, state.role)) };
+	state.userClaim = state.existing.userClaim ?? state.userClaim;
 }
 
 function describeProviderError({ oauthError, message }, mount) {
@@ -129,7 +178,10 @@ async function runTest(state, mount, signal) {
 		const either = AbortSignal.any([signal, controller.signal]);
 		const data = await authorizeInPopup(popup, mount.getName(), state.role, either);
 		outcome = await testLogin({ path: `${mount.getPath()}oidc/callback`, operation: "read", data, paths: state.paths });
-		if (String(outcome.reason).includes('"email_verified"')) outcome.remedy = UNVERIFIED_EMAIL_REMEDY;
+		if (!state.existing.role && String(outcome.reason).includes('"email_verified"'))
+			outcome.remedy = UNVERIFIED_EMAIL_REMEDY;
+		const warning = state.membership === "group" && describeMissingGroup(outcome.groups, state.group.trim());
+		if (warning) outcome.warnings = [warning];
 	} catch (error) {
 		const isFromProvider = error.oauthError || controller.signal.aborted;
 		outcome = isFromProvider ? describeProviderError(error, mount) : { title: LOGIN_FAILED, reason: error.message };
@@ -139,9 +191,16 @@ async function runTest(state, mount, signal) {
 }
 
 function TestFields(state, mount) {
-	const cli = ["login", "-method=oidc", `-path=${mount.getName()}`, `role=${state.role}`];
+	const cli = [
+		"login",
+		"-method=oidc",
+		`-path=${mount.getName()}`,
+		...(state.isDefaultRole ? [] : [`role=${state.role}`]),
+	];
 	return [
-		h("p", null, "The role is ready. The test opens your provider in a new window."),
+		h("p", null, "The team can log in. The test opens your provider in a new window."),
+		!state.isDefaultRole &&
+			Notice("warning", `People must enter the role ${state.role}, until you make it the mount's default role.`),
 		Snippet({ title: "Login with the CLI", text: formatCLI({ cli }, currentNamespace()) }),
 		state.pending && [
 			Notice("info", "Waiting for you to log in at the provider…"),
@@ -153,24 +212,22 @@ function TestFields(state, mount) {
 export default async function open(page, connection) {
 	const help = "People choose this name on the login page.";
 	const mount = await loadAuthMount(page, connection, { name: "oidc", help, isListed: true });
-	const state = { membership: "group", groupsClaim: "groups" };
+	const state = { membership: "group", groupsClaim: "groups", mergesRoles: true };
 	const access = createAccess({ levels: ["Read", "Read and write"], placeholder: "team/" });
 	const save = createSaver();
-	async function saveProvider() {
-		await mount.configure(() => ({ ...buildConfig(state), default_role: state.role ?? "" }));
-		await discoverScopes(state, mount);
-	}
-	async function saveRole() {
-		const role = parseName(state.name, "The role name");
-		const { secret, resource, policies } = access.describe(mount.formatPolicyName(role));
-		const body = buildRole(state, mount, policies);
-		await save([resource, { what: `role ${role}`, path: `${mount.getPath()}role/${role}`, body }]);
-		Object.assign(state, { role, paths: [secret?.apiPath], outcome: null });
-		await mount.configure(() => ({ ...buildConfig(state), default_role: role }));
+	async function saveTeam() {
+		const name = parseName(state.name, "The team name");
+		const group = state.membership === "group" ? state.group.trim() : null;
+		if (group === "") throw new Error("Enter the group.");
+		const { secret, resource, policies } = access.describe(mount.formatPolicyName(name));
+		const merged = state.mergesRoles ? state.existing.others.map((other) => other.name) : [];
+		const role = { mountPath: mount.getPath(), roleName: state.role, settings: parseSettings(state, mount), merged };
+		await save([resource], (onUndo) => addTeam({ ...role, name, group, policies }, onUndo));
+		Object.assign(state, { paths: [secret?.apiPath], outcome: null });
 	}
 	return createGuide(page, connection, [
-		{ title: "Provider", view: () => ProviderFields(state, mount), submit: saveProvider },
-		{ title: "Access", view: () => RoleFields(state, access), action: "Save role", submit: saveRole },
+		{ title: "Provider", view: () => ProviderFields(state, mount), submit: () => saveProvider(state, mount) },
+		{ title: "Access", view: () => RoleFields(state, access), action: "Save team", submit: saveTeam },
 		{
 			title: "Test",
 			view: () => TestFields(state, mount),

@@ -56,3 +56,9 @@ export async function testLogin({ paths = [], ...login }) {
 		access: data.capabilities,
 	};
 }
+
+/** Return a warning if a successful test login lacks `group`, whose alias matches in any case. */
+export function describeMissingGroup(/** @type {string[] | undefined} */ groups, /** @type {string} */ group) {
+	if (!groups || groups.some((name) => name.toLowerCase() === group.toLowerCase())) return null;
+	return `The user is not in the group ${group}. Test with a member, or go back and correct the group's name.`;
+}

@@ -1,0 +1,95 @@
+// The one role through which all teams of an OIDC mount log in. This module does no I/O.
+//
+// The role admits the teams' groups, and each team's policies are on its external group. See ADR 0115.
+
+// Without this claim, a user who can edit their address could log in as another person's entity. Cognito sends text.
+const VERIFIED_EMAIL = { email_verified: [true, "true"] };
+const ENTRA_HOST = /^(login\.microsoftonline\.(com|us)|login\.partner\.microsoftonline\.cn|sts\.windows\.net)$/;
+
+const unite = (...lists) => [...new Set(lists.flat())];
+const omit = (record, name) => Object.fromEntries(Object.entries(record ?? {}).filter(([key]) => key !== name));
+
+/**
+ * Return a claim that SCIM can send too. Approvers and auditors see its value, so an email address is preferred.
+ * Entra ID verifies none, and its `sub` differs for each application.
+ */
+export function chooseUserClaim(issuer, scopes) {
+	if (ENTRA_HOST.test(new URL(issuer).hostname)) return "oid";
+	return scopes.includes("email") ? "email" : "sub";
+}
+
+/** Return a role without policies, which admits no group yet. */
+export const buildRole = ({ userClaim, groupsClaim, scopes, redirectURIs }) => ({
+	role_type: "oidc",
+	allowed_redirect_uris: redirectURIs,
+	oidc_scopes: scopes,
+	user_claim: userClaim,
+	groups_claim: groupsClaim,
+	claim_mappings: userClaim === "email" ? {} : { email: "email", preferred_username: "username" },
+	bound_claims: { ...(groupsClaim && { [groupsClaim]: [] }), ...(userClaim === "email" && VERIFIED_EMAIL) },
+	token_policies: [],
+	token_ttl: "8h",
+	token_max_ttl: "24h",
+});
+
+/** Return the fields that the guide changes in an existing role, and those that a write resets if it omits them. */
+export const selectFields = (role) => ({
+	role_type: role.role_type,
+	callback_mode: role.callback_mode,
+	oidc_disable_confirmation: role.oidc_disable_confirmation,
+	allowed_redirect_uris: role.allowed_redirect_uris ?? [],
+	oidc_scopes: role.oidc_scopes ?? [],
+	groups_claim: role.groups_claim,
+	bound_claims: role.bound_claims ?? {},
+	token_policies: role.token_policies ?? [],
+});
+
+/** Return the groups that a role admits, or null if it admits users of any group. */
+export function listBoundGroups(role) {
+	const bound = role.bound_claims?.[role.groups_claim];
+	return bound === undefined ? null : [bound].flat();
+}
+
+/** Return whether a role has the policies of particular groups, which any group that is added to it would get too. */
+export const isTeamRole = (role) => Boolean(role && listBoundGroups(role) && role.token_policies?.length);
+
+/** Return whether two team roles differ only in groups and policies, so that merging them removes no restriction. */
+export function haveSameSettings(first, second) {
+	const describe = ({ token_policies, policies, allowed_redirect_uris, ...role }) =>
+		JSON.stringify({ ...role, bound_claims: omit(role.bound_claims, role.groups_claim) });
+	return describe(first) === describe(second);
+}
+
+/** Throw if the guide cannot add a team to an existing role without changing what others get. */
+export function checkExtensible(name, role, groupsClaim) {
+	const reason = [
+		role.role_type !== "oidc" && "is not for logins in a browser",
+		role.bound_claims_type === "glob" && listBoundGroups(role) && "matches its groups by pattern",
+		!role.groups_claim && role.bound_claims?.[groupsClaim] && "binds groups, but has no groups claim",
+	].find(Boolean);
+	if (reason) throw new Error(`The role ${name} ${reason}. Edit that role, or go back and enter another mount path.`);
+}
+
+/** Return the role so that it also admits `groups`. */
+export function admitGroups(role, groups) {
+	const bound = listBoundGroups(role);
+	return bound ? { ...role, bound_claims: { ...role.bound_claims, [role.groups_claim]: unite(bound, groups) } } : role;
+}
+
+/** Return the role so that it admits users of any group, and grants `policies` to all of them. */
+export const admitEveryone = (role, policies) => ({
+	...role,
+	bound_claims: omit(role.bound_claims, role.groups_claim),
+	token_policies: unite(role.token_policies, policies),
+});
+
+/** Return an existing role's fields, with what a login from this page and with groups needs. */
+export function extendRole(role, { groupsClaim, scopes, redirectURIs }) {
+	const fields = selectFields(role);
+	return {
+		...fields,
+		allowed_redirect_uris: unite(fields.allowed_redirect_uris, [redirectURIs[0]]),
+		...(groupsClaim &&
+			!role.groups_claim && { groups_claim: groupsClaim, oidc_scopes: unite(fields.oidc_scopes, scopes) }),
+	};
+}
