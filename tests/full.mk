@@ -32,7 +32,7 @@ full-agent: $(READY) ## The agent through failovers, kills and a full disk, and 
 
 .PHONY: full-archive
 full-archive: $(READY) ## The log archive: killed leaders on Raft and PostgreSQL, long random histories, an emptied bucket, an upgrade (ten minutes)
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/backup/log_archive tests/node/backup/test_invariants.py tests/interop/test_backup_checks.py
+	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/node/backup/log_archive tests/node/backup/test_invariants.py tests/interop/test_backup_checks.py
 
 .PHONY: full-azure
 full-azure: $(READY) ## Test the Azure seal, auth method and engine on three nodes, through a failover

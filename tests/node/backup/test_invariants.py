@@ -1,5 +1,6 @@
 """The invariants of `backup_model.py` hold in random histories, and the model finds the faults that it is meant for."""
 
+import asyncio
 import os
 
 import pytest
@@ -12,7 +13,11 @@ FAULTS = {
         "backup.log_archive.backups._continues": lambda copy, source: copy.series > source.backup.series,
         "backup.log_archive.backups._describe_copy": lambda *_: [],
     },
-    "a migration keeps the series": {"server.migration._SERIES_KEY": b""},
+    "a copy shares the series unnoticed": {
+        "server.migration._SERIES_KEY": b"",
+        "backup.snapshots.tenure.WriterTenure.find_foreign_snapshot": lambda *_: None,
+        "backup.health.check.BackupChecker._is_of_another_log": lambda *_: asyncio.sleep(0, result=False),
+    },
     "the status ignores the bucket": {"backup.health.check._find_defect": lambda *_: ""},
     "every snapshot counts toward retain": {"backup.snapshots.automated.is_on_schedule": lambda *_: True},
     "a time in the future stays": {
@@ -45,5 +50,6 @@ async def test_random_histories_find_a_fault_that_is_put_back(tmp_path, monkeypa
 
     for name, replacement in FAULTS[fault].items():
         monkeypatch.setattr(f"strongroom_node.{name}", replacement)
-    with pytest.raises(AssertionError, match="invariant"):
+    with pytest.raises(AssertionError, match="invariant") as raised:
         await run_histories()
+    print(f"{fault}: {str(raised.value)[:80]}; {raised.value.__notes__[0]}")

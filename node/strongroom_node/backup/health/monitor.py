@@ -134,6 +134,8 @@ class BackupMonitor:
                     result = await checker.check(target, status, progress)
         except _CHECK_FAILURES as error:
             return CheckResult(url=status.url, error=describe_failure(error) or "the listing timed out")
+        if progress is not None and not result.has_other_writer and self._archives.get_progress(name) is None:
+            return CheckResult(url=status.url)  # the stored progress was obsolete, and a snapshot has been requested
         if result.result == BAD and not schedule.has_series and status.node_id != self._schedules.node_id:
             return CheckResult(url=status.url)  # the file may be on the disk of the node that saved it
         return result

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
 from support.harness.clusters.log_archive import AUTO, SCHEDULE, use_object_store
@@ -13,6 +14,7 @@ from support.harness.raft_node import running_raft_node
 from strongroom_node.backup.health import check, monitor
 from strongroom_node.backup.log_archive import service
 from strongroom_node.backup.log_archive.archiver import STALL_SECONDS
+from strongroom_node.backup.log_archive.progress import ProgressStore
 from strongroom_node.backup.snapshots.verdict import BAD, Verdict
 from strongroom_node.telemetry.consensus import collect_backup_check_metrics, collect_snapshot_metrics
 
@@ -182,3 +184,17 @@ async def test_upload_without_a_response_is_reported_and_does_not_block_the_last
     node.bucket.responsive.set()
     await upload
     assert ("no response for 10 seconds" in error, (await node.read_status())["last_archive_error"]) == (True, "")
+
+
+async def test_progress_that_proves_obsolete_during_the_check_is_no_defect(node):
+    progress_store = ProgressStore(node.store.barrier)
+    progress = progress_store.get("daily")
+    await progress_store.put("daily", replace(progress, location="s3://old", segment=progress.segment._replace(term=9)))
+    await node.service.close()
+    node.bucket.responsive.clear()
+    checking = asyncio.ensure_future(node.check())
+    await node.bucket.has_waiting_call.wait()
+    await node.archive()
+    node.bucket.responsive.set()
+    status = await checking
+    assert (status["recovery_result"], status["last_defect"]) == ("not_verified", "")

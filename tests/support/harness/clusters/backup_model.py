@@ -3,7 +3,7 @@
 1. If the status says `good`, its command recovers every write up to the time that it shows.
 2. A recovery that returns less than was asked for, or another cluster's state, says so.
 3. A write stays recoverable for one interval, unless objects are deleted.
-4. Once the bucket works, the status becomes `good` without an operator.
+4. Once the bucket works, the status becomes `good` without an operator. It has gaps only after a deletion.
 
 The cluster cannot see a deletion, a clone or a clock step before its next check, so one follows each of them.
 """
@@ -44,6 +44,7 @@ class BackupModel:
         self.retained: list[Write] = []
         self.saved: list[tuple[bytes, frozenset[str]]] = []
         self.clock_error = 0
+        self.has_deleted = False
 
     async def write(self) -> None:
         name = str(len(self.writes))
@@ -114,6 +115,7 @@ class BackupModel:
         names = [name for name in self.node.bucket.objects if name in names]  # in order of upload, without random IDs
         for name in self.random.choice([names, names[-1:], [self.random.choice(names)]]):
             del self.node.bucket.objects[name]
+        self.has_deleted = True
         self.retained.clear()
         await self.verify_status()
 
@@ -135,6 +137,7 @@ class BackupModel:
         await self.write()
         status = await self.node.settle()
         assert status["recovery_result"] == "good", f"invariant 4: {status}"
+        assert self.has_deleted or not status["gaps"], f"invariant 4: {status}"
         assert status["archived_index"] >= self.writes[-1].index, "invariant 4"
         await self.verify_status()
         await self.verify_honesty(self.secrets)
