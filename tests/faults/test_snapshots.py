@@ -258,14 +258,33 @@ def test_snapshot_of_another_cluster_with_the_same_seal_needs_force_and_is_auto_
         assert {node.get("moved")["value"] for node in second} == {"after"}
 
 
+@pytest.mark.slow
+def test_forced_shamir_snapshot_is_migrated_on_every_node(cluster: KVCluster, tmp_path: Path) -> None:
+    cluster.leader().put("moved", value="shamir")
+    with running_kv_cluster(tmp_path / "b", 3, create_static_seal(tmp_path)) as other:
+        assert other.leader().request("PUT", SNAPSHOT + "-force", save(cluster.leader())).status == 204
+        other.eventually(lambda: all(node.is_sealed for node in other), "all are sealed")
+        other.token = cluster.token
+        *quorum, last = other
+        for node in quorum:
+            assert node.request("PUT", "sys/unseal", {"key": cluster.shares[0], "migrate": True}).status == 200
+        other.eventually(lambda: all(node.get("moved") == {"value": "shamir"} for node in quorum), "two serve")
+        if last.is_sealed:
+            last.request("PUT", "sys/unseal", {"key": cluster.shares[0], "migrate": True})
+        other.eventually(lambda: last.get("moved") == {"value": "shamir"}, "the last one serves")
+        other.stop(last)
+        other.start(last)
+        other.eventually(lambda: last.get("moved") == {"value": "shamir"}, "it auto-unseals")
+
+
 def test_snapshot_taken_with_another_seal_is_rejected_even_with_force(cluster: KVCluster, tmp_path: Path) -> None:
     with running_kv_cluster(tmp_path / "c", 1, create_static_seal(tmp_path)) as other:
         archive = save(other.leader())
         response = cluster.leader().request("PUT", f"{SNAPSHOT}-force", archive)
         assert response.status == 400
         assert "static" in response.errors
-        response = other.leader().request("PUT", f"{SNAPSHOT}-force", save(cluster.leader()))
-        assert response.status == 400
+        response = other.leader().request("PUT", SNAPSHOT, save(cluster.leader()))
+        assert (response.status, "unseal -migrate" in response.errors) == (400, True)
         (tmp_path / "d").mkdir()
         with running_kv_cluster(tmp_path / "d" / "n", 1, create_static_seal(tmp_path / "d")) as other_key_cluster:
             response = other_key_cluster.leader().request("PUT", f"{SNAPSHOT}-force", archive)
