@@ -20,7 +20,8 @@ from strongroom_client.sync_client import SyncClient
 UNIT = Path(__file__).resolve().parents[2] / "deploy/systemd/strongroom.service"
 NOT_RESTRICTIONS = {
     "EnvironmentFile", "ExecReload", "ExecStart", "KillMode", "LimitMEMLOCK", "LimitNOFILE", "LogsDirectory",
-    "LogsDirectoryMode", "Restart", "RestartSec", "StateDirectory", "StateDirectoryMode", "TimeoutStopSec", "Type",
+    "LogsDirectoryMode", "Restart", "RestartSec", "StateDirectory", "StateDirectoryMode", "TimeoutStartSec",
+    "TimeoutStopSec", "Type",
     "AmbientCapabilities", "RuntimeDirectory",
 }  # fmt: skip
 NOT_APPLIED = {"ProtectClock", "ProtectKernelLogs", "ProtectKernelModules", "RemoveIPC"}

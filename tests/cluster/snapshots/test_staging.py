@@ -36,7 +36,7 @@ class Node:
         self.directory = StoreDirectory(path)
         finish_interrupted_restore(self.directory)
         self.source, _ = self.directory.prepare()
-        self.backend = LMDBBackend(self.directory.live)
+        self.backend = LMDBBackend(self.directory.live, has_digest=True)
         self.machine = StateMachine(self.backend)
         if not self.machine.applied_index:
             for index in range(1, 11):
