@@ -165,7 +165,7 @@ class TransactionWorld(World):
         read_value = int(log.overlay.values.get(KEY) or node.machine.registers.get(REGISTER, (0, 0))[0])
         operation = Operation(REGISTER, self.clock, node_name=node.name)
         future = log.group_commit.submit([(KEY, b"%d" % value)])
-        log.overlay.set(KEY, b"%d" % value, value)
+        log.overlay.add_transaction_writes({KEY: b"%d" % value}, value)
         self._transactions[value] = SimTransaction(read_value, future, log)
 
         def on_settled() -> None:
