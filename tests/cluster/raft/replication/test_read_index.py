@@ -235,3 +235,15 @@ def test_pipelined_read_requests_are_bounded_and_a_reply_covers_only_the_reads_b
     assert len(requests) == 3
     follower.receive(paused.leader.name, messages.ReadReply(paused.term, requests[1].number, paused.index))
     assert results == [paused.index] * 2
+
+
+@pytest.mark.parametrize("is_timed", [True, False])
+def test_only_a_timed_round_with_entries_is_acknowledged_before_the_follower_syncs(is_timed) -> None:
+    """Otherwise a slow disk would be measured as a long round trip."""
+    paused = PausedCluster(2)
+    paused.leader.leader_replication.meter.next_sample_at = 0.0 if is_timed else float("inf")
+    paused.leader.propose(COMMAND, lambda _index: None)
+    paused.leader.run_iteration()
+    for message in paused.take_sent(messages.AppendEntries):
+        paused.followers[0].receive(paused.leader.name, message)
+    assert [ack.next_index for ack in paused.take_sent(messages.AppendResponse)] == [paused.index + 1] * is_timed
