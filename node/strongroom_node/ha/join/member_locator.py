@@ -98,7 +98,7 @@ class MemberLocator:
             self._tls_contexts[number] = await asyncio.to_thread(target.create_tls_context)
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
-                urls = await target.resolve_addresses()
+                urls = await target.resolve_addresses(requires_ready=False)  # no pod is ready without a quorum
         except OSError as error:
             self._log_failure("auto_join", error)
             return []

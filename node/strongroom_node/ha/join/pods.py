@@ -92,11 +92,12 @@ class PodInventory(NamedTuple):
     """Why a node may be missing from `endpoints`, or ""."""
 
 
-async def find_ready_pods(query: PodQuery) -> list[Endpoint]:
-    """Return the endpoints of the pods that are running and ready. Raises OSError."""
+async def find_running_pods(query: PodQuery, *, requires_ready: bool) -> list[Endpoint]:
+    """Return the endpoints of the running pods, or only of the ready ones. Raises OSError."""
     client = await asyncio.to_thread(load_client, query.kubeconfig, os.environ)
     pods = await _list_pods(client, query)
-    endpoints = [endpoint for pod in pods if pod.is_ready and (endpoint := _find_endpoint(pod, query))]
+    candidates = [pod for pod in pods if pod.is_ready or not requires_ready]
+    endpoints = [endpoint for pod in candidates if (endpoint := _find_endpoint(pod, query))]
     if not endpoints:
         raise OSError(f"{len(pods)} pods in the namespace {query.namespace} match, and none is running and ready")
     return endpoints

@@ -66,16 +66,16 @@ class JoinTarget:
         query = parse_auto_join(self.discovery) if self.discovery else None
         return query if isinstance(query, PodQuery) else None
 
-    async def resolve_addresses(self) -> list[str]:
-        """Return the URLs to try, in order. Raises OSError if the discovery fails."""
+    async def resolve_addresses(self, *, requires_ready: bool = True) -> list[str]:
+        """Return the URLs to try, in order. `requires_ready` applies to pods. Raises OSError if the discovery fails."""
         if not self.discovery:
             return [self.api_address]
         query = parse_auto_join(self.discovery)
         if isinstance(query, PodQuery):
             await import_in_thread("strongroom_node.ha.join.pods")
-            from strongroom_node.ha.join.pods import find_ready_pods  # noqa: PLC0415 -- loaded above; rarely needed
+            from strongroom_node.ha.join.pods import find_running_pods  # noqa: PLC0415 -- loaded above; rarely needed
 
-            endpoints = await find_ready_pods(query)
+            endpoints = await find_running_pods(query, requires_ready=requires_ready)
         else:
             loop = asyncio.get_running_loop()
             address_infos = await loop.getaddrinfo(query.name, query.port or self.port, type=socket.SOCK_STREAM)

@@ -1,10 +1,13 @@
 """Real nodes that return with new addresses find each other through `retry_join`."""
 
+import json
 import shutil
 import ssl
 
 import pytest
+import trustme
 from aiohttp import test_utils, web
+from support.fakes.kubernetes import build_pod, running_pod_api
 from support.harness.clusters.cluster import PATIENT, SHAMIR, STATIC_SEAL, running_cluster
 from support.servers.server import free_port
 
@@ -68,6 +71,65 @@ def test_members_that_all_move_elect_a_leader_and_store_their_addresses(tmp_path
             move(cluster)
             start(cluster, *cluster)
             assert_addresses_are_stored(cluster)
+
+
+@pytest.mark.slow
+def test_members_find_each_other_among_pods_that_are_not_ready(tmp_path):
+    with running_pod_api(tmp_path) as api, running_cluster(tmp_path, 2, environment=PATIENT) as cluster:
+        stop_all(cluster)
+        renumber(cluster)
+        query = json.dumps(api.auto_join)
+        for node in cluster:
+            node.raft_settings = f'retry_join {{\n auto_join = {query}\n auto_join_scheme = "http"\n}}\n'
+            cluster.start(node, joins=False)
+        cluster.wait(lambda: all("0 pods" in node.log for node in cluster), "both are unsealed and search")
+        assert all(node.request("GET", "sys/health?standbyok=true").status >= 400 for node in cluster)
+        api.pods = [build_pod(node.name, node.port, is_ready=False, podIP=node.host) for node in cluster]
+        assert_addresses_are_stored(cluster)
+
+
+def join_over_https(cluster, server_name):
+    """Give each node a listener that requires a client certificate, and list only those listeners in `retry_join`."""
+    ca = trustme.CA()
+    ca_file = cluster.folder / "ca.pem"
+    key_pair_file = cluster.folder / "node.pem"
+    ca.cert_pem.write_to_path(ca_file)
+    ca.issue_cert("vault.test").private_key_and_cert_chain_pem.write_to_path(key_pair_file)
+    addresses = {node.name: f"{node.host}:{free_port()}" for node in cluster}
+    for node in cluster:
+        node.extra = f"""listener "tcp" {{
+            address = "{addresses[node.name]}"
+            tls_cert_file = "{key_pair_file}"
+            tls_key_file = "{key_pair_file}"
+            tls_client_ca_file = "{ca_file}"
+            tls_require_and_verify_client_cert = true
+        }}\n"""
+        node.raft_settings = "".join(
+            f"""retry_join {{
+                leader_api_addr = "https://{address}"
+                leader_tls_servername = "{server_name}"
+                leader_ca_cert_file = "{ca_file}"
+                leader_client_cert_file = "{key_pair_file}"
+                leader_client_key_file = "{key_pair_file}"
+            }}\n"""
+            for address in addresses.values()
+        )
+
+
+@pytest.mark.slow
+def test_members_find_each_other_over_https_only_with_a_valid_certificate(tmp_path):
+    with running_cluster(tmp_path, 2, environment=PATIENT) as cluster:
+        stop_all(cluster)
+        renumber(cluster)
+        join_over_https(cluster, "other.test")
+        for node in cluster:
+            cluster.start(node, joins=False)
+        cluster.wait(lambda: all("not valid for 'other.test'" in node.log for node in cluster), "the reason is logged")
+        assert not any("member found at a new address" in node.log for node in cluster)
+        cluster.kill(cluster["n0"])
+        cluster["n0"].raft_settings = cluster["n0"].raft_settings.replace("other.test", "vault.test")
+        start(cluster, cluster["n0"], joins=False)
+        assert_addresses_are_stored(cluster)
 
 
 @pytest.mark.slow
