@@ -50,9 +50,7 @@ class RequestDispatcher:
 
     def handle(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Handle a client's request, either in the local pipeline or by forwarding it to the active node."""
-        if self.forwarder is None or self._barrier.is_sealed:
-            return self._track_request(request, self._handle_locally)
-        return self._track_request(request, self.forwarder.handle)
+        return self._track_request(request, self._route_request)
 
     async def handle_forwarded(self, request: Request) -> Response | None:
         """Handle a forwarded request. Raises ForwardRejected, without any effect, if this node is not active."""
@@ -72,6 +70,12 @@ class RequestDispatcher:
             }
             for request_id, (started_at, request) in self._in_flight.items()
         } | self._list_other_requests()
+
+    def _route_request(self, request: Request) -> Coroutine[Any, Any, Response | None]:
+        """Route an admitted request. The node may have been sealed or unsealed while it waited."""
+        if self.forwarder is None or self._barrier.is_sealed:
+            return self._handle_locally(request)
+        return self.forwarder.handle(request)
 
     async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the forwarder.

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from support.harness.edge import edge, message
@@ -161,3 +162,24 @@ async def test_rejected_write_has_no_effect_and_keeps_its_connection(monkeypatch
             reply = await client.request(message("PUT", "/v1/cubbyhole/a", "X-Vault-Token: root", body=b'{"a":1}'))
         assert (reply.status, reply["Retry-After"]) == (503, "1")
         assert (await client.get("/v1/cubbyhole/a", "X-Vault-Token: root")).status == 404
+
+
+@pytest.mark.parametrize("is_sealed", [False, True])
+async def test_request_is_routed_by_the_seal_state_at_its_turn(monkeypatch, is_sealed):
+    """Without the forwarder, a standby that has just been unsealed would read with no read index."""
+    forwarded = []
+
+    async def forward(request):
+        forwarded.append(request)
+
+    async with running_node() as node:
+        dispatcher = node.core.dispatcher
+        barrier = SimpleNamespace(is_sealed=not is_sealed)
+        monkeypatch.setattr(dispatcher, "_barrier", barrier)
+        monkeypatch.setattr(dispatcher, "forwarder", SimpleNamespace(handle=forward))
+        requests = [Request(Operation.READ, "auth/token/lookup-self", token="root") for _ in range(BATCH_MAX + 1)]
+        responses = asyncio.gather(*map(dispatcher.handle, requests))
+        await asyncio.sleep(0)
+        barrier.is_sealed = is_sealed
+        await responses
+    assert any(request is requests[-1] for request in forwarded) != is_sealed
