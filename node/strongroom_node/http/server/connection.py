@@ -70,6 +70,7 @@ class HTTPConnection(asyncio.Protocol):
         self.deadline = 0.0  # in seconds of the loop's clock; 0 means never
         self.last_active_at = 0.0
         self.has_received_request = False
+        self.has_bypassed_queue = False  # the last request did not reach the dispatcher
         self.has_received_eof = False  # the client may still read
         self.is_busy = False  # from a request's admission to the end of its response
         self.is_receiving_body = False  # busy, but nothing has been authorized or executed yet

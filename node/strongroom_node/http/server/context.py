@@ -2,12 +2,16 @@
 
 import asyncio
 from collections.abc import Callable
+from typing import Final
 
 from strongroom_node.http.response import DateHeader
 from strongroom_node.http.server.budgets import BodyBudget, UnsentBudget
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.static_headers import StaticHeaderCache
+
+BYPASS_BATCH_MAX: Final = 64
+"""Paced requests in one loop iteration: about 10 ms of health checks."""
 
 
 class ListenerContext:
@@ -20,6 +24,7 @@ class ListenerContext:
         self.outbox = Outbox(self.loop)
         self.bodies = BodyBudget()
         self.unsent = UnsentBudget()
+        self._bypass_turns = asyncio.Semaphore(BYPASS_BATCH_MAX)
         self.is_draining = False
         """Whether each response is the last of its connection."""
         self.is_closed = False
@@ -30,3 +35,11 @@ class ListenerContext:
         """Apply new settings from the next request on."""
         self.settings = settings
         self.static_headers = StaticHeaderCache(settings)
+
+    async def wait_for_bypass_turn(self) -> None:
+        """Pace a connection whose last request bypassed the dispatcher's queue, such as a health check or a UI file.
+
+        Thousands of such connections would otherwise make every loop iteration longer than Raft's election timeout.
+        """
+        await self._bypass_turns.acquire()
+        self.loop.call_soon(self._bypass_turns.release)

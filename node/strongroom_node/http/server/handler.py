@@ -32,6 +32,9 @@ async def handle_request(responder: Responder, request: web.BaseRequest) -> web.
                 data = await body.read()
         # An upload has a minimum rate instead, and then its handler's own timeout.
         connection.set_deadline(connection.context.settings.request_timeout_seconds if upload is None else 0)
+        if connection.has_bypassed_queue:
+            await connection.context.wait_for_bypass_turn()
+        connection.has_bypassed_queue = True  # until the responder passes the request to the dispatcher
         response = responder.start_response(head, data, connection, upload)
         if not isinstance(response, EncodedResponse):
             response = await response

@@ -144,6 +144,7 @@ class Responder(ABC):
             raise HTTPLayerError(404)
         request = build_request(head, body, api_path, query, settings, remote)
         request.upload = upload
+        connection.has_bypassed_queue = False
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
         if request.namespace or settings.chroot_namespace:

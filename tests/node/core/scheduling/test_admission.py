@@ -183,3 +183,30 @@ async def test_request_is_routed_by_the_seal_state_at_its_turn(monkeypatch, is_s
         barrier.is_sealed = is_sealed
         await responses
     assert any(request is requests[-1] for request in forwarded) != is_sealed
+
+
+@pytest.mark.parametrize("path", ["/v1/sys/health", "/v1/sys/seal-status", "/ui/", "/unknown", "/v1/a/../b"])
+async def test_requests_that_bypass_the_queue_are_paced_behind_other_connections(monkeypatch, path):
+    monkeypatch.setattr("strongroom_node.http.server.context.BYPASS_BATCH_MAX", 2)
+    targets = []
+    async with running_node() as node, edge(node.core) as server:
+        probe, *clients = [await server.connect() for _ in range(41)]
+        statuses = [(await client.get(path)).status for client in clients]
+        start_response = server.listener.responder.start_response
+        monkeypatch.setattr(
+            server.listener.responder,
+            "start_response",
+            lambda head, *rest: targets.append(head.target) or start_response(head, *rest),
+        )
+        await probe.get("/v1/sys/mounts")
+        targets.clear()
+        for client in clients:
+            client.send(message("GET", path))
+        probe.send(message("GET", "/v1/sys/leader"))
+        batches = []
+        while len(targets) <= len(clients):
+            await asyncio.sleep(0)
+            batches.append(targets.count(path) - sum(batches))
+        assert [(await client.reply()).status for client in clients] == statuses
+    assert max(batches) <= 2
+    assert targets.index("/v1/sys/leader") < len(clients) // 2
