@@ -141,11 +141,11 @@ async def test_barrier_generations_increase_with_every_restore(cluster):
     with leader.barrier.view("sys/policy/").transaction() as tx:
         tx.put("x", b"later")
     await tx.commit()
-    before = [leader.barrier.generation(name) for name in names]
+    before = [leader.barrier.generation(name) % (1 << 64) for name in names]  # the stored counters
     for _ in range(2):
         await stage(leader, data)
         await leader.log.restore(STAGE)
-        after = [leader.barrier.generation(name) for name in names]
+        after = [leader.barrier.generation(name) % (1 << 64) for name in names]  # the stored counters
         assert all(new > old for old, new in zip(before, after, strict=True))
         before = after
 
