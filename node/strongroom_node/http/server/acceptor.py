@@ -17,6 +17,7 @@ import structlog
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.handshakes import ClientAddress, HandshakeQueue
+from strongroom_node.http.server.sockets import BACKLOG
 from strongroom_node.http.settings import ProxyProtocol
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
@@ -108,7 +109,7 @@ class Acceptor:
         for server_socket in self._sockets:
             if server_socket.fileno() >= 0:
                 self._context.loop.remove_reader(server_socket.fileno())
-                self._accept_batch(server_socket)
+                self._accept_batch(server_socket, BACKLOG)
                 server_socket.close()
 
     def cancel_pending(self) -> None:
@@ -121,9 +122,9 @@ class Acceptor:
         if server_socket.fileno() >= 0:
             self._context.loop.add_reader(server_socket.fileno(), self._accept_batch, server_socket)
 
-    def _accept_batch(self, server_socket: socket.socket) -> None:
+    def _accept_batch(self, server_socket: socket.socket, count_max: int = _ACCEPT_BATCH_MAX) -> None:
         """Accept queued connections, in a limited batch so that other work is not starved."""
-        for _ in range(_ACCEPT_BATCH_MAX):
+        for _ in range(count_max):
             try:
                 client, address = server_socket.accept()
             except (BlockingIOError, ConnectionAbortedError):

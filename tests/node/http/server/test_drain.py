@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+from contextlib import ExitStack
 
 import pytest
 import trustme
@@ -70,3 +71,13 @@ async def test_stalled_body_does_not_block_the_drain():
         await node.until(lambda: connection.is_receiving_body)
         await asyncio.wait_for(node.listener.drain(0.01), 30)
         assert not node.listener.connections
+
+
+async def test_drain_serves_a_backlog_of_several_accept_batches():
+    listener = build_listener(FakeCore(), port=0)
+    await listener.start()
+    with ExitStack() as stack:
+        for _ in range(100):
+            stack.enter_context(socket.create_connection(("127.0.0.1", listener.port))).sendall(message("GET", "/v1/a"))
+        await listener.drain(60, 60)
+    assert len(listener.responder.core.requests) == 100
