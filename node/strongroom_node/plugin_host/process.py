@@ -35,8 +35,11 @@ HEALTH_TIMEOUT_SECONDS: Final = 5.0
 EXIT_TIMEOUT_SECONDS: Final = 1.0
 """The timeout for the plugin's graceful exit, and again for the supervisor's cleanup. Sealing may wait for both."""
 
-CALLS_MAX: Final = 512
-"""The limit on calls in flight to one process. It bounds the memory that a hanging plugin can hold."""
+CONCURRENT_CALLS_MAX: Final = 512
+"""The calls that one process gets at a time. Further calls wait, within their timeout."""
+
+CALLS_MAX: Final = CONCURRENT_CALLS_MAX + 4096
+"""The limit including the waiting calls. It bounds the memory that a hanging plugin can hold."""
 
 _HANDSHAKE_BYTES_MAX: Final = 8 << 10
 _CHUNK_BYTES: Final = 64 << 10
@@ -69,6 +72,7 @@ class PluginProcess:
         # Callback addresses not yet sent to the plugin's gRPC broker; at most one for each plugin instance.
         self._pending_conn_infos: asyncio.Queue[ConnInfo] = asyncio.Queue()
         self._call_count = 0
+        self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
 
     # --- start
 
@@ -182,7 +186,9 @@ class PluginProcess:
             raise PluginUnavailable(name, f"{CALLS_MAX} calls are already in flight")
         self._call_count += 1
         try:
-            async with asyncio.timeout(timeout_seconds):
+            async with asyncio.timeout(timeout_seconds), self._call_slots:
+                if not self.is_running:
+                    raise PluginUnavailable(name, f"{self._exit_reason}; retry the request")
                 return await self._channel.call(method, message, reply_type, multiplex_id)
         except TimeoutError:
             self._start_health_check(self._channel)

@@ -353,3 +353,9 @@ async def test_error_response_has_the_allowed_headers_and_a_long_key_is_stored(n
 
     await node.request("update", f"fake/items/{'a' * 600}", value=1)
     assert (await node.request("read", f"fake/items/{'a' * 600}")).data == {"value": 1}
+
+
+async def test_batch_above_the_concurrency_limit_waits_and_completes(node):
+    count = process.CONCURRENT_CALLS_MAX + 100
+    responses = await asyncio.gather(*(node.request("read", "fake/describe") for _ in range(count)))
+    assert all(response.data for response in responses)
