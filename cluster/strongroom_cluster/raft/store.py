@@ -42,7 +42,6 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
-from strongroom_cluster.raft.disk.startup import apply_journal_entry, can_peers_repair, open_raft_files
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore, WatchedVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.log import RaftLog
@@ -51,6 +50,7 @@ from strongroom_cluster.raft.restore.installation import (
     RaftFileJournal,
     finish_installation,
 )
+from strongroom_cluster.raft.restore.startup import apply_journal_entry, can_peers_repair, open_raft_files
 from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings

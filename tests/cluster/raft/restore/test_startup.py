@@ -10,8 +10,8 @@ from strongroom_cluster.command import encode_write
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
-from strongroom_cluster.raft.disk.startup import apply_journal_entry, open_raft_files
 from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE, FileWatermark, LogEnd
+from strongroom_cluster.raft.restore.startup import apply_journal_entry, open_raft_files
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS
 from strongroom_cluster.recovery import StoreDirectory
@@ -55,7 +55,7 @@ async def test_voter_starts_in_quarantine_and_knows_that_it_lacks_entries(tmp_pa
     [
         pytest.param(build_members("ab"), (b"other", b"x"), id="two voters"),
         pytest.param(build_members(storage_format=5), (b"other", b"x"), id="earlier format"),
-        pytest.param(build_members(), (MEMBERS_KEY, build_members("abd")), id="corrupt members"),
+        pytest.param(build_members(), (MEMBERS_KEY, build_members("abe")), id="corrupt members"),
         pytest.param(build_members(), (APPLIED_KEY, bytes(16)), id="corrupt position"),
     ],
 )
