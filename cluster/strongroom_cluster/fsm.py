@@ -5,8 +5,6 @@ from struct import Struct
 from typing import Final
 
 from strongroom_cluster.command import decode_write
-from strongroom_cluster.membership import MEMBERS_KEY
-from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.traces import REQUEST_TAG_PREFIX, RequestTraces
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
@@ -33,20 +31,12 @@ GENERATION_CLASSES: Final = {
 CHECK_KEY: Final = b"core/raft/verify/check"
 """The check record. Each node hashes the state that it has after applying a write of this key (`replicas/`)."""
 
-# The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
-# its certificate. A primary must also know its secondaries, which it queries before it serves. The commit index is
-# saved whenever one of these records changes, so that a restart replays the change. Otherwise, a node could restart
-# with a CA that its peers no longer trust, and could never connect to them to learn the new CA. It
-# could also forget that a quorum recovery is committed, and admit the lost nodes.
-STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY, MEMBERS_KEY)
-
 _CLASS_PREFIXES: Final = tuple(GENERATION_CLASSES)
 # Most keys belong to no class. One set lookup of their first bytes is ten times faster than trying every prefix.
 _SHORT_PREFIX_BYTES: Final = min(map(len, _CLASS_PREFIXES))
 _SHORT_PREFIXES: Final = frozenset(
-    prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX, CHECK_KEY, *STARTUP_KEYS)
+    prefix[:_SHORT_PREFIX_BYTES] for prefix in (*_CLASS_PREFIXES, REQUEST_TAG_PREFIX, CHECK_KEY)
 )
-_INITIALS: Final = frozenset(prefix[0] for prefix in _SHORT_PREFIXES)
 
 _APPLIED_POSITION: Final = Struct(">QQ")
 
@@ -54,8 +44,10 @@ _APPLIED_POSITION: Final = Struct(">QQ")
 class StateMachine:
     """Applies commands in order. The index and term of the last one are stored atomically with its changes."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, startup_keys: Iterable[bytes] = ()) -> None:
         self.backend = backend
+        self._short_prefixes = _SHORT_PREFIXES.union(key[:_SHORT_PREFIX_BYTES] for key in startup_keys)
+        self._initials = frozenset(prefix[0] for prefix in self._short_prefixes)
         self.traces = RequestTraces()
         """Tracks the writes of requests that this node forwarded. The active node tags them with the request ID."""
         self.on_entry: Callable[[int, int, bytes | None], None] | None = None
@@ -73,7 +65,7 @@ class StateMachine:
         record = self.backend.get(APPLIED_KEY)
         self.applied_index, self.applied_term = (0, 0) if record is None else _APPLIED_POSITION.unpack(record)
         self.may_have_new_startup_records = True
-        """Set by every change that may affect `STARTUP_KEYS`. The reader of those records clears it."""
+        """Set by every change that may affect `startup_keys`. The reader of those records clears it."""
         self.traces.discard_all()
         if self.on_entry is not None:
             self.on_entry(self.applied_index, self.applied_term, None)
@@ -93,7 +85,7 @@ class StateMachine:
         for key, payload in zip(keys, keys_and_payloads[1::2], strict=True):
             if key is not None:
                 changes.append((key, None if payload is None else encoded_index + payload))
-                if key[0] in _INITIALS and key[:_SHORT_PREFIX_BYTES] in _SHORT_PREFIXES:
+                if key[0] in self._initials and key[:_SHORT_PREFIX_BYTES] in self._short_prefixes:
                     candidate_keys.append(key)
         if candidate_keys:
             self.may_have_new_startup_records = True

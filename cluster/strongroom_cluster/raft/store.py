@@ -23,7 +23,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
     reject_request,
 )
-from strongroom_cluster.fsm import STARTUP_KEYS, StateMachine
+from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory, decode_typed_entry
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members
@@ -58,12 +58,14 @@ from strongroom_cluster.raft.transport import MTLSTransport
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
+from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
 from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
+from strongroom_storage.entry import GENERATION_PREFIX
 from strongroom_storage.errors import StoreCorrupt, StoreFull
 from strongroom_storage.files import free_bytes, is_disk_full_error
 
@@ -74,6 +76,13 @@ Clock = Callable[[], float]
 
 # Grace period in which a removed node can still receive responses to requests that it forwarded.
 _REMOVAL_GRACE_SECONDS: Final = 5.0
+
+# The records that a node needs before it can reach a leader: the keys that decrypt its store, and the CAs that issue
+# its certificate. A primary must also know its secondaries, which it queries before it serves. The commit index is
+# saved whenever one of these records changes, so that a restart replays the change. Otherwise, a node could restart
+# with a CA that its peers no longer trust, and could never connect to them to learn the new CA. It
+# could also forget that a quorum recovery is committed, and admit the lost nodes.
+_STARTUP_KEYS: Final = (GENERATION_PREFIX + b"keys", b"core/raft/authorities", SITE_STATE_KEY, MEMBERS_KEY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +140,7 @@ class RaftStore:
         self._files = files
         self._components = components
         self.checker = files.create_checker(apply_journal_entry, self.group_commit, components.machine.on_repaired)
-        self._startup_records: list[bytes | None] = []  # the `STARTUP_KEYS` records at the last `save_commit_index`
+        self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
         log.after_apply(self._after_apply)
@@ -300,7 +309,7 @@ class RaftStore:
         machine = self._components.machine.machine
         if not machine.may_have_new_startup_records:
             return
-        records = [self.backend.get(key) for key in STARTUP_KEYS]
+        records = [self.backend.get(key) for key in _STARTUP_KEYS]
         machine.may_have_new_startup_records = records != self._startup_records
         if records != self._startup_records and not self.disk_watch.health.is_hung:
             try:
@@ -353,7 +362,7 @@ def _open_store(
         backend, journal = open_raft_files(directory)
         cleanup.callback(backend.close)
         cleanup.callback(journal.close)
-        machine = StateMachine(backend)
+        machine = StateMachine(backend, _STARTUP_KEYS)
         _require_raft_store(path, machine)
         snapshots = FileSnapshots(directory, backend, machine)
         cleanup.callback(snapshots.close)
