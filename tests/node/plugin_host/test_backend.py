@@ -355,7 +355,22 @@ async def test_error_response_has_the_allowed_headers_and_a_long_key_is_stored(n
     assert (await node.request("read", f"fake/items/{'a' * 600}")).data == {"value": 1}
 
 
-async def test_batch_above_the_concurrency_limit_waits_and_completes(node):
-    count = process.CONCURRENT_CALLS_MAX + 100
-    responses = await asyncio.gather(*(node.request("read", "fake/describe") for _ in range(count)))
-    assert all(response.data for response in responses)
+async def test_batch_above_the_concurrency_limit_waits_and_completes(node, monkeypatch):
+    await node.request("read", "fake/describe")
+    call = rpc.PluginChannel.call
+    gate = asyncio.Event()
+    started = []
+
+    async def call_after_gate(*arguments):
+        started.append(True)
+        await gate.wait()
+        return await call(*arguments)
+
+    monkeypatch.setattr(rpc.PluginChannel, "call", call_after_gate)
+    count = process.CONCURRENT_CALLS_MAX + 10
+    responses = asyncio.gather(*(node.request("read", "fake/describe") for _ in range(count)))
+    for _ in range(count):  # each iteration admits at least one request
+        await asyncio.sleep(0)
+    assert len(started) == process.CONCURRENT_CALLS_MAX
+    gate.set()
+    assert all(response.data for response in await responses)
