@@ -7,7 +7,8 @@ others only if none of them has failed and this node has been active since the f
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 import msgspec
@@ -71,6 +72,7 @@ class GroupCommit:
         # Set by a failure or a loss of leadership, until no command is in flight. A new transaction could read a write
         # that will be lost, or miss one that will commit because a rejected write to its key had replaced it.
         self._is_interrupted = False
+        self._is_paused = False
         self._queue: deque[_QueuedWrite] = deque()
         self._queued_bytes = 0
         self._is_proposal_scheduled = False
@@ -111,6 +113,8 @@ class GroupCommit:
             request_writes.record_visible_writes(self._last_future)
         if self._is_interrupted:
             raise NotActive("the outcome of earlier writes is not known yet")
+        if self._is_paused:
+            raise LogBusy("writes are paused while a repaired store is installed; nothing was written")
         if len(self._queue) >= QUEUE_WRITES_MAX or self._queued_bytes >= QUEUE_BYTES_MAX:
             raise LogBusy("too many writes are waiting for the log")
 
@@ -146,6 +150,15 @@ class GroupCommit:
             waiter = asyncio.get_running_loop().create_future()
             self._drain_waiters.append(lambda waiter=waiter: waiter.done() or waiter.set_result(None))  # type: ignore[misc]
             await waiter
+
+    @contextmanager
+    def pause(self) -> Iterator[None]:
+        """Reject new transactions, so that `drain` completes under a steady load. Not reentrant."""
+        self._is_paused = True
+        try:
+            yield
+        finally:
+            self._is_paused = False
 
     def reject_queued_writes(self) -> None:
         """Reject all writes that are queued but not yet proposed, because the disk remains full."""

@@ -64,7 +64,7 @@ class StoreFiles:
             self.backend,
             self.checkpointer,
             apply_entry=apply_entry,
-            drain_writes=group_commit.drain,
+            group_commit=group_commit,
             on_repaired=on_repaired,
         )
 

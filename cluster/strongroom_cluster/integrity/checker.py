@@ -1,8 +1,8 @@
 """Verify a running node's live store, checkpoint and journal on a thread, and repair any one from the other two."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -11,6 +11,7 @@ import structlog
 
 from strongroom_cluster.checkpoint import Checkpointer
 from strongroom_cluster.errors import ClusterError, JournalCorrupt
+from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
 from strongroom_cluster.integrity.journal_cursor import JournalCursor
 from strongroom_cluster.integrity.live_store import REMEDY
@@ -26,6 +27,8 @@ _log = structlog.get_logger("strongroom.store")
 # The entries of one wait are replayed on the event loop, so each wait is short. Together they last half a minute.
 _DRAIN_TIMEOUT_SECONDS: Final = 0.05
 _DRAIN_ATTEMPTS_MAX: Final = 600
+# On a slow link or disk, even a few writes overlap without a gap. After a second, new ones are rejected to create one.
+_DRAIN_ATTEMPTS_BEFORE_PAUSE: Final = 20
 _FINAL_ENTRIES_MAX: Final = 64
 # A comparison of replicas goes first, because it also takes the node out of service.
 _PEER_REPAIR_SECONDS: Final = 10.0
@@ -42,7 +45,7 @@ class CheckResult(NamedTuple):
 class StoreChecker:
     """Checks a store on request, and whenever a copy of it does not match its digest. Use it on the event loop.
 
-    `drain_writes` returns when no write is in flight. `on_repaired` announces that the store's file was replaced.
+    `on_repaired` announces that the store's file was replaced.
     """
 
     def __init__(
@@ -52,14 +55,14 @@ class StoreChecker:
         checkpointer: Checkpointer,
         *,
         apply_entry: ApplyEntry,
-        drain_writes: Callable[[], Awaitable[None]],
+        group_commit: GroupCommit,
         on_repaired: Callable[[], None],
     ) -> None:
         self._directory = directory
         self._backend = backend
         self._checkpointer = checkpointer
         self._apply_entry = apply_entry
-        self._drain_writes = drain_writes
+        self._group_commit = group_commit
         self._on_repaired = on_repaired
         self._task: asyncio.Task[CheckResult] | None = None
         self._is_closed = False
@@ -199,17 +202,20 @@ class StoreChecker:
     async def _catch_up(self, rebuilt: RebuiltStore, snapshot: LMDBSnapshot) -> None:
         """Return at a moment when both stores have the same index, and no write depends on the corrupt one."""
         checkpointer = self._checkpointer
-        for _ in range(_DRAIN_ATTEMPTS_MAX):
-            index = checkpointer.applied_index
-            await asyncio.to_thread(rebuilt.replay_until, index, partial(self._is_stopping, snapshot))
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_DRAIN_TIMEOUT_SECONDS):
-                    await self._drain_writes()
-                self._require_current(snapshot)
-                if checkpointer.applied_index <= index + _FINAL_ENTRIES_MAX:
-                    rebuilt.replay_until(checkpointer.applied_index)
-                    return
-        raise StorageError("writes never paused for the rebuilt store to be installed")
+        with ExitStack() as stack:
+            for attempt in range(_DRAIN_ATTEMPTS_MAX):
+                if attempt == _DRAIN_ATTEMPTS_BEFORE_PAUSE:
+                    stack.enter_context(self._group_commit.pause())
+                index = checkpointer.applied_index
+                await asyncio.to_thread(rebuilt.replay_until, index, partial(self._is_stopping, snapshot))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_DRAIN_TIMEOUT_SECONDS):
+                        await self._group_commit.drain()
+                    self._require_current(snapshot)
+                    if checkpointer.applied_index <= index + _FINAL_ENTRIES_MAX:
+                        rebuilt.replay_until(checkpointer.applied_index)
+                        return
+        raise StorageError("the writes in flight did not complete, so the rebuilt store was not installed")
 
     def _is_stopping(self, snapshot: LMDBSnapshot) -> bool:
         return self._is_closed or snapshot.is_invalidated

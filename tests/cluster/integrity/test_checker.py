@@ -1,14 +1,16 @@
 """A running node checks its own files, repairs them while it serves, and copies no corrupt store."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 from support.harness.faults.corruption import find_file, flip_after
 from support.harness.polling import wait_until
 
+from strongroom_cluster.integrity import checker
 from strongroom_cluster.snapshots.stream import SnapshotParser, SnapshotStreamReader, stream_snapshot
 from strongroom_storage.digest import DIGEST_KEY
-from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.errors import LogBusy, StoreCorrupt
 
 
 @pytest.mark.parametrize(
@@ -38,6 +40,31 @@ async def test_check_repairs_one_file_during_writes(node, part: str, key: bytes,
     await node.start()
     await node.assert_intact()
     assert part == "journal" or node.list_kept() == [part]
+
+
+async def test_store_is_repaired_although_a_write_is_always_in_flight(node, monkeypatch) -> None:
+    monkeypatch.setattr(checker, "_DRAIN_ATTEMPTS_BEFORE_PAUSE", 1)
+    flip_after(find_file(node.directory, "store"), b"k/before")
+    propose = node.store.log.propose
+    check = asyncio.create_task(node.store.checker.check())
+
+    def append_byte() -> None:
+        with suppress(LogBusy), node.store.barrier.view("k/").transaction() as tx:
+            tx.put("tail", tx.get("tail") + b"+")
+            node.expected["tail"] += b"+"
+
+    async def propose_with_overlap(command: bytes) -> int:
+        await asyncio.sleep(0.01)
+        index = await propose(command)
+        if not check.done():
+            append_byte()
+        return index
+
+    monkeypatch.setattr(node.store.log, "propose", lambda command: asyncio.create_task(propose_with_overlap(command)))
+    append_byte()
+    assert (await check).is_intact
+    await node.put("later")
+    await node.assert_intact()
 
 
 async def test_check_that_cannot_repair_names_the_record_and_keeps_serving(node) -> None:
