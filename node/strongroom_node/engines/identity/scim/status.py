@@ -51,17 +51,27 @@ class ClientStatus:
     unconfirmed_ids: list[str] = field(default_factory=list)
     unmatched_ids: list[str] = field(default_factory=list)
     claim_mismatch: str = ""
+    has_matched_deactivation: bool = False
+    is_principal_disabled: bool = False
+    is_mount_missing: bool = False
 
     def list_problems(self, client: SCIMClient, now: float) -> dict[str, str]:
         """Return a sentence for each problem, by its code."""
         problems = {}
         has_other_logins = bool(self.unlinked_ids or self.unconfirmed_ids) or not client.alias_mount_accessor
-        if self.unmatched_ids and has_other_logins:
+        if self.is_mount_missing:
+            problems["auth_method"] = (
+                "The client's auth method no longer exists, so deactivations miss new logins. Replace the client."
+            )
+        is_mount_used = self.matched_count or self.has_matched_deactivation  # otherwise people may use another one
+        if self.unmatched_ids and (has_other_logins or not is_mount_used):
             problems["unmatched_deactivations"] = (
                 f"Deactivations that matched no login: {len(self.unmatched_ids)}. These people may still have access "
                 "through other entities: link or offboard those."
             )
-        if self.token_expiry <= now:
+        if self.is_principal_disabled:
+            problems["token"] = "The provider's entity is disabled, so it cannot deactivate anyone. Enable it."
+        elif self.token_expiry <= now:
             problems["token"] = "The provider has no valid token, so it cannot deactivate anyone. Give it a new one."
         elif self.token_expiry < now + _TOKEN_WARNING_SECONDS:
             problems["token"] = f"The provider's token expires at {format_rfc3339(self.token_expiry)}. Renew it."
@@ -109,6 +119,8 @@ async def load_status(engine: IdentityEngine, client: SCIMClient) -> ClientStatu
     store = engine.store
     status = ClientStatus(claim_mismatch=await describe_claim_mismatch(engine, client))
     principal = store.get_entity(client.principal)
+    status.is_principal_disabled = principal is not None and principal.disabled
+    status.is_mount_missing = bool(client.alias_mount_accessor) and not engine.find_mount(client.alias_mount_accessor)
     if principal is None or all(alias.mount_type == "token" for alias in principal.aliases):  # it cannot log in again
         status.token_expiry = await engine.offboarder.find_token_expiry(client.principal)
     await _add_resources(store, client, "user", status)
@@ -123,8 +135,12 @@ async def load_status(engine: IdentityEngine, client: SCIMClient) -> ClientStatu
             continue
         status.last_change_time = max(status.last_change_time, record.time)
         is_recent = engine.system.now() - record.time < _UNMATCHED_SECONDS
-        if is_recent and (user := store.read_entity_uncached(entity_id)) and logins.is_unmatched(store, client, user):
+        if not is_recent or (user := store.read_entity_uncached(entity_id)) is None:
+            continue
+        if logins.is_unmatched(store, client, user):
             status.unmatched_ids.append(entity_id)
+        else:
+            status.has_matched_deactivation = True
     return status
 
 

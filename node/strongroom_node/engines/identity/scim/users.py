@@ -5,7 +5,7 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.merge import enforce_tenant_limit
 from strongroom_node.engines.identity.scim.messages import Change, build_conflict, is_valid_name
-from strongroom_node.identity import entities, groups, scim
+from strongroom_node.identity import entities, groups, offboarding, scim
 from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
@@ -95,7 +95,7 @@ def merge_duplicate(
 ) -> Entity:
     """Merge a person's second entity into their user, whose ID the provider knows. Raises BadRequest.
 
-    If the client has deactivated the user, that now extends to the duplicate's tokens.
+    If the client or an administrator has offboarded the user, that now extends to the duplicate's tokens.
     """
     if engine.store.ancestors:
         enforce_tenant_limit(tx, [duplicate.id])
@@ -103,8 +103,10 @@ def merge_duplicate(
     engine.store.mfa.merge_entities(tx, user.id, [duplicate.id], keep_target_secrets=True)
     scim.delete_resource(tx, client, "user", duplicate.id)
     user = entities.merge(tx, user, [duplicate], frozenset([alias.id] if alias else []), engine.store.now())
-    if scim.is_deactivated_by(tx, client, user.id):
+    is_deactivated = scim.is_deactivated_by(tx, client, user.id)
+    if user.disabled and offboarding.get(tx, user.id) is not None:
         user = engine.start_offboarding(tx, user)
+    if is_deactivated:
         scim.record_deactivation(tx, client, user.id)
     return user
 

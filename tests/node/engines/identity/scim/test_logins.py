@@ -132,3 +132,52 @@ async def test_clients_of_an_earlier_format_get_the_hourly_check_and_the_index(n
     metrics = components.metrics.render("prometheus").body.decode()
     assert all(f'client="{name}",problem="silent"' in metrics for name in ("okta", "team/"))
     assert has_index(components.scope)
+
+
+@pytest.mark.parametrize("has_other_login", [False, True])
+async def test_disabled_principal_is_a_problem(okta, node, has_other_login):
+    if has_other_login:
+        alias = {"name": "provider", "mount_accessor": okta.accessor, "canonical_id": okta.principal}
+        await node.request("update", "identity/entity-alias", **alias)
+    assert "token" not in await list_problems(okta)
+    await node.request("update", f"identity/entity/id/{okta.principal}", disabled=True)
+    assert (await okta.send("GET", "Users")).status == 403
+    assert "disabled" in (await okta.read_status())["problems"]["token"]
+
+
+async def test_replaced_auth_method_is_a_problem(okta, node):
+    await okta.create_user("ann")
+    await okta.log_in("ann")
+    assert await list_problems(okta) == set()
+    await node.request("delete", "sys/auth/jwt")
+    await node.request("update", "sys/auth/jwt", type="jwt")
+    assert await list_problems(okta) == {"auth_method"}
+
+
+async def test_deactivation_is_a_problem_if_no_user_has_ever_logged_in_with_the_auth_method(okta):
+    await okta.configure(alias_attribute="externalId")
+    ann, _ = [await okta.create_user(name, externalId=name) for name in ("ann", "bob")]
+    await okta.replace(f"Users/{ann}", active=False)
+    assert await list_problems(okta) == {"unmatched_deactivations"}
+    await okta.log_in("bob")
+    assert await list_problems(okta) == set()
+
+
+@pytest.mark.parametrize("steps", ["deactivate", "offboard", "disable deactivate", "deactivate offboard", "disable"])
+async def test_merge_into_an_offboarded_user_revokes_the_tokens_of_the_duplicate(okta, node, steps):
+    await node.core.components.offboarding.build_indexes()
+    login = await okta.log_in("00uAnn")
+    user_id = await okta.create_user("ann", externalId="00uAnn")
+    entity_path = f"identity/entity/id/{user_id}"
+    if "disable" in steps:
+        await node.request("update", entity_path, disabled=True)
+    if "deactivate" in steps:
+        await okta.replace(f"Users/{user_id}", active=False)
+    if "offboard" in steps:
+        await node.request("update", f"sys/offboard/{user_id}")
+    await okta.configure(alias_attribute="externalId")
+    assert await okta.link() == {login.entity_id: "merge"}
+    assert (await okta.replace(f"Users/{user_id}", active=True)).status == (200 if steps == "deactivate" else 400)
+    await node.request("update", entity_path, disabled=False)
+    send = node.request if steps == "disable" else node.expect_error
+    await send("read", "auth/token/lookup-self", login.client_token)
