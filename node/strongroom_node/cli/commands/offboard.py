@@ -148,7 +148,8 @@ def _print_report(context: Context, report: Body) -> None:
 
 def _format_status(row: Body) -> str:
     known_keys = f" (known: {', '.join(row['keys'])})" if row.get("keys") else ""
-    return f"{row.get('status', 'unknown')}{known_keys}"
+    source = f" (seen at {row['source']})" if row.get("source") else ""
+    return f"{row.get('status', 'unknown')}{known_keys}{source}"
 
 
 def _format_optional_time(value: Any) -> str:

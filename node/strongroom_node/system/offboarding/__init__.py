@@ -68,7 +68,7 @@ PATHS: Final = allow_in_namespaces(
             ),
             "next_steps": StringList("What to do."),
             "secrets_to_rotate": AnyValue(
-                "Static secrets that the person may know, with path, status, keys, last_time and updated_time."
+                "Static secrets that the person may know, with path, status, keys, source, last_time and updated_time."
             ),
             "surviving_credentials": AnyValue(
                 "Credentials that the person created, with kind, path, last_time, lease_id and expire_time."

@@ -34,9 +34,18 @@ class SecretState:
 
 
 async def find_secret_state(
-    access: Access, mount: Mount, path: str, last_time: int, run_blocking: Callable[..., Awaitable[Any]]
+    access: Access,
+    mount: Mount,
+    path: str,
+    last_time: int,
+    run_blocking: Callable[..., Awaitable[Any]],
+    *,
+    is_moved: bool = False,
 ) -> SecretState:
-    """Compare a secret with its state at `last_time`, as far as the caller could with its own requests."""
+    """Compare a secret with its state at `last_time`, as far as the caller could with its own requests.
+
+    `is_moved` means that the person saw this secret under another path.
+    """
     secret_filter, name = locate_secret(access.authorizer, mount, path)
     if access.is_locked() or secret_filter.check_requested_secret(name) is not Visibility.METADATA:
         return SecretState("unknown")
@@ -50,6 +59,7 @@ async def find_secret_state(
     written_at = (version.created if version.origin is None else version.origin[1]) // MICROSECONDS  # of an undo's data
     if written_at <= last_time:
         return SecretState("unchanged", written_at)
+    had_other_secret = not is_moved and secret.at_path_since // MICROSECONDS > last_time
     now = int(access.components.now() * MICROSECONDS)
     numbers = _list_compared_versions(secret, last_time)
     readable = [
@@ -58,7 +68,7 @@ async def find_secret_state(
         if not secret.versions[number - secret.first_version].is_deleted_or_destroyed(now)
         and access.may_read_version(f"{mount.path}data/{name}", number)
     ]
-    if len(readable) <= 1 or readable[0] != secret.current_version:
+    if had_other_secret or len(readable) <= 1 or readable[0] != secret.current_version:
         return SecretState("changed since; check", written_at)
     bodies = [view.get(build_data_key(secret, number)) or b"{}" for number in readable]
     same_keys, similar_keys = await run_blocking(compare_versions, bodies[0], bodies[1:])
@@ -71,8 +81,6 @@ async def find_secret_state(
 
 def _list_compared_versions(secret: SecretMetadata, last_time: int) -> list[int]:
     """Return the current version's number, and those of the latest versions that existed at `last_time`."""
-    if secret.at_path_since // MICROSECONDS > last_time:  # another secret had this path then
-        return [secret.current_version]
     versions = enumerate(secret.versions, secret.first_version)
     seen = [number for number, version in versions if version.created // MICROSECONDS <= last_time]
     return [secret.current_version, *seen[-_VERSIONS_MAX:]]

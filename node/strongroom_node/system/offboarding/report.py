@@ -18,6 +18,7 @@ from strongroom_node.system.audit.find import ENTRIES_MAX, find_entries
 from strongroom_node.system.offboarding.access import AUDIT_SEARCH_PARAMETERS, Access
 from strongroom_node.system.offboarding.exposure import EXPOSING_OPERATIONS, classify_request
 from strongroom_node.system.offboarding.known_values import SecretState, find_secret_state
+from strongroom_node.system.offboarding.moved_secrets import MovedSecret, MoveSearch
 from strongroom_node.system.offboarding.plan import Plan
 from strongroom_node.system.usage.query import UsageQuery, format_time, iter_cooperatively
 from strongroom_node.usage.rollup import RETENTION_SECONDS
@@ -29,6 +30,9 @@ if TYPE_CHECKING:
 AUDIT_SEARCH_SECONDS: Final = 10.0
 """How long the report keeps searching the audit log. With the scans of the plan, it stays below clients' timeouts."""
 
+MOVE_SEARCH_SECONDS: Final = 10.0
+"""How long the report keeps searching for moved and copied secrets, in all namespaces together."""
+
 ROWS_MAX: Final = 5000
 """Rows of each list. The most recent ones are kept."""
 
@@ -37,8 +41,10 @@ _WILDCARD: Final = "*"
 
 _HARMLESS: Final = frozenset({Exposure.NOTHING, Exposure.LEASE, Exposure.TRANSIENT})
 
+_MOVE_SEARCH_TIMEOUT: Final = "The search for moved and copied secrets reached its time limit."
+
 _ALWAYS_UNSEEN: Final = (
-    "Not covered: the person's other entities, tokens without the entity, copies of secrets, unseal and recovery keys."
+    "Not covered: the person's other entities, tokens without the entity, copied values, unseal and recovery keys."
 )
 
 
@@ -151,11 +157,37 @@ class Report:
         async for (path, operation), last_time in iter_cooperatively(self._engine, by_time):
             namespace_id, relative_path = descendants.locate(path)
             requests_by_namespace.setdefault(namespace_id, []).append((path, relative_path, operation, last_time))
+        deadline = time.monotonic() + MOVE_SEARCH_SECONDS
         for namespace_id, requests in requests_by_namespace.items():
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 access = await Access.load(components, self._request)
                 async for each in iter_cooperatively(self._engine, requests):
                     await self._classify_request(access, *each)
+                await self._find_moved_secrets(access, requests, deadline)
+
+    async def _find_moved_secrets(
+        self, access: Access, requests: list[tuple[str, str, str, int]], deadline: float
+    ) -> None:
+        search = MoveSearch(access, deadline)
+        async for _, relative_path, _, last_time in iter_cooperatively(self._engine, requests):
+            search.add_request(relative_path, last_time)
+        try:
+            async for moved in search.iter_matches():
+                await self._add_moved_secret(access, moved)
+        except TimeoutError:
+            if _MOVE_SEARCH_TIMEOUT not in self._limitations:
+                self._limitations.append(_MOVE_SEARCH_TIMEOUT)
+
+    async def _add_moved_secret(self, access: Access, moved: MovedSecret) -> None:
+        prefix = access.components.namespace.path.removeprefix(self._home.components.namespace.path)
+        path = prefix + moved.path
+        if path in self._secrets:
+            return
+        run_blocking = self._engine.system.run_blocking
+        state = await find_secret_state(access, moved.mount, moved.path, moved.known_until, run_blocking, is_moved=True)
+        if state.status not in {"missing", "rotated"}:
+            row = _describe_secret(path, moved.last_time, state) | {"source": prefix + moved.source}
+            self._secrets[path] = row if moved.is_certain else row | {"status": "possibly moved; check"}
 
     async def _classify_request(
         self, access: Access, path: str, relative_path: str, operation: str, last_time: int
@@ -176,17 +208,27 @@ class Report:
             if state.status == "missing":  # it was moved or deleted, which rotates nothing, or it never existed
                 self._unclassified.append({**row, "operation": operation})
             elif state.status != "rotated":
-                updated_time = format_time(state.written_at)
-                self._secrets[path] = {**row, "updated_time": updated_time, "status": state.status, "keys": state.keys}
+                self._secrets[path] = _describe_secret(path, last_time, state)
         elif exposure not in _HARMLESS:
             self._credentials[path] = {"kind": exposure.value, **row, "lease_id": None, "expire_time": None}
+
+
+def _describe_secret(path: str, last_time: int, state: SecretState) -> dict[str, Any]:
+    return {
+        "path": path,
+        "last_time": format_time(last_time),
+        "updated_time": format_time(state.written_at),
+        "status": state.status,
+        "keys": state.keys,
+        "source": None,
+    }
 
 
 def _list_next_steps(secrets: list[dict[str, Any]], credential_count: int, request_count: int) -> list[str]:
     known_count = sum(row["status"] in {"unknown", "unchanged", "partly changed"} for row in secrets)
     steps = (
         (known_count, "Rotate {} secret{} that they know."),
-        (len(secrets) - known_count, "Check whether {} changed secret{} really got new values."),
+        (len(secrets) - known_count, "Check {} changed or moved secret{} for values that they know."),
         (credential_count, "Revoke or replace {} credential{} that they created."),
         (
             request_count,

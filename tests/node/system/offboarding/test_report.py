@@ -195,3 +195,77 @@ async def test_secret_stays_listed_after_any_change_that_is_no_rotation(people):
     assert (await read_report(people))["next_steps"][0] == "Rotate 3 secrets that they know."
     without_values = await read_statuses(people, WHO | {"kv/metadata/*": "read list"})
     assert without_values["patched"] == without_values["rotated"] == ("changed since; check",)
+
+
+async def move_known_secrets(people):
+    """Let Ann read three secrets, of which one is then copied, one moved with its folder, and one renamed."""
+    node = people.node
+    for name in ("copied", "shop/known", "shop/other", "renamed"):
+        node.time += 1
+        await people.write(f"kv/data/{name}", data={"password": name})
+    for name in ("copied", "shop/known", "renamed"):
+        await node.request("read", f"kv/data/{name}", people.ann.client_token)
+    await node.core.components.usage.process_counters.flush_all_nodes()
+    node.time += 600
+    await people.write("sys/mounts/new", type="kv-v2")
+    await people.write("kv/data/later", data={"password": "later"})
+    await people.write("sys/move", **{"from": "kv/copied", "to": "new/copy", "copy": True})
+    await people.write("sys/move", **{"from": "kv/shop/", "to": "new/store/"})
+    await people.write("sys/move", **{"from": "kv/later", "to": "kv/known"})
+    await people.write("kv/data/copied", data={"password": "second"})
+
+
+async def read_sources(people, rules=None):
+    rows = (await read_report(people, rules))["secrets_to_rotate"]
+    return {row["path"]: (row["source"], row["status"]) for row in rows if row["source"]}
+
+
+async def test_copied_and_moved_secrets_are_listed_under_their_new_paths_until_they_are_rotated(people):
+    await move_known_secrets(people)
+    assert await read_sources(people) == {
+        "new/data/copy": ("kv/data/copied", "unchanged"),
+        "new/data/store/known": ("kv/data/shop/known", "possibly moved; check"),
+    }
+    for name in ("copy", "store/known", "store/other"):
+        await people.write(f"new/data/{name}", data={"password": "second"})
+    assert await read_sources(people) == {}
+    await people.write("sys/move", **{"from": "kv/renamed", "to": "kv/final"})
+    assert await read_sources(people) == {"kv/data/final": ("kv/data/renamed", "possibly moved; check")}
+
+
+async def test_secret_of_a_moved_mount_is_listed_under_its_new_path(people):
+    await read_then_rotate(people)
+    await people.write("sys/remount", **{"from": "kv", "to": "moved"})
+    assert await read_sources(people) == {"moved/data/db": ("kv/data/db", "possibly moved; check")}
+
+
+async def test_original_of_a_copy_that_the_person_read_is_listed_unless_it_changed_after_the_copy(people):
+    for name in ("same", "changed"):
+        people.node.time += 1
+        await people.write(f"kv/data/{name}", data={"password": "first"})
+        await people.write("sys/move", **{"from": f"kv/{name}", "to": f"kv/copy/{name}", "copy": True})
+    people.node.time += 5
+    await people.write("kv/data/changed", data={"password": "second"})
+    for name in ("same", "changed"):
+        await people.node.request("read", f"kv/data/copy/{name}", people.ann.client_token)
+    assert await read_sources(people) == {"kv/data/same": ("kv/data/copy/same", "unchanged")}
+
+
+async def test_new_paths_need_list_and_read_and_the_search_reports_its_time_limit(people, monkeypatch):
+    await move_known_secrets(people)
+    for old, new, count in (("read", "read list", 2), ("read", "read", 0), ("read", "list", 0), ("", "read list", 0)):
+        assert len(await read_sources(people, WHO | {"kv/*": f"list {old}", "new/*": new})) == count
+    monkeypatch.setattr(report, "MOVE_SEARCH_SECONDS", 0)
+    assert "moved and copied secrets" in " ".join((await read_report(people))["limitations"])
+
+
+async def test_copy_in_a_child_namespace_is_listed_unless_the_namespace_is_locked(tmp_path):
+    async with run_audited_node(tmp_path) as node:
+        node.time = time.time() - 1  # audit records have the real time
+        people = await People(node).set_up()
+        await node.request("read", "team/kv/data/db", people.ann.client_token)
+        await people.write("team/sys/move", **{"from": "kv/db", "to": "kv/copy", "copy": True})
+        await wait_for_entries(node, tmp_path)
+        assert await read_sources(people) == {"team/kv/data/copy": ("team/kv/data/db", "unchanged")}
+        await people.write("sys/namespaces/api-lock/lock/team")
+        assert await read_sources(people) == {}

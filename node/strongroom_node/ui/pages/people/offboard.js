@@ -92,7 +92,7 @@ function Report(report) {
 				),
 			),
 		Rows("Secrets to rotate", secrets, [
-			{ title: "Path", cell: (row) => row.path },
+			{ title: "Path", cell: (row) => (row.source ? `${row.path} (seen at ${row.source})` : row.path) },
 			{
 				title: "Status",
 				cell: (row) => (row.keys?.length ? `${row.status} (known: ${row.keys.join(", ")})` : row.status),
