@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from playwright.sync_api import expect
-from support.harness.inline_auth import set_up_jwt, sign_jwt
+from support.harness.inline_auth import JWT_ROLE, set_up_jwt, sign_jwt
 
 
 def test_guide_links_existing_people_to_a_token_that_can_only_provision_and_works_again(guide):
@@ -42,3 +42,15 @@ def test_guide_links_existing_people_to_a_token_that_can_only_provision_and_work
         guide.advance("Apply plan", "Provider")
         tab.go(f"?namespace={api.namespace}")
     assert provider.send("GET", "identity/scim/v2/Users")[1]["totalResults"] == 2
+
+
+def test_guide_derives_the_alias_attribute_from_the_user_claim(dev_guide):
+    api = dev_guide.api
+    set_up_jwt(lambda path, body: api.write(path, **body), "# nothing")
+    dev_guide.open("scim")
+    for claim, attribute in (("email", "userName"), ("oid", "externalId")):
+        api.write("auth/jwt/role/ci", **JWT_ROLE | {"user_claim": claim})
+        dev_guide.fill({"Client name": "idp"})
+        dev_guide.advance("Continue", "Link")
+        assert api.read("identity/scim/client/idp")["alias_attribute"] == attribute
+        dev_guide.advance("Back", "Client")

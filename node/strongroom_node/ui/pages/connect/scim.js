@@ -1,6 +1,6 @@
 // Connect an identity provider's SCIM provisioning to an existing single sign-on.
 
-import { read, write } from "../../api.js";
+import { list, read, write } from "../../api.js";
 import { catalog, refreshMounts } from "../../catalog.js";
 import { Muted, Notice } from "../../components/basics.js";
 import { runWithRollback, SelectField, TextField } from "../../components/job_form.js";
@@ -14,7 +14,9 @@ import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
 
 const POLICY = 'path "identity/scim/v2/*" { capabilities = ["read", "update", "patch", "delete"] }\n';
+const ID_CLAIM = /^\/?(sub|oid)$/;
 const ATTRIBUTES = [
+	["", "Detect it"],
 	["externalId", "An ID: Okta's sub, or Entra ID's oid"],
 	["userName", "An email address or username"],
 ];
@@ -53,17 +55,33 @@ async function createClient(path, name, settings, save) {
 	return auth;
 }
 
+/** Return the attribute that equals the names of a mount's logins. With the other, deactivations would miss people. */
+async function detectAttribute(accessor) {
+	const { path, type } = catalog.mounts.find((mount) => mount.accessor === accessor);
+	if (type !== "oidc" && type !== "jwt") return "userName";
+	const defaultRole = (await read(`${path}config`))?.default_role;
+	const attributes = new Set();
+	for (const name of defaultRole ? [defaultRole] : (await list(`${path}role`)).keys) {
+		const role = await read(`${path}role/${name}`);
+		if (role) attributes.add(ID_CLAIM.test(role.user_claim) ? "externalId" : "userName");
+	}
+	if (attributes.size !== 1) throw new Error(`The roles of ${path} have no common user claim. Choose one.`);
+	return [...attributes][0];
+}
+
 async function saveClient(state) {
 	const name = parseName(state.name, "The client name");
 	const path = `identity/scim/client/${name}`;
-	const settings = { alias_mount_accessor: state.accessor, alias_attribute: state.attribute };
 	const existing = await read(path);
+	const stored = !state.tokens[path] && existing?.alias_attribute;
+	const attribute = state.attribute || stored || (await detectAttribute(state.accessor));
+	const settings = { alias_mount_accessor: state.accessor, alias_attribute: attribute };
 	if (!existing) state.tokens[path] = await createClient(path, `scim-${name}`, settings, createSaver());
 	else if (state.tokens[path]) await write(path, settings);
 	else if (Object.entries(settings).some(([key, value]) => existing[key] !== value))
 		throw new Error(`The client ${name} exists with another auth method or user claim. Choose those, or another name.`);
 	const { problems } = await read(`${path}/status`);
-	Object.assign(state, { path, warning: problems.user_claim, outcome: null });
+	Object.assign(state, { path, settings, warning: problems.user_claim, outcome: null });
 	await loadPlan(state);
 }
 
@@ -108,7 +126,9 @@ function ProviderFields(state) {
 	const url = [location.origin, "v1", ...namespace.split("/").filter(Boolean), "identity/scim/v2"].join("/");
 	return [
 		h("p", null, "Enable provisioning at your provider, and assign everyone who may log in, with their groups."),
-		state.attribute === "externalId" && Notice("info", "In Entra ID, map a user's objectId to externalId."),
+		state.settings.alias_attribute === "externalId"
+			? Notice("info", "In Entra ID, map a user's objectId to externalId.")
+			: Notice("info", "Map the email address or username with which people log in to userName."),
 		Snippet({ title: "SCIM URL", text: url }),
 		!auth &&
 			Snippet({
@@ -149,7 +169,7 @@ export default async function open(page, connection) {
 	const mounts = ["oidc", "jwt", "ldap", "okta"].flatMap((type) =>
 		catalog.mounts.filter((mount) => mount.isAuth && mount.type === type),
 	);
-	const state = { accessor: mounts[0]?.accessor, attribute: "externalId", tokens: {}, plan: null, warning: "" };
+	const state = { accessor: mounts[0]?.accessor, attribute: "", tokens: {}, plan: null, warning: "" };
 	return createGuide(page, connection, [
 		{ title: "Client", view: () => ClientFields(state, mounts), submit: () => saveClient(state) },
 		{ title: "Link", view: () => PlanFields(state), action: "Apply plan", submit: () => applyPlan(state) },
