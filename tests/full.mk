@@ -153,7 +153,7 @@ full-newest: ## Test the newest allowed libraries on the newest Python, with dep
 
 .PHONY: full-scim
 full-scim: $(READY) ## Run scim2-tester on three nodes with TLS, and SCIM through an upgrade, a failover and on a secondary site
-	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/identity/scim/test_cluster.py tests/node/engines/identity/scim/test_company.py
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/engines/identity/scim/test_cluster.py
 
 .PHONY: full-seals
 full-seals: $(READY) ## Test several seals and recovery unseal on three nodes: transit, SoftHSM, each storage and two sites

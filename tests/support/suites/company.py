@@ -12,7 +12,7 @@ from joserfc.jwk import ECKey
 from support.harness.clients.scim import ENTERPRISE, GROUP, PATCH, POLICY, USER
 
 SETUPS = (("okta", "email"), ("okta", "sub"), ("entra", "sub"), ("entra", "oid"))
-"""The providers, with the user claims that the Connect page and the tutorial of 0.5.0 gave them, and today's."""
+"""The providers, with the user claims that the Connect page of 0.5.0 gave them. The last one starts on today's."""
 TEAMS = ("developers", "platform", "billing")
 REDIRECT_URI = "http://localhost:8250/oidc/callback"
 LEAVE_DATE = "urn:ietf:params:scim:schemas:extension:Acme:2.0:User:leaveDate"
@@ -66,6 +66,7 @@ class Company:
         self.is_entra = setup[0] == "entra"
         self.claim = setup[1]
         self.needs_new_claim = setup == ("entra", "sub")
+        self.has_team_roles = self.claim != "oid"
         self.name = "-".join(setup)
         self.client = f"identity/scim/client/{self.name}"
         self.teams = {"ann": {"developers", "platform"}, "bob": {"platform", "billing"}, "cy": {"billing"}}
@@ -80,8 +81,8 @@ class Company:
     def get_group_claim(self, team):
         return build_object_id(team) if self.is_entra else team
 
-    def try_login(self, person):
-        url = self.call("PUT", f"auth/{self.name}/oidc/auth_url", redirect_uri=REDIRECT_URI)["auth_url"]
+    def try_login(self, person, role=""):
+        url = self.call("PUT", f"auth/{self.name}/oidc/auth_url", role=role, redirect_uri=REDIRECT_URI)["auth_url"]
         query = dict(parse_qsl(urlsplit(url).query))
         now = int(self.clock.now())
         claims = {"iss": self.issuer, "aud": "app", "iat": now, "exp": now + 600, "nonce": query["nonce"]}
@@ -93,8 +94,8 @@ class Company:
         callback = urlencode({"state": query["state"], "code": jwt.encode({"alg": "ES256"}, claims, _KEY)})
         return self.node.request("GET", f"auth/{self.name}/oidc/callback?{callback}", seconds=60)
 
-    def log_in(self, person):
-        reply = self.try_login(person)
+    def log_in(self, person, role=""):
+        reply = self.try_login(person, role)
         assert reply.status == 200, reply
         return reply.body["auth"]
 
@@ -151,53 +152,91 @@ class Company:
             operation = {"op": verb, "path": f'members[value eq "{self.ids[person]}"]'}
         self.patch(f"Groups/{self.ids[team]}", operation)
 
-    # --- the story
+    # --- what the Connect page writes. `tests/ui/connect/test_company.py` replaces these methods with the page itself.
 
-    def use_single_sign_on(self):
-        """Set up the sign-on and use it. Release 0.5.0 accepts all these requests."""
-        name = self.name
-        self.call("PUT", f"sys/mounts/{name}", type="kv-v2")
-        self.call("PUT", f"sys/auth/{name}", type="oidc")
-        self.accessor = self.call("GET", f"sys/auth/{name}")["accessor"]
+    def connect_sign_on(self):
+        """Connect three teams: with a role each, as 0.5.0 did, or with one role."""
+        self.call("PUT", f"sys/auth/{self.name}", type="oidc")
+        self.accessor = self.call("GET", f"sys/auth/{self.name}")["accessor"]
         client = {"oidc_client_id": "app", "oidc_client_secret": "s", "jwt_supported_algs": "ES256"}
-        self.call("PUT", f"auth/{name}/config", oidc_discovery_url=self.issuer, default_role="people", **client)
-        role = {"groups_claim": "groups", "allowed_redirect_uris": REDIRECT_URI, "token_max_ttl": "8h"}
-        if self.claim == "oid":
-            role["bound_claims"] = {"groups": [self.get_group_claim(team) for team in TEAMS]}
-        self.call("PUT", f"auth/{name}/role/people", user_claim=self.claim, **role)
+        self.call("PUT", f"auth/{self.name}/config", oidc_discovery_url=self.issuer, default_role=TEAMS[0], **client)
+        self.admitted_groups = []
         for team in TEAMS:
-            policy = f'path "{name}/data/{team}" {{ capabilities = ["read"] }}\n'
-            policy += 'path "auth/token/create*" { capabilities = ["update", "sudo"] }'
-            self.call("PUT", f"sys/policies/acl/{name}-{team}", policy=policy)
-            self.call("PUT", f"{name}/data/{team}", data={"password": f"first-{team}"})
-            group = self.call(
-                "PUT", "identity/group", name=f"{name}-{team}", type="external", policies=f"{name}-{team}"
-            )
-            alias = {"name": self.get_group_claim(team), "mount_accessor": self.accessor}
-            self.call("PUT", "identity/group-alias", canonical_id=group["id"], **alias)
-        self.logins = {person: self.log_in(person) for person in self.teams}
-        assert {person: self.list_readable(auth) for person, auth in self.logins.items()} == self.teams
-        token = self.logins["ann"]["client_token"]
-        self.children = [self.call("PUT", "auth/token/create", token, type=kind) for kind in ("service", "batch")]
-        self.call("PUT", "auth/token/create-orphan", token, policies=["default"])
+            if self.has_team_roles:
+                self._write_role(team, self.get_group_claim(team), [self._write_policy(team)])
+            else:
+                self.connect_team(team)
 
-    def enable_scim(self):
-        if self.needs_new_claim:
-            self.call(
-                "PUT", f"auth/{self.name}/role/people", user_claim="oid", claim_mappings={"sub": "previous_alias"}
-            )
-            for person in ("ann", "bob"):  # Cy is on vacation
-                self.log_in(person)
+    def connect_team(self, team):
+        """Add a team to the default role. The first run converts the roles of 0.5.0."""
+        for each in (*TEAMS, team) if self.has_team_roles and not self.admitted_groups else (team,):
+            alias = self.get_group_claim(each)
+            policy = self._write_policy(each)
+            if group := self.call("PUT", "identity/lookup/group", alias_name=alias, alias_mount_accessor=self.accessor):
+                self.call("PUT", f"identity/group/id/{group['id']}", policies=[*group["policies"], policy])
+            else:
+                group_id = self.call("PUT", "identity/group", name=each, type="external", policies=policy)["id"]
+                self.call(
+                    "PUT", "identity/group-alias", name=alias, mount_accessor=self.accessor, canonical_id=group_id
+                )
+            self.admitted_groups.append(alias)
+        self._write_role(TEAMS[0], self.admitted_groups, [])
+
+    def _write_policy(self, team):
+        policy = f'path "{self.name}/data/{team}" {{ capabilities = ["read"] }}'
+        self.call("PUT", f"sys/policies/acl/{self.name}-{team}", policy=policy)
+        return f"{self.name}-{team}"
+
+    def _write_role(self, name, groups, policies):
+        role = {"user_claim": self.claim, "groups_claim": "groups", "allowed_redirect_uris": REDIRECT_URI}
+        role["bound_claims"] = {"groups": groups} | (
+            {"email_verified": [True, "true"]} if self.claim == "email" else {}
+        )
+        self.call("PUT", f"auth/{self.name}/role/{name}", token_policies=policies, token_max_ttl="24h", **role)
+
+    def connect_scim(self):
+        """Create the client, link everyone, and return the provider's token."""
         name = f"scim-{self.name}"
-        self.call("PUT", "sys/policies/acl/scim", policy=POLICY)
+        self.call("PUT", f"sys/policies/acl/{name}", policy=POLICY)
         self.call("PUT", f"auth/token/roles/{name}", orphan=True, allowed_entity_aliases=name, token_period="768h")
-        auth = self.call("PUT", f"auth/token/create/{name}", entity_alias=name, policies=["scim"])
-        self.scim_token = auth["client_token"]
+        auth = self.call("PUT", f"auth/token/create/{name}", entity_alias=name, policies=[name])
         attribute = "userName" if self.claim == "email" else "externalId"
         fields = {"access_grant_principal": auth["entity_id"], "alias_mount_accessor": self.accessor}
         self.call("PUT", self.client, alias_attribute=attribute, **fields)
         assert self.list_problems() == {"silent", "unlinked_logins"}
-        assert self.link() == ["link"] * 6
+        assert self.link() == ["link"] * 7
+        return auth["client_token"]
+
+    # --- the story
+
+    def use_single_sign_on(self):
+        self.call("PUT", f"sys/mounts/{self.name}", type="kv-v2")
+        for team in TEAMS:
+            self.call("PUT", f"{self.name}/data/{team}", data={"password": f"first-{team}"})
+        self.connect_sign_on()
+        logins = {}
+        for person, teams in self.teams.items():
+            logins[person] = [self.log_in(person, role) for role in (sorted(teams) if self.has_team_roles else [""])]
+            assert set().union(*map(self.list_readable, logins[person])) == teams
+        self.other_tokens = logins["ann"]
+        policy = 'path "auth/token/create*" { capabilities = ["update", "sudo"] }'
+        self.call("PUT", "sys/policies/acl/tokens", policy=policy)
+        self.call("PUT", f"identity/entity/id/{self.other_tokens[0]['entity_id']}", policies="tokens")
+        token = self.other_tokens[0]["client_token"]
+        self.other_tokens += [self.call("PUT", "auth/token/create", token, type=kind) for kind in ("service", "batch")]
+        self.call("PUT", "auth/token/create-orphan", token, policies=["default"])
+
+    def enable_scim(self):
+        self.connect_team("support")
+        self.logins = {person: self.log_in(person) for person in self.teams}
+        if self.needs_new_claim:
+            for role in TEAMS:
+                path = f"auth/{self.name}/role/{role}"
+                self.call("PUT", path, user_claim="oid", claim_mappings={"sub": "previous_alias"})
+            for person in ("ann", "bob"):  # Cy is on vacation
+                self.log_in(person)
+        self.scim_token = self.connect_scim()
+        assert self.list_problems() == {"silent", "unconfirmed_users"}
         for team in TEAMS:
             external_id = {"externalId": build_object_id(team)} if self.is_entra else {}
             self.provision(team, "Groups", "displayName", {"displayName": team, **external_id})
@@ -230,14 +269,17 @@ class Company:
         assert self.list_readable(self.logins["ann"]) == {"developers", "billing"}
         self.user_names["ann"] = f"Ann.Kim@{self.name}.test"
         self.replace(f"Users/{self.ids['ann']}", {"userName": self.user_names["ann"]})
-        self.children.append(self.log_in("ann"))
-        assert self.children[-1]["entity_id"] == self.ids["ann"]
+        self.other_tokens.append(self.log_in("ann"))
+        assert self.other_tokens[-1]["entity_id"] == self.ids["ann"]
         self.replace(f"Groups/{self.ids['billing']}", {"displayName": "finance"})
-        self.teams["cy"] = {"billing" if self.is_entra else "finance"}
+        if not self.is_entra:  # Okta's claim has the new name, which the role does not admit yet
+            self.teams["cy"] = {"finance"}
+            assert self.try_login("cy").status == 400
+            self.connect_team("finance")
         assert self.list_readable(self.log_in("cy")) == {"billing"}
 
     def offboard_ann(self):
-        tokens = [self.logins["ann"], *self.children]
+        tokens = [self.logins["ann"], *self.other_tokens]
         assert all(map(self.list_readable, tokens))
         change = {LEAVE_DATE: "2030-01-01", "active": "False"} if self.is_entra else {"active": False}
         self.replace(f"Users/{self.ids['ann']}", change)
