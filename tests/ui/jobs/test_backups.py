@@ -10,6 +10,9 @@ from support.harness.clients.browser import API, is_full_run
 from support.harness.clients.ui_user import User
 from support.harness.clusters.cluster import running_cluster
 
+from strongroom_cluster.archive.unpack import ArchiveKeysMismatch
+from strongroom_node.backup.snapshots.restore_keys import explain_mismatch
+
 pytestmark = pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
 
 PAGE = "sys/storage/raft/snapshot-auto/"
@@ -60,6 +63,26 @@ def test_snapshot_is_restored_on_a_page_that_a_standby_serves(open_tab, cluster)
     tab.click("Restore")
     tab.expect_status("Restored good.snap")
     assert api.read("sys/policies/acl/later") is None
+
+
+def test_restore_that_needs_force_offers_it_and_shows_the_warnings(open_tab, cluster):
+    api = API(cluster.standbys()[0].address, cluster.token)
+    snapshot = cluster.root(cluster.leader(), "GET", "sys/storage/raft/snapshot").raw
+    api.write("sys/audit/later", type="file", options={"file_path": "discard"})
+    tab = open_tab(api.address)
+    tab.allow("status of 50", "status of 400")
+    rejection = {"errors": [explain_mismatch(ArchiveKeysMismatch(is_unwrapped=True), has_auto_unseal=True)]}
+    tab.page.route("**/raft/snapshot", lambda route: route.fulfill(status=400, json=rejection))
+    tab.log_in(api.token, PAGE)
+    tab.page.locator("input[type=file]").set_input_files({"name": "good.snap", "mimeType": "", "buffer": snapshot})
+    tab.click("Restore this snapshot")
+    tab.page.get_by_label("to confirm").fill("restore")
+    tab.click("Restore")
+    tab.expect_text("was not restored: the snapshot belongs to another cluster")
+    tab.click("Restore with its own keys")
+    tab.page.get_by_label("to confirm").fill("restore")
+    tab.click("Restore")
+    tab.expect_status("Restored good.snap. Audit devices that the snapshot lacks are disabled")
 
 
 def test_schedule_with_a_bucket_is_added_after_its_test_fails_once_and_is_edited(open_tab, cluster):

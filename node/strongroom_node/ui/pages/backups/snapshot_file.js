@@ -44,8 +44,19 @@ async function verifyFile(state, local, file, signal) {
 	);
 }
 
-async function restoreFile(file, isForced) {
-	const isRestored = await confirmAction({
+async function restoreFile(chosen, isForced) {
+	const { file } = chosen;
+	let warnings = [];
+	async function run() {
+		try {
+			warnings = (await upload(isForced ? FORCE : SNAPSHOT, file)).warnings ?? [];
+		} catch (error) {
+			// Another cluster's snapshot passes the verification if both use the same seal.
+			if (isForced || !error.message.includes("use snapshot-force")) throw error;
+			chosen.rejection = error.message;
+		}
+	}
+	const isConfirmed = await confirmAction({
 		title: `Restore ${file.name}?`,
 		text: [
 			"This replaces all data of the cluster. Tokens that were revoked since the snapshot become valid again, ",
@@ -54,17 +65,18 @@ async function restoreFile(file, isForced) {
 		],
 		name: "restore",
 		action: "Restore",
-		run: () => upload(isForced ? FORCE : SNAPSHOT, file),
+		run,
 	});
-	if (!isRestored) return;
-	announce(`Restored ${file.name}.`);
+	if (!isConfirmed || (chosen.rejection && !isForced)) return;
+	announce([`Restored ${file.name}.`, ...warnings].join(" "), warnings.length ? "warning" : "ok");
 	await refreshSeal();
 	reload();
 }
 
-function Verdict({ file, verdict }) {
+function Verdict({ file, verdict, rejection }) {
 	const name = h("strong", null, file.name);
 	if (!verdict) return Notice("info", "Verifying ", name, "…");
+	if (rejection) return Notice("danger", name, ` was not restored: ${rejection}.`);
 	if (verdict.result === "bad") return Notice("danger", name, ` did not pass: ${verdict.error}`);
 	if (verdict.result !== "good") return Notice("warning", name, ` was not verified: ${verdict.error}`);
 	const contents = `${pluralize(verdict.mounts, "mount")} and ${pluralize(verdict.secrets, "secret")}`;
@@ -75,10 +87,11 @@ function Verdict({ file, verdict }) {
 	);
 }
 
-function Restore({ can }, { file, verdict }) {
-	const isForced = OTHER_KEYS.includes(verdict.reason);
+function Restore({ can }, chosen) {
+	const { verdict } = chosen;
+	const isForced = Boolean(chosen.rejection) || OTHER_KEYS.includes(verdict.reason);
 	if ((verdict.result === "bad" && !isForced) || !can(isForced ? FORCE : SNAPSHOT, "update")) return null;
-	const onclick = reportErrors(() => restoreFile(file, isForced));
+	const onclick = reportErrors(() => restoreFile(chosen, isForced));
 	return h(
 		"div",
 		null,
