@@ -80,6 +80,17 @@ class AzureAccess(BucketAccess):
             error_type = NoConnection if isinstance(error, SystemUnreachable) else SystemRejected
             raise error_type(f"{NO_IDENTITY_MESSAGE}: {str(error).rpartition('identity failed: ')[2]}") from None
 
+    def require_valid_credential(self) -> None:
+        """Also reject a malformed key or SAS token, which obstore reports like a broken connection."""
+        super().require_valid_credential()
+        credential = self.credential or {}
+        try:
+            base64.b64decode(credential.get("access_key", ""), validate=True)
+        except ValueError:
+            raise SystemRejected("the storage account's key must be in base64, without a line break") from None
+        if "sas_token" in credential and "=" not in credential["sas_token"]:
+            raise SystemRejected("the SAS token must be a query string, such as sv=...&sig=...")
+
     def invalidate_credential(self) -> None:
         """Discard the cached token."""
         if self._tokens is not None and self.credential:

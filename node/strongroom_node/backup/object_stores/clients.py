@@ -4,6 +4,7 @@ obstore adds the environment's variables to any configuration. Credentials are t
 takes precedence. Otherwise the node's session token could accompany configured keys to a configured endpoint.
 """
 
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
@@ -14,11 +15,12 @@ from obstore import exceptions
 from obstore.store import AzureStore, GCSStore, S3Store
 
 from strongroom_node.backup.object_stores.listing import ListingPage, ListingQuery
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
 
 Client = S3Store | AzureStore | GCSStore
 
 _CLIENT_TYPES: Final[dict[str, Callable[..., Client]]] = {"s3": S3Store, "az": AzureStore, "gs": GCSStore}
+_ENDPOINT: Final = re.compile(r"https?://[!-~]+", re.IGNORECASE)
 _TIMEOUTS: Final = {
     "connect_timeout": timedelta(seconds=5),
     "read_timeout": timedelta(seconds=120),  # covers sending a part, at 140 KB/s or more
@@ -67,6 +69,7 @@ class BucketAccess(ABC):
 
     def create_client(self, prefix: str, *, has_checksums: bool = False, retries: int = 0) -> Client:
         """Create a client. Blocks. Raises BadRequest."""
+        self._require_valid_config(prefix)
         # obstore follows redirects, and would leave TLS for one unless plaintext is disabled.
         allows_plaintext = any(str(value).strip().lower().startswith("http:") for value in self.config.values())
         options: dict[str, Any] = {**_TIMEOUTS, "allow_http": allows_plaintext}
@@ -86,6 +89,22 @@ class BucketAccess(ABC):
             raise BadRequest(
                 f"cannot open {url}: its prefix or the cloud's environment variables are invalid"
             ) from None
+
+    def require_valid_credential(self) -> None:
+        """Raise SystemRejected for a credential that no header can hold, because obstore would panic."""
+        if not all(((self.credential or {}).get(name) or "").isprintable() for name in ("access_key_id", "token")):
+            raise SystemRejected(
+                f"the access key or token for {self.build_url('')} has a line break or control character"
+            )
+
+    def _require_valid_config(self, prefix: str) -> None:
+        """Reject the values for which obstore would panic at the first request."""
+        url = self.build_url(prefix)
+        if not self.config.get("region", "").isprintable():
+            raise BadRequest(f"cannot open {url}: its region has a line break or control character")
+        endpoint = self.config.get("endpoint") or self.config["base_url"]
+        if not _ENDPOINT.fullmatch(endpoint.strip() if self.scheme == "az" else endpoint):  # obstore trims only Azure's
+            raise BadRequest(f"cannot open {url}: its endpoint must start with https:// or http://, and have no spaces")
 
     def _get_credential(self) -> dict[str, Any]:
         return {**(self.credential or {}), "expires_at": datetime.now(UTC)}  # so that obstore does not cache it

@@ -78,6 +78,7 @@ class Retrier:
                 await self._access.refresh_credential()
         except TimeoutError:
             raise NoConnection(f"cannot {action} {url}: the source of its credentials did not respond") from None
+        self._access.require_valid_credential()
 
     async def _replace_credential(self, rejected: object, action: str, url: str) -> bool:
         """Return whether a credential that used to work has been rotated at its source."""
