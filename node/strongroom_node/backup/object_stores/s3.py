@@ -18,6 +18,7 @@ from strongroom_node.backup.object_stores.listing import (
     omit_empty,
     parse_xml,
 )
+from strongroom_node.backup.object_stores.store import print_notice
 from strongroom_node.sdk.cloud._environment import is_variable_true, read_variable
 from strongroom_node.sdk.cloud.aws._host import HostKeys, load_s3_settings
 from strongroom_node.sdk.cloud.aws.client import AWSUnavailable
@@ -100,7 +101,7 @@ class S3Access(BucketAccess):
 def resolve_address(bucket: str) -> BucketAccess:
     """Resolve `s3://bucket` with this machine's variables and profile."""
     try:
-        settings = load_s3_settings()
+        settings = load_s3_settings(on_warning=print_notice)
     except UpstreamFailed as error:
         raise BadRequest(str(error)) from error
     if settings.endpoint:

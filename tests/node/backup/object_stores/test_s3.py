@@ -101,6 +101,19 @@ async def test_instance_role_never_replaces_the_intended_identity(server, export
     assert server.requests == []
 
 
+async def test_keys_in_the_environment_work_without_the_profile_that_it_names(server, export, capsys):
+    export({"AWS_PROFILE": "absent", "AWS_ACCESS_KEY_ID": "SHELL", "AWS_SECRET_ACCESS_KEY": "s"})
+    assert [await read_with(resolve, server) for resolve in RESOLVERS] == ["SHELL"] * 3
+    assert "profile absent does not exist" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("name", "section"), [("", "profile default"), ("on call", 'profile "on call"')])
+async def test_profile_is_found_under_each_spelling_of_its_section(server, export, tmp_path, name, section):
+    export({"AWS_PROFILE": name})
+    (tmp_path / "config").write_text(PROFILE.format("CONFIG").replace("rescue", section))
+    assert await read_with(RESOLVERS[0], server) == "CONFIG"
+
+
 async def test_credential_process_runs_or_names_the_missing_extra(server, export, has_sdk, tmp_path):
     (tmp_path / "keys").write_text(json.dumps(ROLE | {"Version": 1, "AccessKeyId": "PROCESS"}))
     (tmp_path / "config").write_text(f"[default]\ncredential_process = cat {tmp_path}/keys\n")

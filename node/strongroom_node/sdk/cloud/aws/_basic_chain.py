@@ -30,18 +30,19 @@ _SDK_SETTINGS: Final = ("role_arn", "credential_process", "sso_session", "sso_st
 def read_profile() -> Mapping[str, str]:
     """Return the settings of the selected profile in AWS' two files. Blocks."""
     name = read_variable("AWS_DEFAULT_PROFILE", "AWS_PROFILE") or "default"
+    config_sections = [f"profile {name}", f'profile "{name}"', *([name] if name == "default" else [])]
     files = (
-        (read_variable("AWS_CONFIG_FILE") or "~/.aws/config", name if name == "default" else f"profile {name}"),
-        (read_variable("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials", name),
+        (read_variable("AWS_CONFIG_FILE") or "~/.aws/config", config_sections),
+        (read_variable("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials", [name]),
     )
     settings: dict[str, str] = {}
-    for path, section in files:
+    for path, sections in files:
         parser = configparser.RawConfigParser()
         try:
             parser.read(os.path.expanduser(path))  # noqa: PTH111 - pathlib raises for a user without a home
         except (configparser.Error, UnicodeError):  # its message quotes the line
             raise UpstreamFailed(f"cannot parse {path}") from None
-        if parser.has_section(section):
+        for section in filter(parser.has_section, sections):
             settings.update(parser[section])
     if not settings and name != "default":
         raise UpstreamFailed(f"the AWS profile {name} does not exist")

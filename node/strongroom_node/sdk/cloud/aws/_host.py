@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -26,10 +27,17 @@ class S3Settings:
     ca_file: str
 
 
-def load_s3_settings() -> S3Settings:
+def load_s3_settings(*, on_warning: Callable[[str], None]) -> S3Settings:
     """Read the environment, and then the selected profile. Blocks. Raises UpstreamFailed."""
     session = create_session()
-    profile = _basic_chain.read_profile() if session is None else _read_sdk_profile(session)
+    try:
+        profile = _basic_chain.read_profile() if session is None else _read_sdk_profile(session)
+    except UpstreamFailed as error:
+        if not read_variable("AWS_ACCESS_KEY_ID"):
+            raise
+        # A container often gets a shell's variables without its files.
+        on_warning(f"Using only the environment's AWS settings: {error}")
+        profile = {}
 
     def read(setting: str, *variables: str) -> str:
         return read_variable(*variables or [f"AWS_{setting.upper()}"]) or profile.get(setting, "")
