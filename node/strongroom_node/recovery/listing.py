@@ -14,7 +14,7 @@ from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
-from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
+from strongroom_node.recovery.errors import RecoveryFailed, explain_missing_objects, translate_errors
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.timestamps import format_micros, format_rfc3339
 from strongroom_storage.errors import StoreCorrupt
@@ -25,7 +25,7 @@ __all__ = ["RecoveryFailed", "find_default_backup", "list_backups"]
 def list_backups(source: str, name_part: str) -> dict[str, Any]:
     """Return the report on the backups whose name contains `name_part`. Raises RecoveryFailed."""
     report = SourceReport()
-    with translate_errors():
+    with translate_errors(), explain_missing_objects(report):
         if Path(source).is_file():
             raise RecoveryFailed("-list needs a directory or a bucket; use operator raft snapshot inspect for a file")
         with closing(open_object_store(source, report)) as store:

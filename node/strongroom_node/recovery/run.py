@@ -17,7 +17,7 @@ from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
 from strongroom_node.recovery.destination import Destination, DiskSpace, measure_free_bytes
 from strongroom_node.recovery.detach import detach_from_old_cluster, wrap_for_new_seal
-from strongroom_node.recovery.errors import RecoveryFailed, translate_errors
+from strongroom_node.recovery.errors import RecoveryFailed, explain_missing_objects, translate_errors
 from strongroom_node.recovery.key_holders import install_latest_key_holders
 from strongroom_node.recovery.later import LaterLog, read_later_log, repeat_rekey, repeat_revocations
 from strongroom_node.recovery.options import RecoveryOptions
@@ -136,7 +136,8 @@ class _Recovery:
     def run(self) -> tuple[RebuiltState, dict[str, Any], int]:
         """Return the origin of the recovered store, the report, and the store's log index."""
         run = self._runner.run
-        rebuilt, later_log = self._read_source()
+        with explain_missing_objects(self._source_report):
+            rebuilt, later_log = self._read_source()
         report = _build_report(rebuilt, later_log)
         report["warnings"] += self._source_report.warnings
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:

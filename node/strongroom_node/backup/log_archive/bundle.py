@@ -49,8 +49,8 @@ def download_backup(
             is_bundle, warnings = asyncio.run(
                 _download_first_intact(store, name_part, RecoveryTarget(time=time), file, on_progress)
             )
-    except RequestError as error:
-        raise ArchiveError(str(error)) from error
+    except (ArchiveError, RequestError) as error:
+        raise ArchiveError(report.describe_failure(error)) from error
     return is_bundle, [*warnings, *report.warnings]
 
 

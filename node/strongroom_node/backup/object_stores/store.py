@@ -102,17 +102,28 @@ def print_notice(text: str) -> None:
     sys.stderr.write(f"{text}\n")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SourceReport:
     """Receives what the operator of an offline command must know about the bucket that it reads."""
 
     on_retry: Callable[[str], None] = print_notice
     warnings_by_topic: dict[str, str] = field(default_factory=dict)
+    version_error: str = ""
+    """Why deleted objects could not be listed or read, even if nothing shows that the bucket keeps versions."""
 
     @property
     def warnings(self) -> list[str]:
         """Return the warnings about the objects that have been read so far."""
         return list(self.warnings_by_topic.values())
+
+    def describe_failure(self, error: Exception) -> str:
+        """Return the message of a failed command, and whether the missing objects may still exist as versions."""
+        if not self.version_error:
+            return str(error)
+        return (
+            f"{error}\nIf the bucket keeps versions, deleted objects may still be recoverable. In S3, that needs"
+            f" s3:ListBucketVersions and s3:GetObjectVersion: {self.version_error}"
+        )
 
 
 def is_valid_name(name: str) -> bool:

@@ -24,6 +24,7 @@ class VersionedObjectStore(CloudObjectStore):
 
     def __init__(self, access: BucketAccess, prefix: str, report: SourceReport) -> None:
         super().__init__(access, prefix, Retrier(access, report.on_retry))
+        self._report = report
         self._warnings = report.warnings_by_topic
         self._version_ids: dict[str, str] = {}
         self._read_names: set[str] = set()
@@ -58,6 +59,7 @@ class VersionedObjectStore(CloudObjectStore):
             )
         except RequestError as error:
             self._listing_failure = str(error)
+            self._report.version_error = str(error)
             self._report_listing_failure()
             return {}
         if hidden and not self._version_ids:
@@ -66,6 +68,7 @@ class VersionedObjectStore(CloudObjectStore):
                 with suppress(ObjectMissing):  # a lifecycle rule has just removed it
                     await self._reader.fetch_size(name, hidden[name].version_id)
             except RequestError as error:
+                self._report.version_error = str(error)
                 self._warnings["unreadable"] = (
                     "the bucket has deleted or overwritten objects, so the latest writes may be missing. Permit reading"
                     f" their versions (in S3, s3:GetObjectVersion): {error}"

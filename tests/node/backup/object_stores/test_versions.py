@@ -1,14 +1,21 @@
 """Deleted, overwritten and foreign objects, in each cloud's documented listing. Each page has one entry."""
 
+import asyncio
+import io
 from urllib.parse import parse_qsl, unquote
 
 import pytest
 from support.fakes.scripted_http import respond
 from support.suites.object_store_suite import list_names
 
+from strongroom_node.backup.log_archive.bundle import download_backup
+from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.object_stores import versions
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import SourceReport, read_object
+from strongroom_node.recovery.listing import list_backups
+from strongroom_node.recovery.run import RecoveryFailed, RecoveryOptions, open_recovered_state
+from strongroom_node.seals.shamir import ShamirSeal
 
 DATE = "Sun, 01 Mar 2026 09:14:00 GMT"
 DELETED = None
@@ -115,6 +122,25 @@ async def test_versions_that_cannot_be_used_cause_a_warning(bucket, address, mon
     assert await read_all(address, report) == b"BforgedD"
     [warning] = report.warnings
     assert message in warning
+
+
+def recover(address):
+    with open_recovered_state(RecoveryOptions(source=address, environ={}, read_share=None), ShamirSeal()):
+        pytest.fail("the bucket has no snapshot")
+
+
+@pytest.mark.parametrize("denied", ["versions", "versionid", ""])
+@pytest.mark.parametrize(
+    "run",
+    [recover, lambda url: list_backups(url, ""), lambda url: download_backup(url, "", None, io.BytesIO(), print)],
+    ids=["recover", "list", "undo"],
+)
+async def test_failure_in_an_emptied_bucket_names_the_permissions_for_versions(server, keys, run, denied):
+    server.scripts = VersionedBucket("s3", {"snapshots/a": ["A", DELETED], "snapshots/other": ["B"]})
+    server.scripts.denied = {denied}
+    with pytest.raises((RecoveryFailed, ArchiveError)) as failure:
+        await asyncio.to_thread(run, "s3://backups/prod")
+    assert ("may still be recoverable" in str(failure.value)) == bool(denied)
 
 
 async def test_bucket_without_versioning_needs_no_permission_for_it(bucket, address):
