@@ -120,6 +120,9 @@ class RebuildJob(NamedTuple):
     require_wanted: Callable[[], None]
 
 
+OnUnpacked = Callable[[], Awaitable[None]] | None
+"""Reads the current state for the last time, before a verified archive replaces it."""
+
 BuildState = Callable[[RebuildJob], Awaitable[Path | None]]
 """Returns the directory of a closed store below the scratch directory, or None to change nothing."""
 
@@ -161,14 +164,14 @@ class SnapshotRestorer:
         """Return whether a snapshot is being received or restored."""
         return self._is_busy
 
-    async def restore(self, upload: Upload, *, is_forced: bool) -> None:
+    async def restore(self, upload: Upload, *, is_forced: bool, on_unpacked: OnUnpacked = None) -> None:
         """Replace the state on all nodes with that of an archive.
 
         The body is not read unless this node can restore it now. Raises RedirectToActive on a standby, BadRequest if
         the archive is not a snapshot of this cluster, RequestTooLarge, or Unavailable, whose message states whether
         nothing changed or the outcome is unknown.
         """
-        await self._receive_and_run(upload, partial(self._restore, is_forced=is_forced))
+        await self._receive_and_run(upload, partial(self._restore, is_forced=is_forced, on_unpacked=on_unpacked))
 
     async def rebuild_state(self, upload: Upload, build: BuildState, guard: AbstractContextManager[None]) -> None:
         """Replace the state on all nodes with one that `build` derives from an upload, under the current keyring.
@@ -290,13 +293,13 @@ class SnapshotRestorer:
 
     # Restoring
 
-    async def _restore(self, file: Path, *, is_forced: bool) -> None:
+    async def _restore(self, file: Path, *, is_forced: bool, on_unpacked: OnUnpacked) -> None:
         draft: StageDraft | None = None
         self._membership.is_restore_in_progress = self.is_replacing_state = True
         try:
             self._require_primary_site()
             draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
-            unpacked = await self._unpack_archive(file, draft, is_forced=is_forced)
+            unpacked = await self._unpack_archive(file, draft, is_forced=is_forced, on_unpacked=on_unpacked)
             index = await self._target.restore(draft)
             _log.warning(
                 "snapshot restored",
@@ -375,7 +378,9 @@ class SnapshotRestorer:
         if SITE_STATE_KEY in barrier.in_flight.values:
             raise ProposalRejected("the replication state is being changed")
 
-    async def _unpack_archive(self, file: Path, draft: StageDraft, *, is_forced: bool) -> UnpackedArchive:
+    async def _unpack_archive(
+        self, file: Path, draft: StageDraft, *, is_forced: bool, on_unpacked: OnUnpacked
+    ) -> UnpackedArchive:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
         seal_records: dict[bytes, bytes | None] = {}
 
@@ -406,6 +411,8 @@ class SnapshotRestorer:
             raise BadRequest(explain_mismatch(error, has_auto_unseal=self._seal_info.has_auto_unseal)) from error
         if is_forced:
             await self._seal_info.require_restorable(seal_records.get, is_forced=True)
+        if on_unpacked is not None:
+            await on_unpacked()
         if self._is_stopping:
             raise StagingRejected("the node is stopping")
         if not is_forced:

@@ -29,6 +29,7 @@ from strongroom_node.engines.pki.x509.validity import format_timestamp
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, RequestError
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 _ALREADY_EXPIRED: Final = (
     "certificate with serial {} already expired; refusing to add to CRL. Enable 'AllowExpiredCertRevocation' to allow "
@@ -203,6 +204,16 @@ def export_crl_number(packed: bytes) -> int:
         with suppress(msgspec.DecodeError):
             return decode(packed).number
     return 0
+
+
+def read_crl_numbers(view: StorageView) -> dict[str, int]:
+    """Return the latest number that each CA of a mount has used, for a complete or a delta CRL."""
+    return {
+        directory.removesuffix("/"): max(
+            export_crl_number(view.get(CRL_PREFIX + directory + name) or b"") for name in ("head", "delta")
+        )
+        for directory in view.list_page(CRL_PREFIX)
+    }
 
 
 async def supersede_crl(engine: PKIEngine, ca_id: str, number: int) -> None:

@@ -14,6 +14,7 @@ from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response, Stream, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
+from strongroom_node.system.cluster.restore_crls import PublishedCRLs
 from strongroom_node.system.cluster.restore_warnings import (
     describe_changes,
     describe_key_changes,
@@ -63,8 +64,9 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     await snapshot_services.log_archives.flush()  # the writes that the restore discards stay recoverable
     schedules_before = list_schedule_names(barrier.backend)
     keys_before = StoredKeys.from_backend(barrier.backend.get)
-    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced)
-    sentences: list[str] = []
+    published_crls = PublishedCRLs(engine.core.namespaces)
+    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced, on_unpacked=published_crls.record)
+    sentences = await published_crls.supersede()
     with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
         sentences += describe_changes(modes_before, await read_modes(engine.core))
     sentences += describe_schedule_changes(schedules_before, list_schedule_names(barrier.backend))
