@@ -3,6 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Callable
+from contextvars import Context
 
 import structlog
 
@@ -413,7 +414,10 @@ class RaftLog(NotifyingLog):
         if self._is_paused and self._is_running and self._tick_handle is not None:
             self._is_paused = False
             self._tick_handle.cancel()
-            self._tick_handle = self._loop.call_later(self._timings.tick_interval_seconds, self._tick)
+            # Every later tick would inherit the context of the request that ends the pause.
+            self._tick_handle = self._loop.call_later(
+                self._timings.tick_interval_seconds, self._tick, context=Context()
+            )
 
     def _record_free_space(self) -> None:
         try:

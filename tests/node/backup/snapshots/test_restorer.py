@@ -5,6 +5,7 @@ import base64
 import gc
 import os
 import shutil
+from contextvars import Context
 from functools import partial
 from types import SimpleNamespace
 
@@ -12,12 +13,13 @@ import pytest
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import STATIC
 from support.harness.hold import start_hold
+from support.harness.polling import wait_until
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.seal_sets import UNREACHABLE, combine_seals
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
 from strongroom_cluster.snapshots import staging
-from strongroom_cluster.write_tracker import RequestWrites
+from strongroom_cluster.write_tracker import CURRENT_WRITES
 from strongroom_node.backup.snapshots import restorer as restoring
 from strongroom_node.core.ceremonies.bodies import RekeyBody
 from strongroom_node.sdk.errors import (
@@ -379,16 +381,28 @@ async def restore_foreign_snapshot(node, archive, token, path=SNAPSHOT + "-force
     node.token = token
 
 
-def list_live_request_writes() -> list[RequestWrites]:
-    """Return all `RequestWrites` objects that are still referenced."""
-    gc.collect()
-    return [writes for writes in gc.get_objects() if type(writes) is RequestWrites]
+def has_request_context(task_or_timer) -> bool:
+    contexts = [referent for referent in gc.get_referents(task_or_timer) if isinstance(referent, Context)]
+    assert contexts
+    return any(context.get(CURRENT_WRITES) is not None for context in contexts)
+
+
+def list_request_timers() -> list[asyncio.TimerHandle]:
+    """Return the timers that will run in a request's context. A cancelled one keeps its context, but never runs."""
+    timers = asyncio.get_running_loop()._scheduled
+    return [timer for timer in timers if not timer.cancelled() and has_request_context(timer)]
+
+
+async def test_ticks_do_not_inherit_the_context_of_the_write_that_resumes_them(tmp_path):
+    async with running_raft_node(tmp_path) as node:
+        await wait_until(lambda: node.store.log._is_paused)
+        await node.put("k", "value")
+        assert not has_request_context(node.store.log._tick_handle)
 
 
 @pytest.mark.parametrize("seal", [partial(create_seal, "static", STATIC), FakeKMS("key").seal])
 async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
     """Tasks that the restore request starts must not inherit its `RequestWrites`, which end with the request."""
-    before = list_live_request_writes()
     async with running_raft_node(tmp_path / "n0", seal=seal()) as node:
         await node.put("k", "saved")
         archive, token = await save_snapshot(node), node.token
@@ -396,7 +410,8 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
         await restore_foreign_snapshot(node, archive, token)
         assert await node.get("k") == "saved"
         await node.put("k", "after")
-        assert not [writes for writes in list_live_request_writes() if not any(writes is other for other in before)]
+        assert not list(filter(has_request_context, asyncio.all_tasks()))
+        await wait_until(lambda: not list_request_timers())
 
 
 async def test_snapshot_of_another_cluster_needs_force_even_if_the_seal_unwraps_its_root_key(tmp_path):
@@ -461,7 +476,7 @@ async def test_restore_is_rejected_while_a_change_of_the_replication_state_is_in
     barrier.in_flight.values[restoring.SITE_STATE_KEY] = b""
     try:
         with pytest.raises(Unavailable, match="replication state is being changed"):
-            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True)
+            await restorer._restore(SimpleNamespace(unlink=dict), is_forced=True, on_unpacked=None)
     finally:
         restorer.close()
 
