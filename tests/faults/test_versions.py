@@ -6,6 +6,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 from support.harness.clusters.cluster import Cluster, Node
 from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
@@ -107,6 +108,31 @@ def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, releas
     join(cluster, released)
     assert cluster.format() == FORMATS[commit]
     assert_restore_works(cluster)
+
+
+@pytest.mark.parametrize("commit", [PREVIOUS])
+def test_old_node_follows_a_restore_that_keeps_the_keys_and_crl_numbers(cluster: Cluster, released: Path) -> None:
+    old = join(cluster, released)
+    new = cluster["n0"]
+    restart_with(cluster, new, BINARY)
+    cluster.activate(new)
+    cluster.root(new, "POST", "sys/mounts/pki", {"type": "pki"})
+    cluster.root(new, "POST", "pki/root/generate/internal", {"common_name": "ca", "key_type": "ec"})
+    _, archive = request_snapshot(cluster, "GET")
+    cluster.root(new, "GET", "pki/crl/rotate")
+    cluster.root(new, "POST", "sys/rotate")
+    nonce = cluster.root(new, "PUT", "sys/rekey/init", {}).body["nonce"]
+    share = {"key": cluster.recovery_shares[0], "nonce": nonce}
+    assert cluster.root(new, "PUT", "sys/rekey/update", share).body["complete"]
+    term = cluster.root(new, "GET", "sys/key-status").data["term"]
+    assert request_snapshot(cluster, "POST", archive)[0] == 204
+    crl = x509.load_der_x509_crl(cluster.root(old, "GET", "pki/crl").raw)
+    assert crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number == 3
+    restart_with(cluster, old, released)
+    cluster.activate(old)
+    assert cluster.root(old, "GET", "sys/key-status").data["term"] == term
+    upload = new.request("POST", "sys/storage/raft/snapshot", {}, cluster.token, headers={"Host": "balancer.test"})
+    assert upload.status == 307  # the old leader accepts no forwarded upload
 
 
 @pytest.mark.parametrize("commit", [FIRST])

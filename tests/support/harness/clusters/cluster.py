@@ -161,6 +161,7 @@ class Cluster:
         self.nodes: dict[str, Node] = {}
         self.token = ""
         self.shares: list[str] = []
+        self.recovery_shares: list[str] = []
         for _ in range(count):
             self.add()
 
@@ -283,6 +284,7 @@ class Cluster:
         assert init_response.status == 200, init_response
         self.token = init_response.body["root_token"]
         self.shares = init_response.body["keys_base64"]
+        self.recovery_shares = init_response.body.get("recovery_keys_base64") or []
         self.unseal(node)
         self.wait(lambda: self.health(node) == 200, f"{node.name} is active")
 
