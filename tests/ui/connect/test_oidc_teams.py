@@ -137,3 +137,24 @@ def test_a_role_for_everyone_keeps_its_settings_and_going_back_keeps_later_chang
     assert log_in(guide, provider, "ops") is None
     guide.tab.go(f"identity/entity/id/?namespace={guide.api.namespace}")
     guide.tab.expect_text("ann@example.org (oidc)")
+
+
+@pytest.mark.usefixtures("existing_mount")
+def test_a_restricted_role_is_not_converted_while_another_role_lacks_its_restriction(guide, provider):
+    write_team_role(guide, "ops")
+    write_team_role(guide, "dev")
+    guide.open("oidc")
+    guide.advance("Continue", "Access")
+    guide.fill({"Team name": "data", "Secret or folder in secret/": "data/", "Group": "data"})
+    for name, restriction in (
+        ("bound_claims.acr", {"bound_claims": {"groups": "dev", "acr": "mfa"}}),
+        ("token_bound_cidrs", {"token_bound_cidrs": "192.0.2.0/24"}),
+        ("bound_subject", {"bound_subject": "00u2"}),
+        ("max_age", {"max_age": 60}),
+    ):
+        guide.api.send("DELETE", "auth/oidc/role/dev")
+        write_team_role(guide, "dev", **restriction)
+        guide.expect_error("Save team", name)
+        assert list_policies(guide, provider, "dev", "ops", role="ops") == ["oidc-ops"]
+    write_team_role(guide, "ops", max_age=60)
+    guide.advance("Save team", "Test")

@@ -4,6 +4,7 @@
 
 // Without this claim, a user who can edit their address could log in as another person's entity. Cognito sends text.
 const VERIFIED_EMAIL = { email_verified: [true, "true"] };
+const RESTRICTIONS = ["token_bound_cidrs", "bound_subject", "max_age"];
 const ENTRA_HOST = /^(login\.microsoftonline\.(com|us)|login\.partner\.microsoftonline\.cn|sts\.windows\.net)$/;
 
 const unite = (...lists) => [...new Set(lists.flat())];
@@ -68,6 +69,24 @@ export function checkExtensible(name, role, groupsClaim) {
 		!role.groups_claim && role.bound_claims?.[groupsClaim] && "binds groups, but has no groups claim",
 	].find(Boolean);
 	if (reason) throw new Error(`The role ${name} ${reason}. Edit that role, or go back and enter another mount path.`);
+}
+
+/** Throw if another role would give a team's policies without its role's restrictions, once they are on a group. */
+export function checkConvertible(name, role, otherRoles) {
+	const differs = (first, second) => JSON.stringify([first].flat()) !== JSON.stringify([second].flat());
+	for (const { name: otherName, role: other } of otherRoles) {
+		const sharesEntities = other?.user_claim === role.user_claim;
+		if (!sharesEntities && !other?.groups_claim) continue;
+		const fields = RESTRICTIONS.filter((key) => [role[key]].flat().some(Boolean) && differs(role[key], other[key]));
+		const claims = Object.keys(omit(role.bound_claims, role.groups_claim))
+			.filter((claim) => sharesEntities || claim !== "email_verified")
+			.filter((claim) => differs(role.bound_claims[claim], other.bound_claims?.[claim]));
+		const missing = [...fields, ...claims.map((claim) => `bound_claims.${claim}`)].join(", ");
+		if (missing)
+			throw new Error(
+				`The role ${otherName} would grant the policies of ${name} without its ${missing}. Restrict both alike, or choose another default role.`,
+			);
+	}
 }
 
 /** Return the role so that it also admits `groups`. */

@@ -7,6 +7,7 @@ import {
 	admitEveryone,
 	admitGroups,
 	buildRole,
+	checkConvertible,
 	checkExtensible,
 	extendRole,
 	haveSameSettings,
@@ -19,7 +20,8 @@ import { updateShared } from "./resources.js";
 /** @import { OnUndo } from "./resources.js" */
 
 /**
- * Read the shared `role`, if it exists. If it is a team's role, `others` are the roles that can be merged into it.
+ * Read the shared `role`, if it exists. If it is a team's role, `others` are those of the other `roles` that can
+ * be merged into it.
  * `userClaim` is that of the mount's roles: with another one, everyone would get a second entity.
  */
 export async function readRoles(mountPath, roleName) {
@@ -29,7 +31,7 @@ export async function readRoles(mountPath, roleName) {
 	for (const name of names) if (name !== roleName) roles.push({ name, role: await read(`${mountPath}role/${name}`) });
 	const others = roles.filter((other) => role && isTeamRole(other.role) && haveSameSettings(role, other.role));
 	const userClaim = (role ?? roles.find((other) => other.role?.role_type === "oidc")?.role)?.user_claim;
-	return { role, others, userClaim };
+	return { role, roles, others, userClaim };
 }
 
 // Going back does not undo this: people who have logged in since then depend on the groups.
@@ -57,8 +59,9 @@ const convertTeamRoles = (mountPath, shared, others) =>
  * @param {OnUndo} onUndo
  */
 export async function addTeam({ mountPath, roleName, name, group, policies, settings, merged }, onUndo) {
-	let { role, others } = await readRoles(mountPath, roleName);
+	let { role, roles, others } = await readRoles(mountPath, roleName);
 	if (role) checkExtensible(roleName, role, settings.groupsClaim || "groups");
+	if (isTeamRole(role)) checkConvertible(roleName, role, roles);
 	others = others.filter((other) => merged.includes(other.name));
 	if (isTeamRole(role)) role = await convertTeamRoles(mountPath, { name: roleName, role }, others);
 	if (group !== null) await grantToGroup({ mountPath, alias: group, name, policies }, onUndo);
