@@ -73,6 +73,7 @@ SUDO_PATHS: Final = (
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/{}",
     "sys/storage/raft/snapshot-auto/status/{}",
+    "sys/storage/raft/verify",
     "sys/takeover/activate",
     "sys/takeover/activate/{*}",
     "sys/takeover/catch-up",

@@ -41,7 +41,7 @@ SUDO = """
     replication/dr/secondary/enable:update revoke-force/{prefix+}:update revoke-prefix/{prefix+}:update
     rotate/keyring:update rotate:update seal-change/init:read,update,delete seal-change/update:update seal:update
     step-down:update storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
-    storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read
+    storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read storage/raft/verify:read,update
     takeover/activate/{mount+}:update takeover/catch-up/plan:update takeover/catch-up:update
     takeover/try/{mount+}:update
     takeover/activate:update events/webhooks:list events/webhooks/{name}:read,update,delete

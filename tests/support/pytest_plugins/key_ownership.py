@@ -45,6 +45,7 @@ OWNERS = (
         shared=("core/config/site",),
         reason="only settings that no other route sets",
     ),
+    Owner(r"sys/storage/raft/verify", ("core/raft/verify/",)),
     Owner(r"sys/sync/config", ("sync/config",)),
     Owner(r"sys/takeover/.+", ("core/takeover/state", "core/takeover/report/")),
     Owner(r"sys/usage/counters", shared=("counters/", "core/usage-began"), reason="reports only flush the counters"),
