@@ -3,6 +3,7 @@
 import pytest
 from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 
+from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages as wire
 
 
@@ -56,3 +57,13 @@ def test_suspect_state_is_sent_only_to_voters_and_a_quarantined_one_to_nobody(is
     progress = active.core.configuration.progress[follower.name]
     active.core.catchup.send(follower.name if is_voter else "learner", progress, 1)
     assert bool(messages[0].data) is is_sent
+
+
+def test_sole_voter_sends_a_suspect_state_to_a_learner():
+    _, active, follower, _ = start_cluster()
+    active.core.quarantine.is_suspect = lambda: True
+    active.core.configuration.members = Members({active.name: ""})
+    messages: list[wire.SnapshotChunk] = []
+    active.send = lambda _peer, message: messages.append(message)
+    active.core.catchup.send(follower.name, active.core.configuration.progress[follower.name], 1)
+    assert messages[0].data

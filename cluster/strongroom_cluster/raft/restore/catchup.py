@@ -100,9 +100,17 @@ class SnapshotCatchup:
         self._send_chunks(peer, outgoing, round_number)
 
     def _must_withhold_state(self, peer: str) -> bool:
-        """Return whether a copy could spread corruption. A suspicion does not hold up a voter that the check needs."""
+        """Return whether a copy could spread corruption.
+
+        A suspicion does not hold up a node that the check needs to resolve it: a voter, or a sole voter's learner.
+        """
         quarantine = self._context.quarantine
-        return quarantine.is_active or (quarantine.is_suspect() and peer not in self._configuration.members.voters)
+        if quarantine.is_active:
+            return True
+        if not quarantine.is_suspect():
+            return False
+        voters = self._configuration.members.voters
+        return len(voters) > 1 and peer not in voters
 
     def _probe_disk_status(self, peer: str, round_number: int) -> None:
         """Send an empty chunk as a heartbeat in place of the state. The response reports the follower's disk status."""
