@@ -27,8 +27,8 @@ _IGNORED_FILES: Final = frozenset({"lock", "node-id", "lost+found"})
 _IMPORT_NAME_PREFIXES: Final = ("journal", "store", "state.new", CHECKPOINT_PREFIX, IMPORT_DIRECTORY)
 """The prefixes of the file names that an import creates before it writes the marker file `state`."""
 
-_NODE_RECORDS_PREFIX: Final = b"core/raft/nodes/"
-"""The records of the source's nodes. The destination's nodes may have other IDs, and store their own records."""
+_NODE_PREFIXES: Final = (b"core/raft/nodes/", b"core/raft/verify/")
+"""The records of the source's nodes and of their last check. The destination has other nodes and stores."""
 
 
 class TransferRejected(StorageError):
@@ -44,9 +44,7 @@ class ExportedState(NamedTuple):
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate in key order over the records that are independent of the storage type and of its nodes."""
-        return (
-            item for item in self.view.items() if is_archived(item[0]) and not item[0].startswith(_NODE_RECORDS_PREFIX)
-        )
+        return (item for item in self.view.items() if is_archived(item[0]) and not item[0].startswith(_NODE_PREFIXES))
 
 
 @contextmanager

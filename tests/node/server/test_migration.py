@@ -32,6 +32,7 @@ def hash_source_records(file) -> str:
         digest = hashlib.sha256()
         async with TRANSFERS[kind].open_state(config) as state:
             for key, record in state.records():
+                assert not key.startswith(b"core/raft/verify/"), "the result describes the source's stores"
                 digest.update(len(key).to_bytes(4) + key + record)
         return digest.hexdigest()
 
@@ -56,6 +57,7 @@ def test_data_is_unchanged_by_migration_through_every_storage(tmp_path, postgres
         cluster.initialise(node)
         cluster.root(node, "POST", "sys/mounts/secret", {"type": "kv"})
         cluster.root(node, "POST", "secret/a", {"v": "kept"})
+        cluster.verify_replicas()
         assert cluster.stop(node) == 0
         digests = []
         for source, destination in pairwise(stanzas):
