@@ -146,7 +146,8 @@ class ClusterCheck:
                 verified_at=now if is_match else previous.verified_at,
                 repaired_at=now if is_match and previous.state is ReplicaState.CORRUPT else previous.repaired_at,
             )
-        return ClusterCheckResult(index=self.index, time=now, nodes=nodes)
+        unreadable_keys = self._replica.barrier.unreadable.list_keys()
+        return ClusterCheckResult(index=self.index, time=now, nodes=nodes, unreadable_keys=unreadable_keys)
 
     def _choose_repair_target(self, states: dict[str, ReplicaState]) -> str:
         """Return a node that two checks in a row have found corrupt, or "". A node whose repair has failed is last."""

@@ -28,6 +28,8 @@ class ClusterCheckResult(Struct, frozen=True, kw_only=True):
     index: int = 0
     time: float = 0.0
     nodes: dict[str, ReplicaResult] = {}
+    unreadable_keys: list[bytes] = []
+    """The records that the active node could not decrypt. A scan decrypts nothing, and would not find them again."""
 
 
 def read_result(barrier: Barrier) -> ClusterCheckResult:

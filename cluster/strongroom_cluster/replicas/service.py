@@ -112,6 +112,8 @@ class ReplicaChecks:
         started_at = self._now()
         self._verified_learners.clear()
         self._learner_retry_at.clear()
+        for key in read_result(self.replica.barrier).unreadable_keys:
+            self.replica.barrier.unreadable.recheck(key)
         while True:
             is_requested = await _wait_and_clear(self._requested, _SCHEDULE_POLL_SECONDS)
             age_seconds = abs(self._now() - (read_result(self.replica.barrier).time or started_at))

@@ -34,10 +34,12 @@ PROTECTED_PREFIXES = (
 """Key material that is never exposed. With it, a caller with read access could forge tokens or join the cluster."""
 
 
-def _require_accessible_path(engine: "SystemEngine", request: Request) -> str:
+def _require_accessible_path(engine: "SystemEngine", request: Request, *, allow_unreadable: bool = False) -> str:
     if not engine.components.config.raw_endpoint:
         raise UnsupportedPath
     path: str = request.get("path", "")
+    if allow_unreadable and path.encode(errors="surrogatepass") in engine.components.barrier.unreadable.list_keys():
+        return path
     if any(path.startswith(protected) or f"{path}/" == protected for protected in PROTECTED_PREFIXES):
         raise BadRequest(f'cannot access "{path}"')
     return path
@@ -74,8 +76,8 @@ def _decode_base64(text: str) -> bytes:
 
 
 async def delete_entry(engine: "SystemEngine", request: Request) -> None:
-    """Delete one entry."""
-    path = _require_accessible_path(engine, request)
+    """Delete one entry. A protected one is deleted only if it cannot be decrypted, because it then blocks snapshots."""
+    path = _require_accessible_path(engine, request, allow_unreadable=True)
     with engine.components.barrier.root_view.transaction() as tx:
         tx.delete(path)
     await tx.commit()

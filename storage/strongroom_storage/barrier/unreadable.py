@@ -12,8 +12,9 @@ KEYS_MAX: Final = 64
 
 
 def format_key(key: bytes) -> str:
-    """Return a storage key, which may be corrupt, as printable text."""
-    return repr(key)[2:-1]
+    """Return a storage key, which may be corrupt, as printable text. A printable key is unchanged, for `sys/raw`."""
+    text = key.decode(errors="surrogateescape")
+    return text if text.isprintable() else repr(key)[2:-1]
 
 
 class UnreadableRecords:
@@ -60,5 +61,5 @@ class UnreadableRecords:
             return ""
         return (
             f"the store is not copied while its record {format_key(keys[0])} is corrupt: run `strongroom operator"
-            " raft verify`, and overwrite or delete the record if no node has a good copy"
+            " raft verify`, and delete the record through sys/raw if no node has a good copy"
         )

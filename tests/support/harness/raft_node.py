@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
+from support.harness.polling import wait_until
 from support.servers.server import free_port
 
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
@@ -69,6 +70,14 @@ class RaftNode:
         except RequestError as error:
             return error
         raise AssertionError(f"{operation} {path} was answered: {response}")
+
+    async def verify(self) -> str:
+        """Run a check of the store, and return this node's result."""
+        after_index = (await self.request("update", "sys/storage/raft/verify")).data["after_index"]
+        checks = self.cluster.replica_checks
+        await wait_until(lambda: checks.describe()["index"] > after_index)
+        (result,) = checks.describe()["nodes"].values()
+        return result["state"]
 
     async def put(self, name: str, value: str) -> None:
         await self.request("update", f"cubbyhole/{name}", value=value)
