@@ -78,6 +78,7 @@ class Site:
                 self.records_by_index[index] = self.read_records()
 
         machine.apply = apply_and_record
+        node.store.barrier.unreadable.on_found.append(lambda key: node.failures.append(Violation(f"{key} is corrupt")))
         node.store.log.after_apply(lambda _index: node is self.node and self.world.check_position(self))
         await node.core.start()
         if self.share:

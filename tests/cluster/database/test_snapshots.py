@@ -128,3 +128,26 @@ async def test_snapshot_interrupted_by_a_restore_is_retried(harness: DatabaseHar
         while not await harness.sql("SELECT 1 FROM {states}"):
             await leader.log.propose(write("k", bytes(1 << 17)))
     assert interrupted
+
+
+@pytest.mark.parametrize(("attribute", "value"), [("is_active", True), ("is_suspect", lambda: True)])
+async def test_log_is_not_compacted_from_a_corrupt_copy(harness: DatabaseHarness, monkeypatch, attribute, value):
+    monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
+    await harness.start("a")
+    leader = await harness.leader()
+    attempts = []
+
+    def report_due(*sizes):
+        attempts.append(sizes)
+        return True
+
+    async def count_snapshots_after_attempt():
+        attempts.clear()
+        await wait_until(lambda: len(attempts) > 1)
+        return (await harness.sql("SELECT count(*) FROM {states}"))[0][0]
+
+    monkeypatch.setattr(compaction, "is_snapshot_due", report_due)
+    with monkeypatch.context() as patch:
+        patch.setattr(leader.quarantine, attribute, value)
+        assert not await count_snapshots_after_attempt()
+    assert await count_snapshots_after_attempt()

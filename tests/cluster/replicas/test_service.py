@@ -1,6 +1,7 @@
 """Checks and repairs of real stores in one process. The first node's log is applied to all of them."""
 
 import asyncio
+import random
 from contextlib import closing
 from functools import partial
 
@@ -327,3 +328,30 @@ def test_majority_needs_most_voters_and_two_readable_copies(digests, voters, exp
 def test_database_does_not_outvote_all_of_several_nodes():
     assert break_tie({"a": b"x", "b": b"y"}, b"z") is None
     assert break_tie({"a": b"x", "b": b"y"}, b"y") == break_tie({"a": b"x"}, b"y") == b"y"
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 50))])
+async def test_random_events_during_checks_raise_no_alarm(replicas, seed):
+    rng = random.Random(seed)
+
+    async def inject_event(_index, _timeout_seconds):
+        name = rng.choice("abc")
+        match rng.randrange(8):
+            case 0:
+                replicas.down ^= {name}
+            case 1:
+                replicas[name].on_repaired()  # as after the installation of a snapshot
+            case 2:
+                replicas.nodes[name].agent.release_state()
+            case 3:
+                replicas.leader = name
+            case _:
+                await replicas.write(str(rng.randrange(9)))
+
+    replicas.wait_until_applied = inject_event
+    for _ in range(20):
+        assert set(await replicas.check()) <= {"match", "unverified", "unreachable"}
+        assert replicas.quarantined == replicas.repaired == ""
+    del replicas.wait_until_applied
+    replicas.down.clear()
+    assert await replicas.check() == ["match"] * 3

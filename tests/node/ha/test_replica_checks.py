@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import lmdb
 import pytest
-from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
+from support.harness.clusters.cluster import PATIENT, SHAMIR, Cluster, running_cluster
 from support.harness.clusters.database_cluster import running_database_cluster
 from support.harness.clusters.sites import running_sites
 from support.harness.clusters.workers import workers, write_workers_only_command
@@ -221,3 +221,46 @@ def test_snapshot_of_a_corrupt_store_fails_and_starts_a_repair(cluster):
     with expect_repair(cluster, node):
         corrupt_secret(cluster, node)
         assert run_cli(cluster, node, "raft", "snapshot", "save", node.folder / "corrupt.snap").returncode != 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["raft", "postgres"])
+def test_sealed_node_rotation_and_rekey_raise_no_alarm(tmp_path, request, storage):
+    if storage == "raft":
+        context = running_cluster(tmp_path, seal=SHAMIR, environment=PATIENT)
+    else:
+        context = running_database_cluster(tmp_path, request.getfixturevalue(storage).url, seal=SHAMIR, table="rekey")
+    with context as cluster:
+        leader = cluster.leader()
+        sealed = cluster.standbys()[0]
+        cluster.stop(sealed)
+        cluster.start(sealed)
+        cluster.root(leader, "POST", "sys/rotate")
+        verification = run_cli(cluster, leader, "raft", "verify")
+        assert (verification.returncode, "unreachable" in verification.stdout) == (2, True)
+        cluster.unseal(sealed)
+        cluster.verify_replicas()
+        rekey = cluster.root(leader, "PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
+        for share in cluster.shares[: rekey["required"]]:
+            cluster.root(leader, "POST", "sys/storage/raft/verify")
+            response = cluster.root(leader, "PUT", "sys/rekey/update", {"nonce": rekey["nonce"], "key": share})
+        assert response.body["complete"]
+        cluster.verify_replicas()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("count", [1, 2])
+def test_upgrade_of_a_database_cluster_raises_no_alarm(tmp_path, tmp_path_factory, postgres, count):
+    try:
+        binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.5.0"])
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    with running_database_cluster(tmp_path, postgres.url, count, table=f"upgrade_{count}", binary=binary) as cluster:
+        restore_snapshot(cluster)
+        cluster.binary = BINARY
+        for node in cluster:
+            cluster.stop(node)
+            cluster.start(node)
+            cluster.root(cluster.leader(), "PUT", "identity/group", {"name": node.name})
+        cluster.verify_replicas()

@@ -38,6 +38,7 @@ async def test_latest_state_is_planned_then_written_once_and_starts_on_hold(rig)
         assert (type(error), "after a recovery" in str(error)) == (ClusterOnHold, True)
         report = (await new.request("read", "sys/takeover")).data
         assert (report["state"], report["origin"]) == ("held", "recovery")
+        assert await new.verify() == "match"
         await new.request("update", "sys/takeover/activate")
         assert not new.core.components.takeover_hold.is_on_hold()
 
