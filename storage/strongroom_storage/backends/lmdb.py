@@ -448,6 +448,7 @@ def _open_environment(directory: Path, read_only: bool, map_bytes_min: int, *, i
             meminit=True,  # zero new pages, so that freed heap memory is never written to the file
             max_dbs=0,
             max_readers=512,
+            lib_version=0,  # the format of LMDB 0.9: `lmdb_pages` would report any other as corrupt
         )
     except lmdb.Error as error:
         raise StoreCorrupt(f"{file} is not a valid LMDB file ({error}); move it aside to rebuild it") from error

@@ -1,6 +1,9 @@
 """A store's digest and page structure reveal every corruption that matters, and no intact store fails them."""
 
+import os
 import random
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
@@ -115,3 +118,14 @@ def test_missing_or_stale_digest_is_accepted_only_from_an_earlier_release(tmp_pa
     assert not verify_file(tmp_path / DATA_FILE, needs_digest=False).has_digest
     with pytest.raises(DigestMismatch):
         verify_file(tmp_path / DATA_FILE)
+
+
+@pytest.mark.integration
+def test_new_store_is_verifiable_whatever_the_default_format_of_lmdb(tmp_path) -> None:
+    script = (
+        "import pathlib; from strongroom_storage.backends.lmdb import LMDBBackend;"
+        "LMDBBackend(pathlib.Path.cwd(), has_digest=True).apply([(b'key', b'record')])"
+    )
+    environment = os.environ | {"LMDB_DEFAULT_LIB_VERSION": "1"}
+    subprocess.run([sys.executable, "-c", script], cwd=tmp_path, env=environment, check=True)
+    assert verify_file(tmp_path / "data.mdb").has_digest
