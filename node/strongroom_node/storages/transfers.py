@@ -11,6 +11,7 @@ from strongroom_cluster.database.transfer import import_state_into_database, ope
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
+from strongroom_cluster.replicas.quarantine import MARKER_FILE
 from strongroom_cluster.store import open_store
 from strongroom_cluster.transfer import (
     ExportedState,
@@ -80,6 +81,11 @@ def _require_raft_settings(config: ServerConfig) -> RaftSettings:
 async def _open_raft_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
     store = open_raft_store(_require_source_directory(config), _require_raft_settings(config))
     try:
+        if store.quarantine.is_active:  # the destination would have no replica to reveal the corruption
+            raise TransferRejected(
+                "this node's store is corrupt and quarantined: use another node's directory; if there is none, delete"
+                f" {_require_directory(config) / MARKER_FILE} to accept its records"
+            )
         if store.log.last_index > store.applied_index:
             await _apply_remaining_entries(store)
         with open_state(store.backend) as state:

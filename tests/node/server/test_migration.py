@@ -16,6 +16,8 @@ from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import hold_leadership
+from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
+from strongroom_cluster.replicas.quarantine import MARKER_FILE, write_quarantine_marker
 from strongroom_cluster.transfer import ExportedState, import_state_into_directory
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
@@ -130,6 +132,22 @@ def test_migrate_shows_its_steps_and_record_count_on_a_terminal(tmp_path):
     assert re.search(
         r"1 of 3: Reading.*2 of 3: Copying: 0%, 0 of 1,50\d records.*3 of 3: Committing", terminal.getvalue()
     )
+
+
+def test_quarantined_store_is_rejected_as_a_source(tmp_path):
+    source = tmp_path / "a"
+    state = ExportedState(SimpleNamespace(items=lambda: [(b"logical/a", b"x")]), 7, 1)
+    import_state_into_directory(source, state, [(MEMBERS_KEY, encode_members(Members({"n0": "127.0.0.1:1"})))])
+    write_quarantine_marker(source, "it differs from the majority")
+    file = tmp_path / "migrate.hcl"
+    file.write_text(
+        f'storage_source "raft" {{\npath = "{source}"\nnode_id = "n0"\n}}\ncluster_addr = "https://127.0.0.1:1"\n'
+        f'storage_destination "file" {{ path = "{tmp_path}/b" }}'
+    )
+    with pytest.raises(MigrationFailed, match="quarantined"):
+        migrate([str(file)], {})
+    (source / MARKER_FILE).unlink()
+    assert "up to log index 7" in migrate([str(file)], {})
 
 
 def test_empty_database_is_rejected_as_a_source(tmp_path, database_server, capsys):
