@@ -41,7 +41,8 @@ server:
   livenessProbe:
     enabled: true
     path: /v1/sys/health?standbyok=true&sealedcode=200&uninitcode=200&removedcode=200
-    initialDelaySeconds: 60
+    # A server verifies or rebuilds its store before it listens, and the chart has no startup probe for servers.
+    initialDelaySeconds: 1800
   dataStorage:
     enabled: false
   ha:
