@@ -23,7 +23,7 @@ from strongroom_storage.files import free_bytes, sync_directory
 _log = structlog.get_logger("strongroom.checkpoint")
 
 CHECKPOINT_PREFIX: Final = "checkpoint-"
-_TEMPORARY_DIRECTORY: Final = "new-checkpoint"
+NEW_CHECKPOINT_DIRECTORY: Final = "new-checkpoint"
 
 # Delay before a failed checkpoint is retried, because an immediate retry would fail again on a full disk. The retry
 # starts when the next log entry is applied after the delay.
@@ -166,7 +166,7 @@ def create_checkpoint(
     """
     if index in list_checkpoints(directory) and not replace:
         return True  # an installed snapshot created it; never replace it, as it may be the only recovery point
-    temporary_path = directory / _TEMPORARY_DIRECTORY
+    temporary_path = directory / NEW_CHECKPOINT_DIRECTORY
     shutil.rmtree(temporary_path, ignore_errors=True)
     try:
         temporary_path.mkdir(mode=0o700)

@@ -2,7 +2,7 @@
 
 The source of truth is the last checkpoint plus the journal after it. The live store is trusted only if it cannot have
 suffered a power failure: it was closed cleanly, or the machine has not rebooted since it was written.
-`integrity/startup.py` then verifies it.
+`integrity/startup.py` then verifies it, and also uses an intact store that the other files could not rebuild.
 """
 
 import fcntl

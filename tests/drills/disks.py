@@ -1,6 +1,7 @@
 """Disk drills: torn and corrupt logs, and full disks."""
 
 import asyncio
+import shutil
 import time
 from pathlib import Path
 
@@ -47,7 +48,7 @@ async def torn_log(drill: Drill) -> None:
                 drill.log(f"  {victim.name} lost {loss} and answers after {time.monotonic() - began:.1f} s")
         cluster.kill(victim)
         _flip_early_byte(victim.folder / "data" / "journal")
-        (victim.folder / "data" / "state").unlink()  # without the live store, the log must be replayed
+        shutil.rmtree(victim.folder / "data" / "store")  # an intact store would replace the journal
         try:
             await drill.start(victim)
         except Exception as error:

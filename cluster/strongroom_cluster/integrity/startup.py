@@ -9,18 +9,19 @@ from typing import Final, Generic, TypeVar
 
 import structlog
 
-from strongroom_cluster.checkpoint import create_checkpoint
+from strongroom_cluster.checkpoint import NEW_CHECKPOINT_DIRECTORY, create_checkpoint
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.compaction import compact_live_store
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.journal_cursor import JournalCursor
 from strongroom_cluster.integrity.live_store import ACCEPT_FILE, LiveStoreCheck
-from strongroom_cluster.integrity.rebuild import ApplyEntry, CheckpointStatus, verify_checkpoint
+from strongroom_cluster.integrity.rebuild import REBUILD_DIRECTORY, ApplyEntry, CheckpointStatus, verify_checkpoint
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.recovery import StoreDirectory, StoreSource, has_unfinished_import, read_boot_id
-from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.errors import StorageError
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_verify import read_digest_index, verify_file
+from strongroom_storage.errors import StorageError, StoreCorrupt
 from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("strongroom.store")
@@ -47,9 +48,11 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
     """Open the live store and the journal. Raises StoreCorrupt or JournalCorrupt with the remedy, or StoreFull."""
     _finish_journal_replacement(directory)
     marker = directory.read_marker()
+    for name in (REBUILD_DIRECTORY, NEW_CHECKPOINT_DIRECTORY):  # left by a crash; a rebuild may need their space
+        shutil.rmtree(directory.path / name, ignore_errors=True)
     has_all_writes = marker is not None and marker.is_store_intact(read_boot_id())
     checkpoint = verify_checkpoint(directory)
-    source = _prepare_live_store(directory, checkpoint)
+    source = _prepare_live_store(directory, checkpoint, has_all_writes=has_all_writes)
     live = LiveStoreCheck(directory, checkpoint, rules.apply_entry, rules.request_repair)
     is_compacted = False
     if source is StoreSource.LIVE:
@@ -86,8 +89,11 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
     return backend, journal
 
 
-def _prepare_live_store(directory: StoreDirectory, checkpoint: CheckpointStatus) -> StoreSource:
-    if checkpoint.problem and not has_unfinished_import(directory.path):
+def _prepare_live_store(
+    directory: StoreDirectory, checkpoint: CheckpointStatus, *, has_all_writes: bool
+) -> StoreSource:
+    is_needed = checkpoint.problem or (not has_all_writes and _covers_corrupt_entry(directory, checkpoint))
+    if is_needed and not has_unfinished_import(directory.path):
         return StoreSource.LIVE  # even after a power failure: it may be the only copy, and its digest decides
     source, _ = directory.prepare()
     if source is StoreSource.FRESH:
@@ -96,6 +102,21 @@ def _prepare_live_store(directory: StoreDirectory, checkpoint: CheckpointStatus)
     elif source is not StoreSource.LIVE:
         _log.warning("live store discarded after an unclean reboot", rebuilt_from=source.value)
     return source
+
+
+def _covers_corrupt_entry(directory: StoreDirectory, checkpoint: CheckpointStatus) -> bool:
+    """Return whether the live store is intact, and has applied an entry that is corrupt in the journal."""
+    file = directory.live / DATA_FILE
+    if not file.exists() or not any(directory.journal.glob("*.log")):
+        return False
+    cursor = JournalCursor(directory.journal, checkpoint.applied_index)
+    try:
+        for _ in cursor.read_until(read_digest_index(file)):
+            pass
+    except JournalCorrupt:
+        with suppress(StoreCorrupt):
+            return not cursor.is_at_end() and verify_file(file).has_digest
+    return False
 
 
 def _renew_checkpoint(

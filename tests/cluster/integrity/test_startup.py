@@ -226,3 +226,27 @@ def test_first_and_latest_corrupt_files_are_kept(tmp_path) -> None:
         (tmp_path / "file").write_text(content)
         keep_corrupt(tmp_path, tmp_path / "file", "store")
     assert {file.read_text() for file in tmp_path.glob("corrupt/*")} == {"a", "d"}
+
+
+@pytest.mark.parametrize("is_store_corrupt", [False, True])
+async def test_store_survives_a_power_loss_only_if_it_is_intact_and_the_journal_is_not(node, is_store_corrupt) -> None:
+    await node.stop(is_killed=True)
+    lose_power(node)
+    flip_after(find_file(node.directory, "journal"), b"k/since")
+    if is_store_corrupt:
+        flip_after(find_file(node.directory, "store"), b"k/before")
+        with pytest.raises(StoreCorrupt, match=r"\.log: the record .* is corrupt"):
+            await node.start()
+    else:
+        await node.start()
+        await node.assert_intact()
+        assert node.list_kept() == ["journal"]
+
+
+@pytest.mark.parametrize("name", ["new-store", "new-checkpoint"])
+async def test_copy_that_a_crash_interrupted_is_deleted(node, name: str) -> None:
+    await node.stop()
+    lose_power(node)
+    shutil.copytree(node.directory / "store", node.directory / name)
+    await node.start()
+    assert not (node.directory / name).exists()
