@@ -88,3 +88,15 @@ async def test_copy_and_source_retain_their_own_files_in_a_shared_directory(tmp_
     ):
         urls = {(await node.settle(DAY))["last_snapshot_url"] for node in (source, copy)}
     assert {f"file://{path}" for path in shared.iterdir()} == urls
+
+
+async def test_command_from_before_a_migration_warns_of_the_series_that_continues_it(source):
+    stored_name = (await source.read_status())["backup_name"]
+    target = source.clock()
+    async with source.running_copy("migrate") as successor:
+        await successor.write("x")
+        current_name = (await successor.settle(DAY))["backup_name"]
+    (warning,) = (await source.recover(stored_name)).warnings
+    assert f"-backup={current_name}" in warning
+    assert (await source.recover(stored_name, time=target)).warnings == []
+    assert (await source.recover(current_name)).warnings == []

@@ -51,7 +51,12 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
     writes. Among the schedules of one running cluster, the one that gets closest to the target is used.
     """
     all_backups = _group_snapshots(await list_snapshots(store))
-    backups = await _select_by_name(store, all_backups, name_part)
+    chosen, gap_warnings = await _choose_among(store, await _select_by_name(store, all_backups, name_part), target)
+    warnings = _describe_copy(chosen, all_backups, name_part) + _describe_successor(chosen, all_backups, target)
+    return chosen, warnings + gap_warnings
+
+
+async def _choose_among(store: ObjectStore, backups: list[Backup], target: RecoveryTarget) -> tuple[Backup, list[str]]:
     backups = await _resolve_converted_schedules(store, backups, target)
     if len({backup.series.cluster_id if backup.series else backup.name for backup in backups}) > 1:
         raise await _build_choice_error(store, f"{store.url} has backups that may be of different clusters", backups)
@@ -60,14 +65,14 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
         earliest = format_rfc3339(min(backup.first_time for backup in backups))
         raise ArchiveError(f"{store.url} has no snapshot that precedes the target; the earliest is of {earliest}")
     if len(usable) == 1:
-        return usable[0], _describe_copy(usable[0], all_backups, name_part)
+        return usable[0], []
     candidates = [await _assess_backup(store, backup, target) for backup in usable]
     schedules = candidates if target.index is not None else _drop_continued_series(candidates)
     if len({_get_series_id(candidate.backup) for candidate in schedules}) != 1:
         problem = f"{store.url} has backups of several copies of this cluster, whose histories may differ"
         raise await _build_choice_error(store, problem, usable)
     best = max(schedules, key=lambda each: _rank_candidate(each, target))
-    return best.backup, _describe_copy(best.backup, all_backups, name_part) + [
+    return best.backup, [
         f"the backup {other.backup.name} was not used: {other.gap}"
         for other in schedules
         if other.gap is not None and other is not best and target.index is None
@@ -120,6 +125,28 @@ def _describe_copy(chosen: Backup, backups: list[Backup], name_part: str) -> lis
         return []
     advice = f"the original is -backup={sources[-1]}" if sources else "the original's backup is not at this address"
     return [f"{chosen.name} was written by a restored, recovered or migrated copy; if that was only a test, {advice}"]
+
+
+def _describe_successor(chosen: Backup, backups: list[Backup], target: RecoveryTarget) -> list[str]:
+    """Warn of a later series. A stored command still names the old one after a migration, a recovery or a clone."""
+    if (series := chosen.series) is None or target.index is not None:
+        return []
+    successors = [
+        backup
+        for backup in backups
+        if backup.series is not None
+        and backup.series.cluster_id == series.cluster_id
+        and backup.series.series_id > series.series_id
+        and backup.last_time >= chosen.last_time
+        and target.includes(0, seconds_to_micros(backup.first_time))
+    ]
+    if (latest := max(successors, key=lambda backup: backup.last_time, default=None)) is None:
+        return []
+    warning = (
+        f"this cluster or a copy continued in another series, with a snapshot of {format_rfc3339(latest.last_time)},"
+        f" whose writes are not recovered; unless that was only a test, use -backup={latest.name}"
+    )
+    return [warning]
 
 
 def _may_descend_from(copy: Series | None, source: Series | None) -> bool:
