@@ -49,6 +49,20 @@ async def test_destroyed_value_is_retrieved_from_the_log_after_a_rekey(rig):
         assert "no snapshot that precedes" in (await undo("-to=2001-01-01T00:00:00Z", "secret/db"))[2]
 
 
+async def test_time_among_estimated_ones_has_a_warning(rig):
+    async with rig.run_source() as node, serve_undo(rig, node) as undo:
+        await node.request("update", "sys/mounts/secret", type="kv-v2")
+        await put(node, "secret/db", "older")
+        await node.archive()
+        time = format_time(node.clock() + 1)
+        node.clock.advance(600)
+        await put(node, "secret/db", SECRET)
+        node.clock.advance(-590)
+        await put(node, "secret/db", "wrong")
+        await node.archive()
+        assert "are estimates" in (await undo(f"-to={time}", "secret/db"))[2]
+
+
 async def test_backup_without_a_log_supplies_its_latest_intact_snapshot(rig):
     async with rig.run_source(archive_log=False) as node, serve_undo(rig, node) as undo:
         await node.request("update", "sys/mounts/secret", type="kv-v2")

@@ -56,14 +56,15 @@ class VerifierTask(Struct, frozen=True):
 class ExportMessage(Struct, frozen=True, kw_only=True):
     """One message of an export: either a header or a record.
 
-    A header has the snapshot's creation time and whether the snapshot contains the mount. A record has a key, which is
-    relative to the mount, and a value.
+    A header has the snapshot's creation time, whether the snapshot contains the mount, and the log's warnings. A record
+    has a key, which is relative to the mount, and a value.
     """
 
     created: str = ""
     has_mount: bool = True
     key: str = ""
     value: bytes = b""
+    warnings: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         """Omit the value."""

@@ -17,8 +17,10 @@ from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.entry import BODY_OFFSET, KEYRING_KEY
 
 
-def load_bundle(store: ScratchStore, directory: Path, bundle: BinaryIO, get_keys: Callable[[], KeyResponse]) -> float:
-    """Replay a bundle, and unseal the result with the running cluster's keys. Return the Unix time that was reached.
+def load_bundle(
+    store: ScratchStore, directory: Path, bundle: BinaryIO, get_keys: Callable[[], KeyResponse]
+) -> LogReader:
+    """Replay a bundle, and unseal the result with the running cluster's keys. Return the finished reader.
 
     The segments precede the snapshot, so they wait in a file in `directory`. Raises VerificationFailed.
     """
@@ -46,4 +48,4 @@ def load_bundle(store: ScratchStore, directory: Path, bundle: BinaryIO, get_keys
             raise VerificationFailed(FailureReason.CORRUPT, str(error)) from error
     store.backend.apply([(KEYRING_KEY, keys.keyring_record)])
     store.barrier.unseal(keys.root_key)
-    return reader.reached_time
+    return reader

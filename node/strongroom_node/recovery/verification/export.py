@@ -37,17 +37,19 @@ def export_secrets(
     try:
         with open_scratch_store(options.scratch, options.free_bytes_min) as store:
             if archive.peek(1)[:1] == MAGIC[:1]:
-                time = load_bundle(store, options.scratch, archive, get_current_keys)
-                created = format_rfc3339(time)
+                reader = load_bundle(store, options.scratch, archive, get_current_keys)
+                created = format_rfc3339(reader.reached_time)
+                warnings = tuple(reader.warnings)
             else:
                 contents = store.load(archive, lambda _read_bytes: None)
                 unseal_snapshot(store.barrier, contents, options.unwrap)
                 created = str(contents.meta.get("created", ""))
+                warnings = ()
             namespace_id = _find_namespace_id(store, query.namespace_path)
             mounts = list(filter(is_versioned_mount, load_mounts(store, namespace_id))) if namespace_id else []
             matches = [mount for mount in mounts if mount.uuid == query.mount_uuid]
             matches += [mount for mount in mounts if mount.path == query.mount_path]
-            send(ExportMessage(created=created, has_mount=bool(matches)))
+            send(ExportMessage(created=created, has_mount=bool(matches), warnings=warnings))
             if matches:
                 for message in _iter_records(store, build_storage_prefix(namespace_id, matches[0]), query.name):
                     send(message)

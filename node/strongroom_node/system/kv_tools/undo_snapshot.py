@@ -37,12 +37,14 @@ class _SnapshotFolderCollector:
     def __init__(self, folder: SnapshotRecords, location: KVLocation) -> None:
         self._folder, self._location = folder, location
         self._byte_count = 0
+        self.warnings: list[str] = []
 
     def add_part(self, part: ExportMessage) -> None:
         """Store one exported record, or the snapshot's creation time if the part has no key. Raises BadRequest."""
         if not part.has_mount:
             raise BadRequest(f"the snapshot has no KV v2 mount at {self._location.engine.mount.path}")
         if not part.key:
+            self.warnings += part.warnings
             self._folder.time = seconds_to_micros(datetime.fromisoformat(part.created).timestamp())
             return
         self._byte_count += len(part.key) + len(part.value) + _RECORD_OVERHEAD_BYTES
@@ -87,7 +89,9 @@ async def undo_from_snapshot(engine: "SystemEngine", request: Request) -> Respon
         verification = await snapshot_services.verifier.verify_upload(upload, export)
         if verification.result != GOOD:
             raise BadRequest(f"cannot use the snapshot ({verification.reason}): {verification.error}")
-        return await undo.run()
+        response = await undo.run()
+        response.warnings = [*collector.warnings, *(response.warnings or ())]
+        return response
 
 
 PATHS: Final = (
