@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -12,10 +12,10 @@ from strongroom_cluster.history import LogHistory
 from strongroom_node.backup.health.report import CheckResult
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.histories import History, assess_history, list_key_sets
-from strongroom_node.backup.log_archive.names import SegmentName, compute_earliest_micros
+from strongroom_node.backup.log_archive.names import KeySetName, SegmentName, compute_earliest_micros
 from strongroom_node.backup.log_archive.progress import ArchiveProgress
 from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX, decrypt_segment
-from strongroom_node.backup.log_archive.selection import iter_segment_names
+from strongroom_node.backup.log_archive.selection import iter_segment_sizes
 from strongroom_node.backup.object_stores.store import read_object
 from strongroom_node.backup.snapshots.destination import Destination
 from strongroom_node.backup.snapshots.flat_files import FlatFiles
@@ -67,15 +67,18 @@ class BackupChecker:
     ) -> CheckResult:
         # An upload adds the snapshot, the key set and the segment in this order, so they are listed in reverse.
         earlier: deque[SegmentName] = deque(maxlen=EARLIER_SEGMENTS_MAX)
-        recent: list[SegmentName] = []
-        key_sets = []
+        recent: dict[SegmentName, int] = {}
+        key_sets = {}
         if target.schedule.archive_log:
             recent_micros = compute_earliest_micros(status.started_at)
-            async for segment in iter_segment_names(target.store, target.series, since):
-                (recent if segment.time_micros >= recent_micros else earlier).append(segment)
+            async for segment, size in iter_segment_sizes(target.store, target.series, since):
+                if segment.time_micros >= recent_micros:
+                    recent[segment] = size
+                else:
+                    earlier.append(segment)
             key_sets = await list_key_sets(target.store, target.series.log_prefix)
         snapshots = await list_snapshots(target.store, target.series)
-        if foreign_name := await self._find_foreign_object(target, snapshots, recent, progress):
+        if foreign_name := await self._find_foreign_object(target, snapshots, list(recent), progress):
             error = f"a clone of this cluster, or this one before a rollback, wrote {target.store.url}/{foreign_name}"
             return CheckResult(url=status.url, result=BAD, error=error, has_other_writer=True)
         if not since:
@@ -83,9 +86,11 @@ class BackupChecker:
             since = earlier[0].time + 1 if len(earlier) == EARLIER_SEGMENTS_MAX else 0.0
         if not (snapshots := [snapshot for snapshot in snapshots if snapshot.started_at >= int(since)]):
             return _judge(None, status, progress)
-        return _judge(
-            await asyncio.to_thread(assess_history, snapshots, [*earlier, *recent], key_sets), status, progress
-        )
+        history = await asyncio.to_thread(assess_history, snapshots, [*earlier, *recent], key_sets)
+        result = _judge(history, status, progress)
+        if progress and not result.error and (error := _compare_log_sizes(history, progress, recent, key_sets)):
+            return replace(result, result=BAD, error=error)
+        return result
 
     async def _find_foreign_object(
         self,
@@ -120,7 +125,7 @@ class BackupChecker:
 
 
 def _judge(history: History | None, status: ScheduleStatus, progress: ArchiveProgress | None) -> CheckResult:
-    error = _find_defect(history, status.url, progress)
+    error = _find_defect(history, status, progress)
     result = CheckResult(url=status.url, result=BAD if error else GOOD, error=error)
     if history is None:
         return result
@@ -128,11 +133,18 @@ def _judge(history: History | None, status: ScheduleStatus, progress: ArchivePro
     return replace(result, periods=history.periods, gaps=history.gaps, unbroken_since=first.started_at)
 
 
-def _find_defect(history: History | None, url: str, progress: ArchiveProgress | None) -> str:
-    if history is None or not any(url.endswith(f"/{snapshot.name}") for snapshot in history.snapshots):
+def _find_defect(history: History | None, status: ScheduleStatus, progress: ArchiveProgress | None) -> str:
+    url = status.url
+    snapshots = () if history is None else history.snapshots
+    latest = next((snapshot for snapshot in snapshots if url.endswith(f"/{snapshot.name}")), None)
+    if history is None or latest is None:
         return f"the latest snapshot {url} is missing"
-    if progress is None:
-        return ""
+    if status.size_bytes not in {0, latest.size}:
+        return f"the latest snapshot {url} was truncated or overwritten"
+    return "" if progress is None else _find_log_defect(history, url, progress)
+
+
+def _find_log_defect(history: History, url: str, progress: ArchiveProgress) -> str:
     if history.error or (plan := history.latest_plan) is None:
         return history.error
     # A later snapshot without a log is one whose upload has just finished.
@@ -141,4 +153,17 @@ def _find_defect(history: History | None, url: str, progress: ArchiveProgress | 
         return f"the log no longer leads to its latest segment, {progress.location}{progress.segment.path}"
     if progress.key_set is not None and progress.key_set not in history.key_sets:
         return f"the latest key set {progress.location}{progress.key_set.path} is missing"
+    return ""
+
+
+def _compare_log_sizes(
+    history: History, progress: ArchiveProgress, segments: Mapping[SegmentName, int], key_sets: Mapping[KeySetName, int]
+) -> str:
+    """Return a defect if the listed sizes of a complete log differ from the uploaded ones, or else ""."""
+    if progress.key_set is not None and progress.key_set_bytes not in {0, key_sets[progress.key_set]}:
+        return f"the latest key set {progress.location}{progress.key_set.path} was truncated or overwritten"
+    chain = () if history.latest_plan is None else history.latest_plan.segments
+    sizes = [segments[name] for name in chain if name <= progress.segment and name in segments]
+    if 0 < progress.tail_count <= len(sizes) and sum(sizes[-progress.tail_count :]) != progress.tail_bytes:
+        return f"a segment in {progress.location} that follows the latest snapshot was truncated or overwritten"
     return ""

@@ -15,7 +15,7 @@ from strongroom_node.backup.log_archive.selection import (
     RecoveryPlan,
     describe_unreachable_segment,
     find_anchor,
-    iter_segment_names,
+    iter_segment_sizes,
     select_latest_plan,
 )
 from strongroom_node.backup.log_archive.status import Period
@@ -95,16 +95,19 @@ async def list_histories(store: ObjectStore, name_part: str = "") -> list[Histor
     for name, snapshots in group_by_backup(await list_snapshots(store)).items():
         if name_part in name:
             series = snapshots[0].series
-            segments = [segment async for segment in iter_segment_names(store, series, snapshots[0].started_at)]
-            key_sets = [] if series is None else await list_key_sets(store, series.log_prefix)
+            segments = [segment async for segment, _ in iter_segment_sizes(store, series, snapshots[0].started_at)]
+            key_sets = {} if series is None else await list_key_sets(store, series.log_prefix)
             histories.append(assess_history(snapshots, segments, key_sets))
     return histories
 
 
-async def list_key_sets(store: ObjectStore, log_prefix: str) -> list[KeySetName]:
-    """List a series' key sets in the order of their upload."""
-    paths = [stored.name.removeprefix(log_prefix) async for stored in store.list(log_prefix + KEY_SETS)]
-    return sorted(filter(None, map(parse_key_set_name, paths)))
+async def list_key_sets(store: ObjectStore, log_prefix: str) -> dict[KeySetName, int]:
+    """List a series' key sets with their sizes."""
+    return {
+        name: stored.size
+        async for stored in store.list(log_prefix + KEY_SETS)
+        if (name := parse_key_set_name(stored.name.removeprefix(log_prefix)))
+    }
 
 
 def _build_periods(chains: SegmentChains, snapshots: Sequence[StoredSnapshot]) -> tuple[Period, ...]:

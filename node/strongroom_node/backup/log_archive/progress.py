@@ -21,6 +21,9 @@ class ArchiveProgress(msgspec.Struct, frozen=True):
 
     `location` is the URL of the log prefix. `key_check` identifies the key that encrypted the segment. `gap_time` is
     when an earlier timeline last ended without having archived all its writes. `key_set` is the latest one.
+
+    The last `tail_count` segments, which follow the latest snapshot, have `tail_bytes` in all. A listing with other
+    sizes shows that an object has changed. Version 0.5 stores no sizes, so they may cover only the later segments.
     """
 
     location: str
@@ -30,6 +33,9 @@ class ArchiveProgress(msgspec.Struct, frozen=True):
     recoverable_from: float
     gap_time: float = 0.0
     key_set: KeySetName | None = None
+    key_set_bytes: int = 0
+    tail_count: int = 0
+    tail_bytes: int = 0
 
 
 _decode_progress: Final = msgspec.msgpack.Decoder(ArchiveProgress).decode

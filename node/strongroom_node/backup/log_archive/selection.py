@@ -94,7 +94,7 @@ async def find_plans(
         batch = candidates[start : 2 * start + 1]
         first_index = min(snapshot.index for snapshot in batch)
         since = min(snapshot.started_at for snapshot in snapshots if snapshot.index >= first_index)
-        chains = SegmentChains([name async for name in iter_segment_names(store, batch[0].series, since)])
+        chains = SegmentChains([name async for name, _ in iter_segment_sizes(store, batch[0].series, since)])
         for snapshot in batch:
             if (plan := _build_plan(chains, snapshot, target)) is not None:
                 has_plan = True
@@ -152,8 +152,10 @@ def _get_log_prefix(series: Series | None) -> str:
     return "" if series is None else series.log_prefix
 
 
-async def iter_segment_names(store: ObjectStore, series: Series | None, since: float) -> AsyncGenerator[SegmentName]:
-    """Yield the segments that a snapshot of the Unix time `since` may need, and later ones. Raises ArchiveError."""
+async def iter_segment_sizes(
+    store: ObjectStore, series: Series | None, since: float
+) -> AsyncGenerator[tuple[SegmentName, int]]:
+    """Yield the name and size of each segment that may follow a snapshot of the time `since`. Raises ArchiveError."""
     if series is None:
         return
     prefix = series.log_prefix
@@ -163,7 +165,7 @@ async def iter_segment_names(store: ObjectStore, series: Series | None, since: f
     async for stored in store.list(prefix + SEGMENTS, start_after=start_after):
         if (name := parse_segment_name(stored.name.removeprefix(prefix))) is not None:
             count += 1
-            yield name
+            yield name, stored.size
         if count > SEGMENTS_MAX:
             raise ArchiveError(f"more than {SEGMENTS_MAX:,} segments follow {store.url}/{start_after}")
         await pacer.add_work()

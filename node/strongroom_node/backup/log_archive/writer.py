@@ -1,5 +1,6 @@
 """Upload the next segment of a timeline, after the key set that it needs."""
 
+from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -31,6 +32,9 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 _KEY_SET_MICROS_MAX: Final = 200_000_000_000 * MICROSECONDS
 """The year 8307. An added object that is dated at the end of the calendar must not leave the next set nameless."""
+
+_RECENT_UPLOADS_MAX: Final = 1000
+"""Covers the segments that are uploaded while a snapshot is saved: over an hour at the default interval."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +68,7 @@ class SegmentWriter:
         self._log_prefix = log_prefix
         self._uploaded_key_set: KeySet | None = None
         self._last_key_set_micros = 0
+        self._recent_uploads: deque[tuple[SegmentName, int]] = deque(maxlen=_RECENT_UPLOADS_MAX)
 
     def start_timeline(self, snapshot: SavedSnapshot, previous: ArchiveProgress | None) -> ArchiveProgress:
         """Return the progress that precedes a new timeline's first segment."""
@@ -88,11 +93,20 @@ class SegmentWriter:
         data = encrypt_segment(name, replace(segment, parent_digest=progress.digest, snapshot=reference), key_term)
         key_set = KeySet(name.timeline, key_term.term, read_key_records(source.barrier.backend))
         key_set_name = progress.key_set
+        key_set_bytes = progress.key_set_bytes
         # Each snapshot gets a key set, so that everything before the oldest snapshot can be deleted.
         if snapshot is not None or key_set != self._uploaded_key_set:
             previous = key_set_name if snapshot is None else None
-            key_set_name = await self._upload_key_set(key_set, keys.root_key(), name, previous)
+            key_set_name, key_set_bytes = await self._upload_key_set(key_set, keys.root_key(), name, previous)
         await self._store.create(self._log_prefix + name.path, data)
+        if snapshot is not None:
+            sizes = [
+                size
+                for earlier, size in self._recent_uploads
+                if earlier.timeline == name.timeline and earlier.last_index > snapshot.index
+            ]
+            progress = replace(progress, tail_count=len(sizes), tail_bytes=sum(sizes))
+        self._recent_uploads.append((name, len(data)))
         return ArchiveProgress(
             self.location,
             name,
@@ -101,6 +115,9 @@ class SegmentWriter:
             progress.recoverable_from,
             progress.gap_time,
             key_set_name,
+            key_set_bytes,
+            progress.tail_count + 1,
+            progress.tail_bytes + len(data),
         )
 
     async def _collect_entries(
@@ -140,17 +157,20 @@ class SegmentWriter:
 
     async def _upload_key_set(
         self, key_set: KeySet, root_key: bytes, segment: SegmentName, previous: KeySetName | None
-    ) -> KeySetName:
-        """Upload a key set under a name that sorts last, because a recovery takes that one for the current keys."""
+    ) -> tuple[KeySetName, int]:
+        """Upload a key set, and return its name and size, or 0. The name sorts last, which marks the current keys."""
         if previous is None:
             previous = max(await list_key_sets(self._store, self._log_prefix), default=KeySetName(0, ""))
         earliest_micros = max(min(previous.time_micros, _KEY_SET_MICROS_MAX), self._last_key_set_micros) + 1
         self._last_key_set_micros = max(earliest_micros, segment.time_micros, seconds_to_micros(self._source.now()))
         name = KeySetName(self._last_key_set_micros, key_set.fingerprint)
+        data = encode_key_set(name, key_set, root_key)
+        size = 0
         with suppress(ObjectExists):  # the previous leader uploaded the same keys, and did not record it
-            await self._store.create(self._log_prefix + name.path, encode_key_set(name, key_set, root_key))
+            await self._store.create(self._log_prefix + name.path, data)
+            size = len(data)
         self._uploaded_key_set = key_set
-        return name
+        return name, size
 
 
 class WriterCache:

@@ -180,6 +180,8 @@ class AutoSnapshots:
                 tx.for_view(self._statuses).delete(name)
                 self._unwritten_statuses.pop(name, None)
         await tx.commit()
+        if stored is not None and stored.archive_log and not schedule.archive_log:
+            self.request_snapshot(name)  # the latest one is recovered through its log, which is no longer checked
         self._changed.set()
         self._notify(name)
         if ignored := list_inapplicable_fields(schedule.storage_type, changes):
@@ -300,7 +302,7 @@ class AutoSnapshots:
         try:
             with closing(await self.destinations.open(name, schedule)) as target:
                 previous_status = await self._store_position(name, schedule)
-                url = await self._save(name, target, started_at)
+                url, size_bytes = await self._save(name, target, started_at)
                 defect, defect_found_at = self.get_last_defect(name)
                 self._defects.pop(name, None)
                 status = replace(
@@ -308,6 +310,7 @@ class AutoSnapshots:
                     finished_at=self._now(),
                     seal_digest=seal_digest,
                     node_id=self.node_id,
+                    size_bytes=size_bytes,
                     defect=defect,
                     defect_found_at=min(defect_found_at, self._now()),
                     verification_passed_at=min(previous_status.verification_passed_at, started_at),
@@ -387,7 +390,7 @@ class AutoSnapshots:
         self._unwritten_statuses.pop(name, None)
         return True
 
-    async def _save(self, name: str, target: Destination | FlatFiles, started_at: float) -> str:
+    async def _save(self, name: str, target: Destination | FlatFiles, started_at: float) -> tuple[str, int]:
         def record_attempt(url: str) -> None:
             self._attempts[name] = SnapshotAttempt(started_at, url)
 
@@ -403,7 +406,7 @@ class AutoSnapshots:
             self._attempts.pop(name, None)
         _log.info("automatic snapshot saved", schedule=name, path=url.removeprefix("file://"), bytes=chunks.size)
         self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, chunks.size)
-        return url
+        return url, chunks.size
 
     async def _rotate(self, name: str, target: Destination | FlatFiles, status: ScheduleStatus) -> None:
         deleted_paths = []
@@ -424,7 +427,7 @@ class AutoSnapshots:
 
 
 def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:
-    return (before.has_series or after.has_series) and before.location != after.location
+    return before.location != after.location or (not after.has_series and before.file_prefix != after.file_prefix)
 
 
 def describe_failure(error: Exception) -> str:

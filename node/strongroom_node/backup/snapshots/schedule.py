@@ -98,7 +98,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
     the seals and key holders that can open the snapshot at `url`. `saved_names` has the file names of the latest
     scheduled snapshots in a bucket, where others may be able to add objects. `unscheduled_names` do not count toward
-    `retain`, and the current interval started at `scheduled_at`. `node_id` saved the snapshot at `url`.
+    `retain`, and the current interval started at `scheduled_at`. `node_id` saved the snapshot at `url`, which has
+    `size_bytes` unless that is 0.
 
     A state with this record has the writes of `series_id` up to `log_index`, which tells a copy where it branched.
     `defect` is the latest reason for a repair, and was found at `defect_found_at`.
@@ -124,6 +125,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     log_index: int = 0
     defect: str = ""
     defect_found_at: float = 0.0
+    size_bytes: int = 0
 
     @property
     def position(self) -> tuple[str, int]:

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
 from support.harness.clusters.log_archive import AUTO, SCHEDULE, use_object_store
@@ -14,7 +14,8 @@ from support.harness.raft_node import running_raft_node
 from strongroom_node.backup.health import check, monitor
 from strongroom_node.backup.log_archive import service
 from strongroom_node.backup.log_archive.archiver import STALL_SECONDS
-from strongroom_node.backup.log_archive.progress import ProgressStore
+from strongroom_node.backup.log_archive.progress import ArchiveProgress, ProgressStore
+from strongroom_node.backup.snapshots import opener
 from strongroom_node.backup.snapshots.verdict import BAD, Verdict
 from strongroom_node.telemetry.consensus import collect_backup_check_metrics, collect_snapshot_metrics
 
@@ -198,3 +199,65 @@ async def test_progress_that_proves_obsolete_during_the_check_is_no_defect(node)
     node.bucket.responsive.set()
     status = await checking
     assert (status["recovery_result"], status["last_defect"]) == ("not_verified", "")
+
+
+@pytest.mark.parametrize(("suffix", "position"), [(".snap", -1), (".keys", -1), (".seg", 0), (".seg", -1)])
+async def test_truncated_object_fails_the_status_after_an_election_until_a_snapshot_repairs_it(node, suffix, position):
+    await write_segments(node, "a")
+    await node.service.close()
+    await write_segments(node, "bc")
+    assert (await node.check())["recovery_result"] == "good"
+    name = node.list_objects(suffix)[position]
+    node.bucket.objects[name] = node.bucket.objects[name][:-1]
+    await node.service.close()
+    await node.archive()
+    assert (await node.check())["recovery_result"] == "bad"
+    status = await node.settle()
+    assert (status["recovery_result"], "truncated or overwritten" in status["last_defect"]) == ("good", True)
+    assert list_secrets(await node.recover_as_shown()) == set("abc")
+
+
+async def test_truncated_segment_from_during_the_upload_of_the_snapshot_fails_the_status(node):
+    await write_segments(node, "a")
+    node.cluster.auto_snapshots.add_to_archive.insert(0, lambda *_arguments: write_segments(node, "b"))
+    assert (await node.settle(DAY))["recovery_result"] == "good"
+    node.bucket.objects[node.list_objects(".seg")[-2]] = b""
+    assert (await node.check())["recovery_result"] == "bad"
+
+
+async def test_progress_that_an_older_leader_stored_without_sizes_is_no_defect(node):
+    await write_segments(node, "a")
+    progress_store = ProgressStore(node.store.barrier)
+    await progress_store.put("daily", ArchiveProgress(*astuple(progress_store.get("daily"))[:6]))
+    await node.service.close()
+    await node.check()
+    await write_segments(node, "b")
+    status = await node.check()
+    assert (status["recovery_result"], status["last_defect"]) == ("good", "")
+
+
+async def test_truncated_local_file_is_replaced(tmp_path):
+    async with running_backed_up_node(tmp_path, archive_log=False) as node:
+        Path((await node.read_status())["last_snapshot_url"].removeprefix("file://")).write_bytes(b"")
+        assert (await node.check())["recovery_result"] == "bad"
+        assert (await node.settle())["recovery_result"] == "good"
+
+
+@pytest.mark.parametrize("archive_log", [False, True])
+@pytest.mark.parametrize("field", ["path_prefix", "file_prefix"])
+async def test_changed_prefix_is_no_defect(tmp_path, field, archive_log):
+    async with running_backed_up_node(tmp_path, archive_log=archive_log) as node:
+        await node.configure(archive_log=archive_log, **{field: "other"})
+        status = await node.settle()
+        assert (status["recovery_result"], status["last_defect"]) == ("good", "")
+
+
+async def test_backup_needs_no_log_after_the_archive_is_disabled(tmp_path, monkeypatch):
+    monkeypatch.setattr(opener, "open_bucket", lambda *_arguments: MemoryObjectStore())
+    bucket = {"storage_type": "aws-s3", "aws_s3_bucket": "backups", "aws_s3_region": "eu-west-1"}
+    async with running_backed_up_node(tmp_path, **bucket) as node:
+        await write_segments(node, "ab")
+        await node.configure(**bucket, archive_log=False)
+        del node.bucket.objects[node.list_objects(".seg")[1]]
+        assert (await node.settle())["recovery_result"] == "good"
+        assert list_secrets(await node.recover_as_shown()) == set("ab")
