@@ -1,4 +1,4 @@
-"""A real node's backups in a real S3 server: after the bucket is emptied, and after an upgrade."""
+"""A real node's backups in a real S3 server: after the bucket is emptied, after an upgrade, and after a migration."""
 
 import json
 import shlex
@@ -9,10 +9,13 @@ from contextlib import closing
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.database_cluster import DatabaseCluster, format_stanza
 from support.harness.clusters.monitored import Prometheus
 from support.servers.buckets.seaweedfs import ACCESS_KEY, SECRET_KEY, running_s3
 from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, stop
+
+from strongroom_node.server.migration import migrate
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -111,3 +114,52 @@ def test_schedule_and_archive_of_version_0_5_continue_without_a_new_snapshot(tmp
         assert [status[field] for field in fields] == [before[field] for field in fields]
         cluster.write_secret("last")
         assert cluster.recover_secrets(status["recovery_command"]) == ["before", "last"]
+
+
+def test_leaders_of_version_0_5_and_of_this_one_share_an_archive_without_a_defect(tmp_path, s3):
+    (release := tmp_path / "release").mkdir()
+    try:
+        binary = unpack(release, RELEASE_COMMITS["0.5.0"])
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    with closing(ArchivingCluster(tmp_path, 2, binary=binary, environment=PATIENT)) as cluster:
+        cluster.patience = 200
+        cluster.start_archive(s3)
+        url = cluster.read_status()["last_snapshot_url"]
+        assert cluster.stop(cluster["n1"]) == 0
+        cluster.binary = BINARY
+        cluster.start(cluster["n1"])
+        for name in ("n1", "n0", "n1"):
+            if cluster.leader() is not cluster[name]:
+                cluster.root(cluster.leader(), "POST", "sys/step-down")
+            cluster.wait(lambda name=name: cluster.leader() is cluster[name], f"{name} is active")
+            cluster.wait(lambda: cluster.read_status()["archived_index"], "the archive continues")
+            index = cluster.read_status()["archived_index"]
+            cluster.write_secret(name)
+            cluster.wait(lambda index=index: cluster.read_status()["archived_index"] > index, "an upload")
+        status = cluster.wait_for_status("recovery_result")
+        assert (status["last_snapshot_url"], status["last_defect"], status["gaps"]) == (url, "", [])
+
+
+def test_trial_migration_to_postgresql_starts_a_series_and_deletes_nothing(tmp_path, s3, postgres):
+    with (
+        closing(ArchivingCluster(tmp_path / "source", 1, environment=PATIENT)) as source,
+        closing(DatabaseCluster(tmp_path / "trial", postgres.url, 1, table="trial_migration")) as trial,
+    ):
+        source.patience = trial.patience = 200
+        bucket = source.start_archive(s3)
+        source_tag = source.read_status()["backup_name"].rpartition("-")[2]
+        assert source.stop(source["n0"]) == 0
+        objects = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
+        (config := tmp_path / "migrate.hcl").write_text(
+            f'storage_source "raft" {{ path = "{source["n0"].folder}/data" node_id = "n0" }}\n'
+            f'storage_destination {format_stanza(postgres.url, trial.table)}\ncluster_addr = "https://127.0.0.1:8201"\n'
+        )
+        migrate([str(config)], {})
+        trial.token = source.token
+        trial.start(trial["n0"])
+        trial.wait(lambda: ArchivingCluster.read_status(trial)["recovery_result"] == "good", "the copy has a backup")
+        status = ArchivingCluster.read_status(trial)
+        assert (f"-from-{source_tag}-" in status["backup_name"], status["last_defect"]) == (True, "")
+        remaining = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
+        assert all(stored in remaining for stored in objects)
