@@ -136,7 +136,8 @@ def _describe_successor(chosen: Backup, backups: list[Backup], target: RecoveryT
         for backup in backups
         if backup.series is not None
         and backup.series.cluster_id == series.cluster_id
-        and backup.series.series_id > series.series_id
+        and (backup.series.series_id > series.series_id or _may_descend_from(backup.series, series))
+        and not _may_descend_from(series, backup.series)  # a wrong clock can date a copy before its source
         and backup.last_time >= chosen.last_time
         and target.includes(0, seconds_to_micros(backup.first_time))
     ]
