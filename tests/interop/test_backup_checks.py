@@ -157,6 +157,7 @@ def test_trial_migration_to_postgresql_starts_a_series_and_deletes_nothing(tmp_p
         )
         migrate([str(config)], {})
         trial.token = source.token
+        trial.seal = source.seal
         trial.start(trial["n0"])
         trial.wait(lambda: ArchivingCluster.read_status(trial)["recovery_result"] == "good", "the copy has a backup")
         status = ArchivingCluster.read_status(trial)
