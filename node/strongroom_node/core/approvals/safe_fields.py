@@ -113,16 +113,16 @@ _NAMES_BY_TYPE: Final = {
         rotation_schedule rotation_window secret_type service_account_email token_scopes ttl
     """,
     "identity": """
-        access_grant_principal access_token_ttl after algorithm alias_id alias_mount_accessor alias_name
+        access_grant_principal access_token_ttl after algorithm alias_attribute alias_id alias_mount_accessor alias_name
         allowed_client_id allowed_client_ids allowed_origins api_hostname assignments attributes auth_method_accessors
         auth_method_types base_url canonical_id client_id client_type code_challenge_method
         conflicting_alias_ids_to_keep count delete-linked-resources description digits disabled enable_self_enrollment
         enrollment_method_ids entity_id entity_ids excludedAttributes force from_entity_ids group_ids id id_token_ttl
-        identity_entity_ids identity_group_ids issuer key key_size limit max_age max_validation_attempts
+        identity_entity_ids identity_group_ids issuer key key_size limit max_age max_silence max_validation_attempts
         member_entity_ids member_group_ids method_id method_name mfa_method_ids mount_accessor name org_name passkey_id
-        period policies primary_email production qr_size redirect_uri redirect_uris response_type rotation_period rp_id
-        rp_name scope scopes_supported skew startIndex template to_entity_id ttl type unlink-resources use_passcode
-        username_format verification_ttl
+        period plan_id policies primary_email production qr_size redirect_uri redirect_uris reject_unprovisioned_logins
+        response_type rotation_period rp_id rp_name scope scopes_supported skew startIndex template to_entity_id ttl
+        type unlink unlink-resources use_passcode username_format verification_ttl
     """,
     "kubernetes": """
         after allowed_kubernetes_namespace_selector allowed_kubernetes_namespaces audiences cluster_role_binding
