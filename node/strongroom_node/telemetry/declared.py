@@ -178,8 +178,6 @@ DECLARED: Final = (
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
-    MetricDeclaration("store.allocated_bytes", "gauge", "Size of the store's file, including its free pages"),
-    MetricDeclaration("store.used_bytes", "gauge", "Size of the store's pages that hold records"),
     MetricDeclaration("disk.hung", "gauge", "1 while the disk is not responding"),
     MetricDeclaration("disk.timeouts", "counter", "Times that the disk stopped responding"),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
@@ -315,6 +313,8 @@ DECLARED: Final = (
     MetricDeclaration(
         "secrets_sync.deliveries", "counter", "Attempts to sync a secret, by outcome", ("destination_type", "status")
     ),
+    MetricDeclaration("store.allocated_bytes", "gauge", "Size of the store's file, including its free pages"),
+    MetricDeclaration("store.used_bytes", "gauge", "Size of the store's pages that hold records"),
     MetricDeclaration("token.count", "gauge", "Service tokens", ("cluster",)),
     MetricDeclaration(
         "token.creation",

@@ -92,7 +92,7 @@ def _print_result(context: Context, result: Body) -> None:
 
 VERIFY: Final = Command(
     "[options]",
-    "Compares the stores of all nodes, also with a database storage, and waits for the repair of one that differs "
+    "Compares the stores of all nodes, also with a database storage, and waits for the repair of one that differs\n"
     "from the majority. Exits with 0 only if all match.",
     _verify_replicas,
     flags=(
