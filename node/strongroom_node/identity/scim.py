@@ -67,6 +67,8 @@ class SCIMResource(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """Whether an administrator has linked the object, and the provider has not written it since."""
     display_name: str = ""
     """The provider's name for a linked group. The group keeps its own, to which policies may refer."""
+    former_names: tuple[str, ...] = ()
+    """A renamed group's earlier names in the groups claim, which a role may still bind."""
 
 
 _decode_client: Final = msgspec.msgpack.Decoder(SCIMClient).decode

@@ -275,7 +275,9 @@ class Company:
         if not self.is_entra:  # Okta's claim has the new name, which the role does not admit yet
             self.teams["cy"] = {"finance"}
             assert self.try_login("cy").status == 400
+            assert self.list_problems() == {"renamed_groups"}
             self.connect_team("finance")
+            self._write_role("billing", "finance", [f"{self.name}-billing"])  # the team's role from 0.5.0
         assert self.list_readable(self.log_in("cy")) == {"billing"}
 
     def offboard_ann(self):

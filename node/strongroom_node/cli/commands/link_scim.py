@@ -34,6 +34,8 @@ def _describe_step(step: Body) -> str:
     if step["action"] == "merge":
         effect = ", which is disabled: their access ends" if step["into"]["disabled"] else ""
         return f"Merge {subject} into the user {step['into']['name']}{effect}"
+    if step["action"] == "nest":
+        return f"Replace the members of {subject} with the group {step['member_group']['name']}, which takes the alias"
     if step["action"] == "rename-alias":
         return f"Rename the alias of {subject} to {step['new_name']}"
     if step["action"] == "skip":

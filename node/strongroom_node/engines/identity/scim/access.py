@@ -83,6 +83,18 @@ async def authorize_link(
     await _authorize_management(authorizer, request, client, kind, record)
 
 
+async def authorize_nesting(
+    authorizer: EquivalentAuthorizer, request: Request, client: SCIMClient, group: Group, pushed: Group
+) -> None:
+    """Raise PermissionDenied unless the caller may make `pushed` a member of `group`, and move the alias to it."""
+    await authorize_link(authorizer, request, client, pushed)
+    writes: dict[str, dict[str, Any]] = {f"identity/group/id/{group.id}": {"member_group_ids": [pushed.id]}}
+    if group.alias is not None:
+        writes[f"identity/group-alias/id/{group.alias.id}"] = {"canonical_id": pushed.id}
+    for path, parameters in writes.items():
+        await require_grant(authorizer, request, Operation.UPDATE, path, parameters)
+
+
 async def require_grant(
     authorizer: EquivalentAuthorizer,
     request: Request,

@@ -12,13 +12,17 @@ from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.groups import MemberChange, RecordReader
 from strongroom_node.identity.records import Group
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
+from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal._scim import SCIMConflict, SCIMInvalid
 from strongroom_storage.transaction import Transaction
 
 MEMBERSHIP_BATCH_SIZE: Final = 1000
 """Number of memberships that one transaction changes, as in `identity/group`. Changes up to this size are atomic."""
+_FORMER_NAMES_MAX: Final = 16
+"""Bounds a group's record. A stale role is reported from the first rename on."""
 
 _GROUP_NAME_MARKER: Final = re.compile(r"group_names|groups\.names", re.IGNORECASE)
 _TEMPLATE_GROUP_NAME: Final = re.compile(r"identity\.groups\.names\.([^.]*)\.")
@@ -34,6 +38,50 @@ def find_linked_group(tx: Transaction, client: SCIMClient, change: Change) -> Gr
 def _get_by_alias(tx: Transaction, client: SCIMClient, name: str) -> Group | None:
     index_entry = tx.get(f"{keys.GROUP_ALIAS_NAME}{client.alias_mount_accessor}/{keys.encode_name(name)}")
     return None if index_entry is None else groups.get(tx, keys.unpack_pair(index_entry)[1])
+
+
+def find_pushed_group(store: IdentityStore, client: SCIMClient, group: Group) -> Group | None:
+    """Return the client's group for the same team as an external group that no client manages, or None."""
+    view = store.view
+    alias = group.alias
+    if alias is None or alias.mount_accessor != client.alias_mount_accessor or scim.get_owner(view, "group", group.id):
+        return None
+    group_ids = view.list_page(scim.build_external_id_prefix(client, "group", alias.name), limit=1)
+    if not group_ids and not keys.is_uuid(alias.name):  # any owner of a group could name it after another's ID
+        holder = store.get_group_by_name(alias.name)
+        resource = None if holder is None else scim.get_resource(view, client, "group", holder.id)
+        if resource is not None and not resource.display_name:
+            return holder
+        group_ids = view.list_page(scim.build_display_name_prefix(client, alias.name), limit=1)
+    return store.get_group(group_ids[0]) if group_ids else None
+
+
+def nest_group_batch(tx: Transaction, client: SCIMClient, group: Group, pushed: Group, now: int) -> bool:
+    """Replace an external group's members with the provider's group, which takes the alias. Return True when done.
+
+    Both groups keep their IDs: the provider has stored one, and policies and MFA enforcements may refer to the other.
+    """
+    resource = scim.get_resource(tx, client, "group", pushed.id)
+    if resource is None or group.alias is None:
+        raise BadRequest(f"the group {pushed.id} has just changed; request a plan for the rest")
+    groups.set_children(tx, group.id, [*groups.list_children(tx, group.id), pushed.id])
+    for entity_id in tx.list_page(f"{keys.GROUP_MEMBER}{group.id}/", limit=MEMBERSHIP_BATCH_SIZE):
+        user = scim.get_resource(tx, client, "user", entity_id)
+        if user is None or user.is_unconfirmed:  # the provider has not reported this person's teams
+            groups.add_member(tx, pushed.id, entity_id)
+    if groups.remove_members_batch(tx, group.id, MEMBERSHIP_BATCH_SIZE):
+        return False
+    alias = msgspec.structs.replace(group.alias, owner=pushed.id, updated=now)
+    groups.put(tx, group, msgspec.structs.replace(group, type="internal", alias=None, updated=now))
+    groups.put(tx, pushed, msgspec.structs.replace(pushed, type="external", alias=alias, updated=now))
+    resource = msgspec.structs.replace(resource, display_name=resource.display_name or pushed.name)
+    scim.put_resource(tx, client, "group", pushed.id, resource)
+    return True
+
+
+def get_claim_name(group: Group, resource: SCIMResource) -> str:
+    """Return the name that a login's groups claim is expected to have for a client's group."""
+    return group.alias.name if group.alias is not None else resource.display_name or group.name
 
 
 def is_display_name_taken(tx: Transaction, client: SCIMClient, name: str, group_id: str) -> bool:
@@ -80,6 +128,10 @@ def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group
         if holder is not None and holder.id != group.id:
             raise build_conflict(client, "displayName is already the name of another group")
         groups.put(tx, before, msgspec.structs.replace(group, name=change.name, updated=now))
+    if stored is not None and tx.is_format_readable(scim.LINK_FORMAT):
+        current_name = get_claim_name(groups.get(tx, group.id) or group, resource)
+        names = [name for name in (*stored.former_names, get_claim_name(group, stored)) if name != current_name]
+        resource = msgspec.structs.replace(resource, former_names=tuple(names[-_FORMER_NAMES_MAX:]))
     scim.put_resource(tx, client, "group", group.id, resource)
     return group.id
 

@@ -5,8 +5,9 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.identity.engine import IdentityEngine
+from strongroom_node.engines.identity.engine import EquivalentAuthorizer, IdentityEngine
 from strongroom_node.engines.identity.scim import access, logins, users
+from strongroom_node.engines.identity.scim.groups import nest_group_batch
 from strongroom_node.engines.identity.scim.link_plan import LinkPlanner, LinkStep, get_alias_name
 from strongroom_node.identity import entities, groups, keys, scim
 from strongroom_node.identity.records import Entity, Group
@@ -67,14 +68,22 @@ async def _build_plan(engine: IdentityEngine, request: Request, client: SCIMClie
     else:
         steps = await LinkPlanner(store, client).plan(records, STEPS_MAX)
     async for step in iter_time_sliced(steps):
-        await access.authorize_link(authorizer, request, client, step.record)
-        if step.user is not None:
-            await access.authorize_link(authorizer, request, client, step.user)
-            parameters = {"to_entity_id": step.user.id, "from_entity_ids": [step.record.id]}
-            await access.require_grant(authorizer, request, Operation.UPDATE, "identity/entity/merge", parameters)
+        await _authorize_step(authorizer, request, client, step)
         if step.action == "unlink" and scim.get_resource(store.view, client, step.kind, step.record.id) is None:
             raise BadRequest(f"the client does not manage {step.record.id}")
     return steps
+
+
+async def _authorize_step(
+    authorizer: EquivalentAuthorizer, request: Request, client: SCIMClient, step: LinkStep
+) -> None:
+    await access.authorize_link(authorizer, request, client, step.record)
+    if step.user is not None:
+        await access.authorize_link(authorizer, request, client, step.user)
+        parameters = {"to_entity_id": step.user.id, "from_entity_ids": [step.record.id]}
+        await access.require_grant(authorizer, request, Operation.UPDATE, "identity/entity/merge", parameters)
+    if step.pushed_group is not None and isinstance(step.record, Group):
+        await access.authorize_nesting(authorizer, request, client, step.record, step.pushed_group)
 
 
 async def _apply_plan(engine: IdentityEngine, client: SCIMClient, steps: list[LinkStep]) -> None:
@@ -84,6 +93,10 @@ async def _apply_plan(engine: IdentityEngine, client: SCIMClient, steps: list[Li
             for step in steps[start : start + _BATCH_SIZE]:
                 if not _is_current(tx, client, step):
                     raise BadRequest(f"the client or {step.record.id} has just changed; request a plan for the rest")
+                if step.pushed_group is not None and isinstance(step.record, Group):
+                    if nest_group_batch(tx, client, step.record, step.pushed_group, engine.store.now()):
+                        start += 1
+                    break
                 _apply_step(engine, tx, client, step)
                 start += 1
                 if step.action == "merge":  # it may move thousands of memberships
@@ -103,6 +116,8 @@ def _is_current(tx: Transaction, client: SCIMClient, step: LinkStep) -> bool:
         return entities.get(tx, step.user.id) == step.user and (
             is_free or scim.is_unconfirmed(tx, client, "user", record_id)
         )
+    if step.pushed_group is not None:
+        return is_free and groups.get(tx, step.pushed_group.id) == step.pushed_group
     return is_free if step.action == "link" else owner == client
 
 
@@ -147,7 +162,7 @@ PATHS = (
         where=Where.ACTIVE,
         response_fields={
             "plan_id": Text("ID of the plan."),
-            "steps": AnyValue("For each object, the `action`: link, merge, rename-alias, unlink or skip."),
+            "steps": AnyValue("For each object, the `action`: link, merge, nest, rename-alias, unlink or skip."),
             "is_partial": Bool("Whether a further plan may have more steps."),
             "applied": Bool("Whether the plan was applied."),
         },

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from strongroom_node.engines.identity.scim import logins
-from strongroom_node.engines.identity.scim.groups import is_display_name_taken
+from strongroom_node.engines.identity.scim.groups import find_pushed_group, is_display_name_taken
 from strongroom_node.engines.identity.scim.messages import is_valid_name
 from strongroom_node.identity import keys, scim
 from strongroom_node.identity.records import Entity, Group
@@ -17,12 +17,14 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 class LinkStep:
     """What happens to one entity or group."""
 
-    action: Literal["link", "merge", "rename-alias", "unlink", "skip"]
+    action: Literal["link", "merge", "nest", "rename-alias", "unlink", "skip"]
     record: Entity | Group
     new_name: str = ""
     """The new name of a linked entity, or of the alias."""
     user: Entity | None = None
     """The provisioned user into which the entity is merged."""
+    pushed_group: Group | None = None
+    """The provider's group that replaces the group's members."""
     reason: str = ""
 
     @property
@@ -41,6 +43,7 @@ class LinkStep:
             "policies": list(self.record.policies or ()),
             "new_name": self.new_name,
             "into": self.user and {"id": self.user.id, "name": self.user.name, "disabled": self.user.disabled},
+            "member_group": self.pushed_group and {"id": self.pushed_group.id, "name": self.pushed_group.name},
             "reason": self.reason,
         }
 
@@ -114,6 +117,9 @@ class LinkPlanner:
             return self._repairs[record.id]
         view = self._store.view
         if isinstance(record, Group):
+            pushed = find_pushed_group(self._store, self._client, record)
+            if pushed is not None and pushed.alias is None:
+                return LinkStep("nest", record, pushed_group=pushed)
             reason = await self._find_group_obstacle(record)
             return LinkStep("skip" if reason else "link", record, reason=reason)
         if scim.is_provisioned(view, record.id) or view.get(scim.DEACTIVATED + record.id) is not None:
@@ -132,7 +138,7 @@ class LinkPlanner:
         with view.transaction() as tx:
             is_taken = is_display_name_taken(tx, self._client, alias_name or group.name, group.id)
         if is_taken or view.list_page(scim.build_external_id_prefix(self._client, "group", alias_name), limit=1):
-            return "the provider has already created another group for it"
+            return "the provider has already created another group for it, to which its policies must be moved"
         if group.type == "external":
             return "" if alias_name else "it has no alias on the client's auth method"
         # Neither the provider nor an administrator would ever remove the following members.

@@ -5,25 +5,29 @@ Everything is derived from the client's resources, so no request of a provider o
 
 import math
 from dataclasses import dataclass, field
-from typing import Final
+from itertools import product
+from typing import Any, Final
 
 import msgspec
 import structlog
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import logins
+from strongroom_node.engines.identity.scim import groups, logins
 from strongroom_node.identity import keys, offboarding, scim
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.identity.store import IdentityStore
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import Int, Map, Name, StringList, Text
 from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES
 from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.parsing.globs import matches_any
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, format_rfc3339
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.tasks import TaskType
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 CHECK_INTERVAL_SECONDS: Final = 3600.0
 _INDEX_INTERVAL_SECONDS: Final = 86400.0
@@ -32,6 +36,7 @@ _TOKEN_WARNING_SECONDS: Final = 14 * 86400
 _UNMATCHED_SECONDS: Final = 32 * 86400
 """How long an unmatched deactivation is reported: the default maximum TTL of the tokens that it may have missed."""
 _IDS_MAX: Final = 100
+_STALE_BINDINGS_MAX: Final = 10
 _TASK_NAME: Final = "clients"
 _UNLIKELY_CLAIMS: Final = {"userName": {"sub", "oid"}, "externalId": {"email", "name", "preferred_username", "upn"}}
 _ENTRA_ID_HOSTS: Final = (b"//login.microsoftonline.", b"//sts.windows.net/")
@@ -50,6 +55,10 @@ class ClientStatus:
     unlinked_ids: list[str] = field(default_factory=list)
     unconfirmed_ids: list[str] = field(default_factory=list)
     unmatched_ids: list[str] = field(default_factory=list)
+    duplicate_group_count: int = 0
+    former_group_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The earlier names of each renamed group, by its current name."""
+    stale_bindings: list[str] = field(default_factory=list)
     claim_mismatch: str = ""
     has_matched_deactivation: bool = False
     is_principal_disabled: bool = False
@@ -90,7 +99,46 @@ class ClientStatus:
                 f"Linked people whom the provider has not provisioned: {len(self.unconfirmed_ids)}. "
                 "Assign them at the provider, or offboard them if they have left."
             )
+        return problems | self._list_group_problems(client)
+
+    def _list_group_problems(self, client: SCIMClient) -> dict[str, str]:
+        problems = {}
+        if self.duplicate_group_count:
+            problems["duplicate_groups"] = (
+                f"External groups beside the provider's group for the same team: {self.duplicate_group_count}. "
+                "A person who leaves such a team keeps its policies until their next login. "
+                f'Run "strongroom identity link-scim {client.name}".'
+            )
+        if self.stale_bindings:
+            problems["renamed_groups"] = (
+                "Roles no longer admit groups that the provider has renamed. "
+                f"In bound_claims, replace {'; '.join(self.stale_bindings)}."
+            )
         return problems
+
+
+class _JWTRole(msgspec.Struct, frozen=True):
+    """Part of a stored role. An engine cannot import an auth method's records."""
+
+    user_claim: str
+    groups_claim: str = "groups"
+    bound_claims: dict[str, Any] = {}
+    bound_claims_type: str = "string"
+
+    def binds_group(self, name: str) -> bool:
+        """Return whether the role's bound groups include this name."""
+        claim = self.groups_claim.removeprefix("/")
+        bound = self.bound_claims.get(claim, self.bound_claims.get(f"/{claim}", []))
+        values = bound if isinstance(bound, list) else [bound]
+        return matches_any(name, values) if self.bound_claims_type == "glob" else name in values
+
+
+async def _load_roles(view: StorageView) -> dict[str, _JWTRole]:
+    return {
+        name: msgspec.msgpack.decode(packed, type=_JWTRole)
+        async for name in logins.iter_names(view, "role/")
+        if (packed := view.get(f"role/{name}"))
+    }
 
 
 async def describe_claim_mismatch(engine: IdentityEngine, client: SCIMClient) -> str:
@@ -98,12 +146,8 @@ async def describe_claim_mismatch(engine: IdentityEngine, client: SCIMClient) ->
     mount = engine.find_mount(client.alias_mount_accessor)
     if mount is None or mount.type not in JWT_MOUNT_TYPES or mount.is_external:
         return ""
-    view = engine.store.get_mount_view(mount)  # an engine cannot import an auth method's records
-    claims = {
-        msgspec.msgpack.decode(packed)["user_claim"].lstrip("/")
-        async for name in logins.iter_names(view, "role/")
-        if (packed := view.get(f"role/{name}"))
-    }
+    view = engine.store.get_mount_view(mount)
+    claims = {role.user_claim.lstrip("/") for role in (await _load_roles(view)).values()}
     if "sub" in claims and any(host in (view.get("config") or b"") for host in _ENTRA_ID_HOSTS):
         return f"A role of {mount.path} has the user claim sub, which Entra ID cannot provision. Change it to oid."
     if unlikely := claims & _UNLIKELY_CLAIMS[client.alias_attribute]:
@@ -125,6 +169,10 @@ async def load_status(engine: IdentityEngine, client: SCIMClient) -> ClientStatu
         status.token_expiry = await engine.offboarder.find_token_expiry(client.principal)
     await _add_resources(store, client, "user", status)
     await _add_resources(store, client, "group", status)
+    await _add_stale_bindings(engine, client, status)
+    async for group_id in logins.iter_alias_owners(store.view, keys.GROUP_ALIAS_NAME, client):
+        if (group := store.get_group(group_id)) is not None:
+            status.duplicate_group_count += groups.find_pushed_group(store, client, group) is not None
     async for entity_id in logins.iter_alias_owners(store.view, keys.ALIAS_NAME, client):
         entity = None if scim.is_provisioned(store.view, entity_id) else store.read_entity_uncached(entity_id)
         if entity is not None and not entity.disabled:
@@ -153,6 +201,23 @@ async def _add_resources(store: IdentityStore, client: SCIMClient, kind: Kind, s
             status.matched_count += user is not None and not logins.is_unmatched(store, client, user)
         elif user is not None and not user.disabled:
             status.unconfirmed_ids.append(record_id)
+        if resource is not None and resource.former_names and (group := store.get_group(record_id)) is not None:
+            status.former_group_names[groups.get_claim_name(group, resource)] = resource.former_names
+
+
+async def _add_stale_bindings(engine: IdentityEngine, client: SCIMClient, status: ClientStatus) -> None:
+    """Find the roles that bind a group only by a former name. A provider must not change roles itself."""
+    mount = engine.find_mount(client.alias_mount_accessor)
+    if not status.former_group_names or mount is None or mount.type not in JWT_MOUNT_TYPES or mount.is_external:
+        return
+    roles = await _load_roles(engine.store.get_mount_view(mount))
+    async for role_name, name in iter_time_sliced(product(roles, status.former_group_names)):
+        role = roles[role_name]
+        former_name = next(filter(role.binds_group, reversed(status.former_group_names[name])), "")
+        if former_name and not role.binds_group(name):
+            status.stale_bindings.append(f'"{former_name}" with "{name}" in {mount.path}role/{role_name}')
+            if len(status.stale_bindings) == _STALE_BINDINGS_MAX:
+                return
 
 
 def warn_if_unmatched(engine: IdentityEngine, client: SCIMClient, user_id: str) -> bool:

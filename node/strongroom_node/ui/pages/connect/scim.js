@@ -95,7 +95,8 @@ async function applyPlan(state) {
 	if (is_partial) throw new Error("This part of the plan is applied. Review the next part.");
 }
 
-function describeAction({ action, new_name, into, reason }) {
+function describeAction({ action, new_name, into, member_group, reason }) {
+	if (action === "nest") return `Replace its members with the group ${member_group.name}, which takes the alias`;
 	if (action === "merge") return `Merge into ${into.name}${into.disabled ? ", whose access has ended" : ""}`;
 	if (action === "rename-alias") return `Rename the alias to ${new_name}`;
 	if (action === "skip") return `Skip: ${reason}`;

@@ -41,7 +41,8 @@ function* assessAudit(devices) {
 function* assessSCIM({ statuses }) {
 	for (const { path, problems = {} } of statuses) {
 		const tone = problems.unmatched_deactivations || problems.token ? "danger" : "warning";
-		const title = `The SCIM client ${path.split("/").at(-2)} may not offboard people`;
+		const effect = Object.keys(problems).join() === "renamed_groups" ? "has renamed groups" : "may not offboard people";
+		const title = `The SCIM client ${path.split("/").at(-2)} ${effect}`;
 		if (Object.keys(problems).length) yield { tone, title, text: Object.values(problems).join(" "), path };
 	}
 }

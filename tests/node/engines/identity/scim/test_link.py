@@ -129,7 +129,9 @@ async def test_linking_does_not_let_the_provider_enable_an_offboarded_person(okt
 
 async def test_principals_foreign_objects_and_groups_with_foreign_members_are_skipped(okta, entra, node):
     entity_ids = [okta.principal, entra.principal, await entra.create_user("eve")]
-    await okta.create_group("Sales")
+    await create_team(okta, "Sales", "object-id")
+    await okta.link()
+    await okta.create_group("Sales")  # it has an alias already, so it cannot be nested
     group_ids = [
         foreign_id := await entra.create_group("theirs"),
         await create(node, "group", member_entity_ids=[okta.principal]),
