@@ -15,10 +15,13 @@ from types import CodeType, CoroutineType, FrameType
 from typing import Any, Final
 
 from strongroom_node.telemetry.pprof import Profile, Stack, StackFrame
-from strongroom_node.telemetry.thread_frames import get_thread_frames
+from strongroom_node.telemetry.thread_frames import inspect_thread_frames
 
 SAMPLE_INTERVAL_SECONDS: Final = 0.01
 """The sampling period, the same as in Go."""
+
+_THREAD_CPU_CLOCK: Final = 6
+"""Linux's tag in the ID of a thread's CPU clock. `pthread_getcpuclockid` can crash if the thread has exited."""
 
 _STACK_DEPTH_MAX: Final = 128
 _HEAP_TYPES_MAX: Final = 500
@@ -27,13 +30,13 @@ _HEAP_TYPES_MAX: Final = 500
 def profile_tasks_and_threads() -> Profile:
     """Profile the stacks of all threads and of all tasks on this event loop."""
     stacks = Counter(_capture_task_stack(task.get_coro()) for task in asyncio.all_tasks())
-    stacks.update(_capture_stack(frame) for frame in get_thread_frames().values())
+    stacks.update(_capture_thread_stacks().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
 def profile_threads() -> Profile:
     """Profile the stacks of all threads."""
-    stacks = Counter(_capture_stack(frame) for frame in get_thread_frames().values())
+    stacks = Counter(_capture_thread_stacks().values())
     return Profile((("count", "count"),), {stack: (count,) for stack, count in stacks.items()})
 
 
@@ -56,18 +59,19 @@ def profile_cpu(duration_seconds: float, stop_event: threading.Event) -> Profile
     """Sample the CPU time of this process's threads by stack. Blocks for the duration or until `stop_event` is set."""
     sample_counts: Counter[Stack] = Counter()
     cpu_nanoseconds: Counter[Stack] = Counter()
-    previous_cpu_times: dict[int, int] = {}
+    previous_cpu_times: dict[threading.Thread, int] = {}
     started_at = time.monotonic_ns()
     own_thread = threading.get_ident()
     while time.monotonic_ns() < started_at + duration_seconds * 1e9 and not stop_event.wait(SAMPLE_INTERVAL_SECONDS):
-        for thread, frame in get_thread_frames().items():
-            cpu_time = _read_cpu_time(thread)
-            cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
-            previous_cpu_times[thread] = cpu_time
-            if cpu_delta > 0 and thread != own_thread:
-                stack = _capture_stack(frame)
-                sample_counts[stack] += 1
-                cpu_nanoseconds[stack] += cpu_delta
+        with inspect_thread_frames() as frames:
+            for thread in threading.enumerate():
+                cpu_time = _read_cpu_time(thread)
+                cpu_delta = cpu_time - previous_cpu_times.get(thread, cpu_time)
+                previous_cpu_times[thread] = cpu_time
+                if cpu_delta > 0 and thread.ident != own_thread and thread.ident in frames:
+                    stack = _capture_stack(frames[thread.ident])
+                    sample_counts[stack] += 1
+                    cpu_nanoseconds[stack] += cpu_delta
     return Profile(
         (("samples", "count"), ("cpu", "nanoseconds")),
         {stack: (count, cpu_nanoseconds[stack]) for stack, count in sample_counts.items()},
@@ -76,12 +80,17 @@ def profile_cpu(duration_seconds: float, stop_event: threading.Event) -> Profile
     )
 
 
-def _read_cpu_time(thread: int) -> int:
-    """Return a thread's CPU time in nanoseconds, or 0 if it has exited."""
+def _read_cpu_time(thread: threading.Thread) -> int:
+    """Return a thread's CPU time in nanoseconds, or 0 if it is not running."""
     try:
-        return time.clock_gettime_ns(time.pthread_getcpuclockid(thread))
+        return time.clock_gettime_ns(~thread.native_id << 3 | _THREAD_CPU_CLOCK) if thread.native_id else 0
     except OSError:
         return 0
+
+
+def _capture_thread_stacks() -> dict[int, Stack]:
+    with inspect_thread_frames() as frames:
+        return {thread: _capture_stack(frame) for thread, frame in frames.items()}
 
 
 def _capture_stack(frame: FrameType | None) -> Stack:

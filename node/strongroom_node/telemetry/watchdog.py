@@ -16,7 +16,7 @@ from typing import Any, Final
 import structlog
 
 from strongroom_node.sdk.request import Request
-from strongroom_node.telemetry.thread_frames import get_thread_frames
+from strongroom_node.telemetry.thread_frames import inspect_thread_frames
 from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 STALL_METRIC: Final = "runtime.loop.stall"
@@ -170,8 +170,11 @@ class StallWatchdog:
 
 def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[str, Any]:
     """Return log fields for what a loop's thread is doing. They omit variable values and path parameters."""
-    task = asyncio.current_task(loop)
-    frames = list(_walk_stack(thread_id))
+    with inspect_thread_frames() as frames:
+        return _describe_frames(asyncio.current_task(loop), list(_walk_stack(frames.get(thread_id))))
+
+
+def _describe_frames(task: asyncio.Task[Any] | None, frames: list[FrameType]) -> dict[str, Any]:
     relevant_frames = [frame for frame in frames if not frame.f_code.co_filename.startswith("<frozen importlib")][
         :_FRAMES_MAX
     ]
@@ -194,9 +197,8 @@ def _describe_activity(loop: asyncio.AbstractEventLoop, thread_id: int) -> dict[
     }
 
 
-def _walk_stack(thread_id: int) -> Iterator[FrameType]:
+def _walk_stack(frame: FrameType | None) -> Iterator[FrameType]:
     """Yield a thread's frames, starting with the innermost."""
-    frame = get_thread_frames().get(thread_id)
     while frame is not None:
         yield frame
         frame = frame.f_back
