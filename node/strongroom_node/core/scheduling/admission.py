@@ -101,7 +101,10 @@ class RequestAdmission:
         """Adapt the batch to the cost of the last iteration, and start the next batch."""
         self._is_refill_scheduled = False
         was_long = self._read_cpu_seconds() - previous_cpu_seconds > ITERATION_CPU_SECONDS_MAX
-        self._batch = max(BATCH_MIN, self._batch // 2) if was_long else min(BATCH_MAX, self._batch + BATCH_MIN)
+        if was_long and self._queue:  # without a backlog, smaller batches would only make a slow host slower
+            self._batch = max(BATCH_MIN, self._batch // 2)
+        else:
+            self._batch = min(BATCH_MAX, self._batch + BATCH_MIN)
         self._credits = self._batch
         if not self._queue and not self._expired_turns:
             return

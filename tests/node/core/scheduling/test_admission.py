@@ -58,10 +58,11 @@ async def test_patient_batch_completes_in_short_iterations(cost, batch):
     assert not ABANDON_CALLBACKS
 
 
-async def test_moderate_load_never_waits():
-    admission = Process().admission
+async def test_moderate_load_never_waits_even_on_a_slow_host():
+    process = Process()
     for count in [*range(BATCH_MAX // 2 + 1)] * 3:
-        assert all(admission.try_admit() for _ in range(count))
+        assert all(process.admission.try_admit() for _ in range(count))
+        process.now += 1
         await asyncio.sleep(0)
 
 
