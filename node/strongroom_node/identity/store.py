@@ -15,7 +15,7 @@ from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
 from strongroom_node.sdk.errors import PermissionDenied, TooManyRequests
-from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES
+from strongroom_node.sdk.internal._previous_alias import JWT_MOUNT_TYPES, PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.validation import lower_case
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS, seconds_to_micros
@@ -244,12 +244,13 @@ class IdentityStore:
         former name itself.
         """
         current = entities.get_by_alias(tx, mount.accessor, name)
+        declared_name = (metadata or {}).get(PREVIOUS_ALIAS_KEY) if mount.type in JWT_MOUNT_TYPES else None
         for former_name in former_names:
             entity = entities.get_by_alias(tx, mount.accessor, former_name)
             alias = None if entity is None else entity.get_alias(mount.accessor)
             if entity is None or alias is None:
                 continue
-            is_declared = mount.type in JWT_MOUNT_TYPES and alias.has_spelling(former_name)
+            is_declared = former_name == declared_name and alias.has_spelling(former_name)
             if is_declared and current is not None and entity.disabled:
                 raise PermissionDenied  # a new user claim must not readmit a person who was offboarded
             if current is None and (is_declared or _is_same_caller(alias, metadata)):
