@@ -12,7 +12,7 @@ from strongroom_cluster.raft.log_matching import SyncObjFixes
 
 pytestmark = pytest.mark.integration
 
-SCHEDULES = 320
+SCHEDULES = 480
 PARTS = 4
 
 
@@ -49,7 +49,7 @@ def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: 
 @fix_set_order
 def test_invariants_hold_when_nodes_skip_raft_loop_iterations_before_and_after_an_fsync() -> None:
     acknowledged = 0
-    for seed in range(20):
+    for seed in range(30):
         world = World(seed, replace(plan_for(seed), skips_iterations=True))
         try:
             world.run()
