@@ -17,7 +17,7 @@ LOCAL = {
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
     *("drill-recovery", "raft/drill-markers"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
-    *("raft/log-archive/", "raft/snapshot-series"),
+    *("raft/log-archive/", "raft/snapshot-series", "raft/verify/", "raft/verify/check", "raft/verify/result"),
 }
 SHARED = {
     *("audit/devices", "auth/", "mounts/", "trash/", "usage-began", "wrapping-key"),

@@ -30,6 +30,7 @@ SINGLE_VALUES = {
     "one value with parts": "engines/gcp:project engines/ldap:dn engines/ssh:public_key",
     "it selects or fills in the text that is split": """auth/aws:role_tag auth/jwt:groups_claim
         auth/ldap:password_policy engines/database:reassign_to engines/ldap:userattr engines/ldap:username
+        engines/identity:alias_mount_accessor
         engines/nomad:token system:accessor system:caller system:mount system:name system:path""",
 }
 """The fields that the search finds although they hold no list, by reason."""

@@ -168,7 +168,7 @@ OTHER_SITES = {
     "only an operator of the root namespace adds the records or lists them": (
         "core/hold:_REPORT_PREFIX core/mounts/external:kind core/mounts/plugins:self.external "
         "ha/catch_up/ledger:_LEASES ha/catch_up/ledger:_WRITES backup/log_archive/service:_progress_view "
-        "backup/snapshots/restore_keys:share_backups "
+        "backup/snapshots/restore_keys:share_backups engines/pki/revocation:CRL_PREFIX "
         "backup/snapshots/opener:statuses backup/snapshots/restorer:schedules backup/snapshots/restorer:view "
         "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external"
     ),

@@ -156,6 +156,7 @@ async def test_duties_refill_an_emptied_bucket_and_retry_long_before_the_archive
 
 
 @pytest.mark.parametrize("event", ["shutdown", "leadership transfer", "seal", "restore"])
+@pytest.mark.smoke
 async def test_last_write_is_uploaded_before_the_node_stops_archiving(node, event):
     snapshot = await node.save()
     await node.write("a")
