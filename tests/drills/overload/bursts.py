@@ -5,6 +5,7 @@ configuration from `deploy/`. Each probe opens a new connection.
 """
 
 import asyncio
+import re
 import subprocess
 from collections import Counter
 from dataclasses import dataclass
@@ -150,7 +151,10 @@ async def overload_loop(drill: Drill) -> None:
     for path, fields in SETUP:
         cluster.root(leader, "POST", path, fields)
     token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
-    drill.closing.enter_context(slow_down_servers())
+    # Several nodes with workers slow each other down as much. On less CPU time, a password hash alone takes seconds.
+    if len(cluster.nodes) == 1 or leader.environment["VAULT_WORKERS"] == "0":
+        drill.closing.enter_context(slow_down_servers())
+    OpenLoop(program, port, token, "kv/a").measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
     for number in drill.rounds():
         burst = BURSTS[number % len(BURSTS)]
@@ -159,4 +163,5 @@ async def overload_loop(drill: Drill) -> None:
     await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
     if len(cluster.nodes) > 1:
-        assert "is DOWN" not in (cluster.folder / "haproxy.log").read_text(), "HAProxy took a node out of service"
+        outages = re.findall(r"Server .* is DOWN[^.]*", (cluster.folder / "haproxy.log").read_text())
+        assert not outages, f"HAProxy took a node out of service: {outages}"
