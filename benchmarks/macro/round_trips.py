@@ -26,6 +26,7 @@ from benchmarks.macro.source_tree import export_commit, prepare_source
 
 RATES = {"read_leader": 30, "read_standby": 30, "write_leader": 20, "write_standby": 5}
 """Requests per second, by operation and receiving node."""
+STANDBY_START_SECONDS = 20.0  # until then, a standby of OpenBao may forward reads that it later rejects
 WARM_SECONDS = 3.0
 """The unmeasured load after each change of the links, during which the nodes measure them."""
 SECRET = {"data": {"value": "x" * 1024}}
@@ -75,6 +76,8 @@ async def measure_kinds(peer: Peer, seconds: float) -> dict[str, dict[str, float
 
 def wait_for_standbys(peer: Peer) -> None:
     """Wait until every node serves reads. OpenBao's standbys reject them on a new KV mount for a while."""
+    if peer.name == THEIRS:
+        time.sleep(STANDBY_START_SECONDS)
     peer.cluster.wait(
         lambda: all(node.request("GET", "kv/data/probe", None, peer.token).status == 200 for node in peer.cluster),
         "all nodes serve reads",
