@@ -29,7 +29,11 @@ async def test_check_repairs_one_file_during_writes(node, part: str, key: bytes,
         count = 0
         while not check.done():
             count += 1
-            await node.put(name, b"%d" % count)
+            try:
+                await node.put(name, b"%d" % count)
+            except LogBusy:  # on a busy machine, the repair pauses writes; `assert_intact` checks that none took effect
+                assert part == "store"
+                await asyncio.sleep(0)
 
     await asyncio.gather(*map(write_until_done, "abc"))
     assert check.result().is_intact
