@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from strongroom_node.core.mounts.plugins import get_storage_prefix
+from strongroom_node.differences.row import Action, Difference
 from strongroom_node.handback.items import HandbackItem, HandbackSection
 from strongroom_node.handback.source import SnapshotRecords
 from strongroom_node.handback.target import VaultStore
@@ -66,6 +67,19 @@ class Handback:
     def product(self) -> str:
         """Return the target's name, for the report."""
         return "OpenBao" if self.is_openbao else "Vault"
+
+    def report_difference(self, difference: Difference, item: HandbackItem, **values: object) -> None:
+        """Apply a difference's effect to an item that it concerns, if the target differs. May raise Omitted."""
+        effect = difference.handback
+        if not (effect.reason and difference.applies_to(self.product)):
+            return
+        reason = effect.reason.format(product=self.product, **values)
+        if effect.action is Action.OMIT:
+            raise Omitted(reason)
+        if effect.action is Action.CONSENT:
+            item.omit_restriction(effect.path, reason)
+        else:
+            item.report_change(reason)
 
     def create_index(self) -> JoinIndex:
         """Create an unencrypted on-disk map, so store no secret in it. Each map has its own file."""

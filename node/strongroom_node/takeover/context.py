@@ -16,6 +16,7 @@ import msgspec
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.plugins import get_storage_prefix
+from strongroom_node.differences.row import Action, Difference
 from strongroom_node.recovery.scratch import JoinIndex, ScratchDirectory
 from strongroom_node.recovery.target import TargetStore
 from strongroom_node.sdk.engine import Engine
@@ -112,6 +113,16 @@ class Conversion:
     source_settings: SourceSettings = field(default_factory=SourceSettings)
     namespaces: "dict[str, SourceNamespace]" = field(default_factory=dict)
     """The converted namespaces by ID, each before its children."""
+
+    def report_difference(self, difference: Difference, item: Item, **values: object) -> None:
+        """Apply a difference's effect to an item that it concerns, if the source differs. May raise Omitted."""
+        effect = difference.takeover
+        if not (effect.reason and difference.applies_to(self.source.product)):
+            return
+        reason = effect.reason.format(product=self.source.product, **values)
+        if effect.action is Action.OMIT:
+            raise Omitted(reason)
+        item.report_change(reason)
 
     def create_index(self) -> JoinIndex:
         """Create an on-disk key-value map. Each map has its own file, so share one map among namespaces and mounts."""

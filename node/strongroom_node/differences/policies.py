@@ -1,0 +1,1 @@
+"""Differences in how policies are parsed and what they decide."""
