@@ -24,7 +24,7 @@ from strongroom_node.audit.collector import WorkerSpoolCollector
 from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.devices.file import AllowedDirectories
-from strongroom_node.audit.devices.registry import create_sink
+from strongroom_node.audit.devices.registry import create_device_sink, create_sink
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
@@ -307,7 +307,7 @@ class AuditManager:
 
     def _create_sink(self, uuid: str) -> Sink:
         device, directories = self.restrictions.resolve_device(self._devices_by_id[uuid])
-        return create_sink(device.type, device.options, directories)
+        return create_device_sink(device, directories)
 
     def _trim_spool(self) -> None:
         """Delete the spool segments that every device has received."""

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.audit.files.rotation import remove_rotation_options
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.layout import Layout
@@ -31,7 +32,10 @@ def convert_audit_devices(namespace: HandbackNamespace) -> None:
                 raise Omitted(f"devices of the type {device.type} cannot return")
             item.put(f"audit/{device.uuid}/salt", device.salt)
             item.report_change("the target must be able to write to it, or it serves no request")
-            entries.append(_DEVICE.encode(device) | {"table": "audit"})
+            options = remove_rotation_options(device.options)
+            if options != device.options:
+                item.report_change("the target does not rotate its file: set up logrotate, or the disk fills")
+            entries.append(_DEVICE.encode(device) | {"table": "audit", "options": options})
     for key, is_local in (("core/audit", False), ("core/local-audit", True)):
         namespace.put(key, {"type": "audit", "entries": [entry for entry in entries if entry["local"] == is_local]})
     namespace.store.set_outcome(record.number, Outcome.CONVERTED)

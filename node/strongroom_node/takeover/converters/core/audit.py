@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import PathNotAllowed
 from strongroom_node.audit.devices.registry import BUILTIN, OPTIONS, check_options
+from strongroom_node.audit.files.rotation import remove_rotation_options
 from strongroom_node.audit.hashing import SALT_BYTES_MAX
 from strongroom_node.audit.table import (
     DEVICES_MAX,
@@ -72,12 +73,19 @@ def _convert_device(namespace: SourceNamespace, fields: JSONFields) -> None:
         namespace.conversion.run(table.add(device))
 
 
+def _drop_rotation_options(item: Item, device: AuditDevice) -> dict[str, str]:
+    options = remove_rotation_options(device.options)
+    if options != device.options:
+        item.report_change("its rotation options are dropped: the source ignored them, and here they delete files")
+    return options
+
+
 def _select_options(namespace: SourceNamespace, item: Item, device: AuditDevice) -> dict[str, str]:
     """Return the options that are valid here. Raises Omitted unless the new configuration allows the device.
 
     No message includes an option's value, because the value may be a password.
     """
-    options = dict(device.options)
+    options = _drop_rotation_options(item, device)
     if options.get("socket_type", "")[-1:] in {"4", "6"}:
         options["socket_type"] = options["socket_type"][:-1]
         item.report_change("its socket_type no longer selects an IP version")

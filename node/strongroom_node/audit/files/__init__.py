@@ -1,0 +1,1 @@
+"""The files of a `file` audit device: their rotation, and the reader that the server and the CLI share (ADR 0117)."""
