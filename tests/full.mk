@@ -96,6 +96,10 @@ full-install: $(READY) ## Install the wheel and the repository URL elsewhere, an
 full-laptop: $(READY) ## Run the tests of the CLI, client and agent as on macOS and Windows, and `run` through failovers
 	@$(BIN)/pytest --timeout 900 -m slow -rs $(ARGS) tests/packaging/test_laptop.py tests/interop/test_run.py
 
+.PHONY: full-run
+full-run: $(READY) ## Restart servers behind npm, make and scripts with `run -watch`, under job control on a terminal
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/node/cli/launcher/test_launchers.py
+
 .PHONY: full-logins
 full-logins: $(READY) ## Audit stanzas, inline authentication and OIDC polling on three nodes, with OpenBao's clients
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/audit/test_cluster.py tests/node/runtime tests/node/auth/jwt

@@ -1,25 +1,26 @@
 """The child process of `exec`, which gets the `env_template` outputs as environment variables."""
 
 import asyncio
+import errno
 import os
 import shutil
 import signal
 from collections.abc import Mapping
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import Final
 
 import structlog
 
 from strongroom_node.agent.config.schema import ExecConfig, Wait
 from strongroom_node.agent.errors import AgentFailed, describe_error
-from strongroom_node.agent.process_start import complete_start
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.schedule import Burst, extend_burst
+from strongroom_node.process.tree.control import STOP_TIMEOUT_SECONDS, ProcessTree
+from strongroom_node.process.tree.protocol import StartRequest
 
 FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 RESTART_DEBOUNCE: Final = Wait(2.0, 30.0)
 """The debounce of a restart: 2 s without a change, as in Vault, but at most 30 s if the secrets keep changing."""
-STOP_TIMEOUT_SECONDS: Final = 30.0
 KILLED_EXIT_CODE: Final = 255
 
 _log = structlog.get_logger("agent.exec")
@@ -35,10 +36,7 @@ class Supervisor:
         self._variables: Mapping[str, str] = {}
         self._burst: Burst | None = None  # the series of variable changes that is being debounced
         self._wake = asyncio.Event()
-        self._child: asyncio.subprocess.Process | None = None
-        self._runs_in_shell = False
-        self._deferred_signals: list[int] | None = None
-        """A list during a start, when the child may already run but its process ID is not known yet."""
+        self._child: ProcessTree | None = None
 
     def update(self, variables: Mapping[str, str]) -> None:
         """Set the values of all variables."""
@@ -49,60 +47,65 @@ class Supervisor:
 
     def forward_signal(self, signal_number: int) -> None:
         """Send a signal to the current child, if there is one. For a shell, signal its whole process group."""
-        if self._deferred_signals is not None:
-            self._deferred_signals.append(signal_number)
-        elif self._child is not None and self._child.returncode is None:
-            with suppress(ProcessLookupError):
-                (os.killpg if self._runs_in_shell else os.kill)(self._child.pid, signal_number)
+        if self._child is not None:
+            self._child.send_signal(signal_number)
 
     async def run(self) -> int:
         """Run the child until it exits, and return its exit code. Cancellation stops the child. Raises AgentFailed."""
         await self._wake.wait()
         while True:
-            variables, self._burst = self._variables, None
-            child = await self._start_child(variables)
-            exit_task = asyncio.create_task(child.wait())
-            exit_task.add_done_callback(lambda _: self._wake.set())
+            self._burst = None
             try:
-                await self._wait_for_restart(child, variables)
-                if child.returncode is not None:
-                    code = child.returncode if child.returncode >= 0 else KILLED_EXIT_CODE
-                    _log.info("child process exited", code=code)
-                    return code
+                status = await self._run_child(self._variables)
+            except OSError as error:
+                raise AgentFailed(f"cannot start the child process: {describe_error(error)}") from None
+            if status is not None:
+                code = status if status >= 0 else KILLED_EXIT_CODE
+                _log.info("child process exited", code=code)
+                return code
+
+    async def _run_child(self, variables: Mapping[str, str]) -> int | None:
+        """Run the child once. Return its exit status, or None if it was stopped for a restart. Raises OSError."""
+        child = self._child = self._start_child(variables)
+        exit_task = asyncio.create_task(child.wait_for_exit())
+        exit_task.add_done_callback(lambda _: self._wake.set())
+        try:
+            _log.info("child process started", pid=await child.wait_for_start())
+            await self._wait_for_restart(child, variables)
+            if child.status is None:
                 _log.info("restarting the child process because a secret changed")
                 self._runtime.metrics.increment("exec.restart")
-            finally:
-                await self._stop_child(exit_task)
-
-    async def _start_child(self, variables: Mapping[str, str]) -> asyncio.subprocess.Process:
-        command = self._config.command
-        self._runs_in_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
-        if self._runs_in_shell:
-            command = ("sh", "-c", _build_traps(self._config.restart_stop_signal) + command[0])
-        deferred_signals = self._deferred_signals = []
-        try:
-            with ExitStack() as files:
-                start = asyncio.create_subprocess_exec(
-                    *command,
-                    process_group=0 if self._runs_in_shell else None,
-                    env={**self._environ, **variables},
-                    stdout=_open_output(self._config.child_process_stdout, files),
-                    stderr=_open_output(self._config.child_process_stderr, files),
-                )
-                child = self._child = await complete_start(start)
-        except OSError as error:
-            raise AgentFailed(f"cannot start the child process: {describe_error(error)}") from None
+            elif child.status == 0:  # its job may have been to start a daemon
+                await child.release()
+            return child.status
         finally:
-            self._deferred_signals = None
-        for signal_number in deferred_signals:
-            self.forward_signal(signal_number)
-        _log.info("child process started", pid=child.pid)
-        return child
+            exit_task.cancel()
+            await child.stop(self._config.restart_stop_signal, self._runtime.clock, on_timeout=_log_timeout)
+            if child.has_survivors:
+                _log.warning("some descendants of the child process could not be killed")
 
-    async def _wait_for_restart(self, child: asyncio.subprocess.Process, variables: Mapping[str, str]) -> None:
+    def _start_child(self, variables: Mapping[str, str]) -> ProcessTree:
+        command = self._config.command
+        runs_in_shell = len(command) == 1 and len(command[0].split()) > 1 and shutil.which(command[0]) is None
+        if runs_in_shell:
+            command = ("sh", "-c", _build_traps(self._config.restart_stop_signal) + command[0])
+        environment = {**self._environ, **variables}
+        path = (
+            command[0] if os.sep in command[0] else shutil.which(command[0], path=environment.get("PATH", os.defpath))
+        )
+        if path is None:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), command[0])
+        with ExitStack() as files:
+            return ProcessTree(
+                StartRequest(path, command, environment, has_own_group=runs_in_shell),
+                stdout=_open_output(self._config.child_process_stdout, files),
+                stderr=_open_output(self._config.child_process_stderr, files),
+            )
+
+    async def _wait_for_restart(self, child: ProcessTree, variables: Mapping[str, str]) -> None:
         """Return when the child has exited, or when its variables are out of date and a restart is due."""
         splay = self._runtime.config.template_config.change_splay * self._runtime.clock.random()
-        while child.returncode is None:
+        while child.status is None:
             self._wake.clear()
             if self._variables == variables or self._config.restart_on_secret_changes == "never":
                 self._burst = None
@@ -111,24 +114,9 @@ class Supervisor:
                 return
             await self._runtime.wait_until(self._wake, deadline)
 
-    async def _stop_child(self, exit_task: asyncio.Task[int]) -> None:
-        """Send the stop signal, then SIGKILL after the timeout. A cancellation waits for the child's exit."""
-        deadline = self._runtime.clock.monotonic() + STOP_TIMEOUT_SECONDS
-        self.forward_signal(self._config.restart_stop_signal)
-        try:
-            await self._wait_or_kill(exit_task, deadline)
-        except asyncio.CancelledError:
-            await self._wait_or_kill(exit_task, deadline)
-            raise
 
-    async def _wait_or_kill(self, exit_task: asyncio.Task[int], deadline: float) -> None:
-        while not exit_task.done() and self._runtime.clock.monotonic() < deadline:
-            self._wake.clear()
-            await self._runtime.wait_until(self._wake, deadline)
-        if not exit_task.done():
-            _log.warning("killing the child process, which did not stop in time", seconds=STOP_TIMEOUT_SECONDS)
-            self.forward_signal(signal.SIGKILL)
-        await asyncio.shield(exit_task)
+def _log_timeout() -> None:
+    _log.warning("killing the child process, which did not stop in time", seconds=STOP_TIMEOUT_SECONDS)
 
 
 def _build_traps(stop_signal: signal.Signals) -> str:

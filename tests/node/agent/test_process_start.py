@@ -10,6 +10,8 @@ import pytest
 from support.harness.clients.agents import running_agent
 from support.harness.polling import wait_for
 
+from strongroom_node.process.tree.control import ProcessTree
+
 pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("log")]
 
 VARIABLE = 'env_template "A" { contents = "a" }'
@@ -38,11 +40,21 @@ def during_start(app, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["USR1", "USR2", "WINCH", "TERM"])
-async def test_signal_during_the_start_reaches_the_program_of_exec(app, during_start, name):
+async def test_signal_during_the_start_reaches_the_program_of_exec(app, monkeypatch, name):
     script = f"trap 'echo {name} > received; exit 0' {name}; echo > ready; while :; do sleep 0.05; done"
     async with running_agent(app.configure(VARIABLE, f"exec {{ command = {build_command(app, script)} }}")) as agent:
         number = signal.Signals[f"SIG{name}"]
-        during_start(agent.agent.stop if name == "TERM" else lambda: agent.agent.supervisor.forward_signal(number))
+        wait_for_start = ProcessTree.wait_for_start
+
+        async def start_slowly(tree):
+            wait_for(lambda: app.read("ready"))
+            if name == "TERM":
+                agent.agent.stop()
+            else:
+                agent.agent.supervisor.forward_signal(number)
+            return await wait_for_start(tree)
+
+        monkeypatch.setattr(ProcessTree, "wait_for_start", start_slowly)
         assert await agent.task == 0
     assert app.read("received") == f"{name}\n"
 

@@ -110,3 +110,16 @@ async def test_command_string_runs_in_a_shell_unless_it_names_a_program(app, com
         agent.agent.supervisor.forward_signal(signal.SIGUSR1)
         await agent.wait_for(lambda: list_events(app) == ["start", "usr1"])
     assert list_events(app) == ["start", "usr1", "stop"]
+
+
+async def test_restart_and_shutdown_end_the_descendants_of_the_child(app):
+    config = configure(app, "(setsid sleep 600 & echo $! >> events); sleep 600")
+    clock = ManualClock()
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(lambda: list_events(app), step=0.05)
+        app.put("a", "MARKED-1")
+        await agent.wait_for(lambda: len(list_events(app)) == 2, step=0.1)
+        with pytest.raises(ProcessLookupError):
+            os.kill(int(list_events(app)[0]), 0)
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(list_events(app)[1]), 0)

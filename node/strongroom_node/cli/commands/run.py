@@ -11,6 +11,7 @@ from strongroom_node.cli.http_flags import build_client_settings
 from strongroom_node.cli.launcher.program import find_program
 from strongroom_node.cli.launcher.reader import SourceReader
 from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source, parse_source
+from strongroom_node.process.tree.execution import restore_locale
 
 
 def _list_sources(context: Context) -> list[Source]:
@@ -41,13 +42,14 @@ def _run_program(context: Context) -> int:
     reader = SourceReader(client)
     is_windows = sys.platform == "win32"
     builder = EnvironmentBuilder(
-        context.environment,
+        restore_locale(context.environment),
         allowed_names=flags.get_list("allow"),
         token=client.token if flags.get_bool("pass-token") else "",
         ignores_case=is_windows,
     )
     mounts = [reader.find_mount(source) for source in sources]
-    if all(mount.is_kv for mount in mounts) and not flags.get_bool("watch") and not is_windows:
+    needs_renewals = flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
+    if not needs_renewals and not flags.get_bool("watch") and not is_windows:
         with client.keep_alive():
             layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
         program.replace_process(builder.build(layers))
@@ -86,7 +88,7 @@ The exit code is the program's, or 126 or 127 if it cannot be executed or found.
             kind="strings",
         ),
         Flag("env", "An environment of the project file. Its paths come before those of -path."),
-        Flag("pass-token", "Give the program your token in VAULT_TOKEN.", kind="bool"),
+        Flag("pass-token", "Give the program your token in VAULT_TOKEN, and renew it.", kind="bool"),
         Flag("path", "A secret or a folder, as PATH or PREFIX=PATH. May be repeated.", kind="strings"),
         Flag("watch", "Restart the program when a secret changes or a lease cannot be extended.", kind="bool"),
     ),

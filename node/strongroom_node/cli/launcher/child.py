@@ -6,16 +6,17 @@ group; only other signals are forwarded, or the child would get each Ctrl-C twic
 
 import os
 import signal
-import subprocess
 import sys
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final, NoReturn
 
-from strongroom_node.cli.launcher.program import Program, encode_environment
+from strongroom_node.cli.launcher.program import Program
+from strongroom_node.process.tree.control import ProcessTree
+from strongroom_node.process.tree.protocol import StartRequest
+from strongroom_node.process.tree.windows import WindowsProcessTree
 
-_PR_SET_PDEATHSIG: Final = 1
 _SI_KERNEL: Final = 0x80
 _TERMINATING_NAMES: Final = ("SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT", "SIGBREAK")
 _OTHER_NAMES: Final = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH", "SIGTSTP", "SIGCONT", "SIGABRT", "SIGPWR")
@@ -37,7 +38,7 @@ class ChildProcess:
 
     def __init__(self, program: Program) -> None:
         self._program = program
-        self._process: subprocess.Popen[bytes] | None = None
+        self._tree: ProcessTree | WindowsProcessTree | None = None
         self._original_mask: set[int] = set()
         self._stop_signal = 0
         self._is_starting = False
@@ -65,90 +66,61 @@ class ChildProcess:
         signals = _find_signals((*_TERMINATING_NAMES, *_OTHER_NAMES, _CHILD_STOPPED_NAME))
         signals.update(_list_realtime_signals())
         self._original_mask = set(signal.pthread_sigmask(signal.SIG_BLOCK, signals))
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # if it is ignored, the child's exit code is lost
+        if os.getpid() == 1:  # a container's other orphans become our children; this makes the kernel reap them
+            signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+        threading.Thread(target=self._receive_signals, args=(signals, handle_signal), daemon=True).start()
 
-        def forward_signals() -> None:
-            is_suspending = False
-            while True:
-                number, is_from_terminal = _wait_for_signal(signals)
-                if number == signal.Signals[_CHILD_STOPPED_NAME]:
-                    if is_suspending or self._stop_signal == signal.SIGTSTP:
-                        _suspend()
-                    continue
-                if number in {signal.SIGTSTP, signal.SIGCONT}:
-                    is_suspending = number == signal.SIGTSTP
-                handle_signal(number, is_from_terminal=is_from_terminal)
-
-        threading.Thread(target=forward_signals, daemon=True).start()
+    def _receive_signals(self, signals: set[int], handle_signal: Callable[..., None]) -> None:
+        is_suspending = False
+        while True:
+            number, is_from_terminal = _wait_for_signal(signals)
+            if number == signal.Signals[_CHILD_STOPPED_NAME]:
+                if is_suspending or self._stop_signal == signal.SIGTSTP:
+                    _suspend()
+                continue
+            if number == signal.SIGTSTP and (self._tree is None or self._tree.status is not None):
+                _suspend()  # there is no program whose suspension could be awaited
+                continue
+            if number in {signal.SIGTSTP, signal.SIGCONT}:
+                is_suspending = number == signal.SIGTSTP
+            handle_signal(number, is_from_terminal=is_from_terminal)
 
     def _forward_signal(self, number: int, *, is_from_terminal: bool, terminates: bool) -> None:
-        """Send a signal now, or defer it until `start` has the process ID: the program runs before `Popen` returns.
+        """Send a signal now, or defer it until `start` has created the tree.
 
         A request to exit is deferred whenever there is no program, even from the terminal, which may have missed it.
         """
         with self._lock:
-            if self._process is not None and self._process.returncode is None:
+            if self._tree is not None and self._tree.status is None:
                 if not is_from_terminal:
-                    self.send_signal(number)
+                    self._tree.send_signal(number)
             elif terminates or (self._is_starting and not is_from_terminal):
                 self._deferred_signals.append(number)
 
-    def start(self, environment: Mapping[str, str]) -> None:
-        """Start the program. Call it on the main thread, whose end kills the child on Linux. Raises CommandFailed."""
-        is_windows = sys.platform == "win32"
+    async def start(self, environment: Mapping[str, str]) -> ProcessTree | WindowsProcessTree:
+        """Start the program, and return its tree. Raises CommandFailed."""
+        request = StartRequest(self._program.path, self._program.arguments, environment, sorted(self._original_mask))
         self._is_starting = True
         try:
-            process = subprocess.Popen(  # noqa: S603 -- the user's own command line, without a shell
-                [self._program.path, *self._program.arguments[1:]] if is_windows else self._program.arguments,
-                executable=None if is_windows else self._program.path,
-                env=environment if is_windows else encode_environment(environment),
-                close_fds=False,  # the user's own descriptors; Python opens its own with close-on-exec
-                preexec_fn=None if is_windows else self._build_preparation(),  # noqa: PLW1509 -- it takes no lock
+            tree = (
+                WindowsProcessTree(request)
+                if sys.platform == "win32"
+                else ProcessTree(request, inherits_descriptors=True, on_suspend=self._follow_suspension)
             )
+            with self._lock:
+                self._tree = tree
+                self._is_starting = False
+                while self._deferred_signals:
+                    tree.send_signal(self._deferred_signals.pop(0))
+            await tree.wait_for_start()
         except OSError as error:
             raise self._program.build_start_error(error) from error
-        with self._lock:
-            self._process = process
-            self._is_starting = False
-            while self._deferred_signals:
-                self.send_signal(self._deferred_signals.pop(0))
+        return tree
 
-    def _build_preparation(self) -> Callable[[], None]:
-        prctl = None
-        if sys.platform == "linux":
-            import ctypes
-
-            prctl = ctypes.CDLL(None).prctl
-
-        def prepare() -> None:
-            if prctl is not None:
-                prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))  # the one signal that cannot be forwarded
-            signal.pthread_sigmask(signal.SIG_SETMASK, self._original_mask)
-
-        return prepare
-
-    def wait(self) -> int:
-        """Block until the program exits, and return its exit code or its negated signal number.
-
-        While job control has suspended the program, this process is suspended too, so that the shell notices.
-        """
-        process = self._process
-        if process is None:
-            raise RuntimeError("the program was not started")
-        if sys.platform == "win32":
-            return process.wait()
-        while os.WIFSTOPPED(status := os.waitpid(process.pid, os.WUNTRACED)[1]):
-            self._stop_signal = os.WSTOPSIG(status)
-            os.kill(os.getpid(), signal.Signals[_CHILD_STOPPED_NAME])
-        process.returncode = os.waitstatus_to_exitcode(status)
-        return process.returncode
-
-    def send_signal(self, number: int) -> None:
-        """Send a signal to the program if it is running. On Windows, SIGTERM ends it at once."""
-        process = self._process
-        if process is not None and process.returncode is None:
-            with suppress(OSError):
-                os.kill(process.pid, number)  # Popen.send_signal could reap the child before `wait` does
+    def _follow_suspension(self, number: int) -> None:
+        """Suspend this process too if job control has suspended the program, so that the shell notices."""
+        self._stop_signal = number
+        os.kill(os.getpid(), signal.Signals[_CHILD_STOPPED_NAME])
 
 
 def _wait_for_signal(signals: set[int]) -> tuple[int, bool]:

@@ -2,11 +2,11 @@
 
 import errno
 import os
-import signal
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, NoReturn
 
 from strongroom_node.cli.errors import CommandFailed
+from strongroom_node.process.tree.execution import execute_program
 
 EXIT_NOT_EXECUTABLE: Final = 126
 EXIT_NOT_FOUND: Final = 127
@@ -28,24 +28,10 @@ class Program(NamedTuple):
 
     def replace_process(self, environment: Mapping[str, str]) -> NoReturn:
         """Execute the program in this process, which keeps its ID, terminal and files. Raises CommandFailed."""
-        for signal_number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and exec would keep that
-            signal.signal(signal_number, signal.SIG_DFL)
         try:
-            os.execve(self.path, list(self.arguments), encode_environment(environment))  # noqa: S606 -- no shell
+            execute_program(self.path, self.arguments, environment)
         except OSError as error:
             raise self.build_start_error(error) from error
-
-
-def encode_environment(environment: Mapping[str, str]) -> dict[bytes, bytes]:
-    """Encode an environment for POSIX. A value that the locale cannot represent is encoded as UTF-8."""
-
-    def encode(text: str) -> bytes:
-        try:
-            return os.fsencode(text)
-        except UnicodeEncodeError:
-            return text.encode()
-
-    return {encode(name): encode(value) for name, value in environment.items()}
 
 
 def find_program(arguments: Sequence[str], environment: Mapping[str, str]) -> Program:
@@ -53,9 +39,10 @@ def find_program(arguments: Sequence[str], environment: Mapping[str, str]) -> Pr
     import shutil
 
     name = arguments[0]
-    path = shutil.which(name, path=environment.get("PATH", os.defpath))
+    search_path = environment.get("PATH", os.defpath)
+    path = shutil.which(name, path=search_path)
     if path is not None:
         return Program(path, arguments)
-    if os.sep in name and os.path.exists(name):  # noqa: PTH110 -- pathlib costs 5 ms
+    if shutil.which(name, os.F_OK, search_path) or (os.sep in name and os.path.isdir(name)):  # noqa: PTH112 -- pathlib costs 5 ms
         raise CommandFailed(f"Cannot run {name}: it is not an executable file", EXIT_NOT_EXECUTABLE)
     raise CommandFailed(f"Cannot run {name}: command not found", EXIT_NOT_FOUND)

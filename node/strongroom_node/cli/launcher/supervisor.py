@@ -1,4 +1,4 @@
-"""Run a program as a child: needed to renew and revoke leases, for `-watch`, and on Windows, which has no exec."""
+"""Run a program as a child: needed for leases, for `-pass-token`, for `-watch`, and on Windows, which has no exec."""
 
 import asyncio
 import signal
@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple, NoReturn
 
 from strongroom_client.auth.methods import token
+from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
@@ -16,9 +17,11 @@ from strongroom_node.cli.launcher.layers import Layer, LayerServices
 from strongroom_node.cli.launcher.program import Program
 from strongroom_node.cli.launcher.reader import SourceReader
 from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source
+from strongroom_node.process.tree.control import STOP_TIMEOUT_SECONDS, ProcessTree
+from strongroom_node.process.tree.windows import WindowsProcessTree
 
-STOP_TIMEOUT_SECONDS: Final = 30.0
-"""The time between SIGTERM and SIGKILL at a restart, as in the agent."""
+INTERRUPT_GRACE_SECONDS: Final = 3.0
+"""How long descendants may handle Ctrl-C before they get SIGTERM. A script's background jobs ignore the key."""
 READ_TIMEOUT_SECONDS: Final = 10.0
 """How long the exit waits for a read in flight, which may create a lease."""
 POLL_INTERVAL_SECONDS: Final = 60.0
@@ -54,6 +57,7 @@ class _Supervisor:
         self._changed = asyncio.Event()
         self._terminated = asyncio.Event()
         self._termination_signal = 0
+        self._stopping_tree: ProcessTree | WindowsProcessTree | None = None
         self._watcher: Watcher | None = None
 
     async def run(self, token_value: str) -> int:
@@ -61,6 +65,8 @@ class _Supervisor:
         loop = asyncio.get_running_loop()
 
         def handle_termination(number: int) -> None:
+            if number == self._termination_signal == signal.SIGINT and (tree := self._stopping_tree) is not None:
+                loop.call_soon_threadsafe(tree.kill)  # a second Ctrl-C does not wait for the timeout
             self._termination_signal = number
             with suppress(RuntimeError):  # the loop is closed after a failed start
                 loop.call_soon_threadsafe(self._terminated.set)
@@ -113,23 +119,25 @@ class _Supervisor:
 
         while True:
             environment = build_environment()
-            self._child.start(environment)
+            tree = await self._child.start(environment)
             # Only now is it certain that no program uses the replaced credentials.
             tasks += [
                 asyncio.create_task(layer.revoke(lease_ids))
                 for layer in layers
                 if (lease_ids := layer.list_replaced_leases())
             ]
-            exit_task = asyncio.create_task(asyncio.to_thread(self._child.wait))
+            exit_task = asyncio.create_task(tree.wait_for_exit())
             while not exit_task.done() and (build_environment() == environment or self._is_exiting()):
                 self._changed.clear()
                 await _wait_for_task_or_event(exit_task, self._changed)
             if exit_task.done():
+                await self._end_descendants(tree, exit_task.result())
                 return exit_task.result()
             self._termination_signal = 0  # a program that survived a signal, such as SIGHUP, still restarts
             self._warnings.clear()
             self._print_note(f"A secret changed; restarting {self._launch.program.arguments[0]}")
-            status = await self._stop_program(exit_task)
+            await self._stop_tree(tree)
+            status = await exit_task
             if self._termination_signal:
                 return status
 
@@ -137,12 +145,24 @@ class _Supervisor:
         """Return whether the program was told to exit, so that a restart would undo the request."""
         return self._termination_signal == signal.SIGTERM
 
-    async def _stop_program(self, exit_task: asyncio.Task[int]) -> int:
-        self._child.send_signal(signal.SIGTERM)
-        await asyncio.wait([exit_task], timeout=STOP_TIMEOUT_SECONDS)
-        if not exit_task.done():
-            self._child.send_signal(getattr(signal, "SIGKILL", signal.SIGTERM))
-        return await exit_task
+    async def _end_descendants(self, tree: ProcessTree | WindowsProcessTree, status: int) -> None:
+        """Stop what the program left behind, unless it completed without `-watch`: it may have started a daemon."""
+        if self._termination_signal == signal.SIGINT:
+            await self._stop_tree(tree, INTERRUPT_GRACE_SECONDS)
+        elif self._termination_signal or self._launch.restarts_on_change or status < 0:
+            await self._stop_tree(tree)
+        else:
+            await tree.release()
+
+    async def _stop_tree(self, tree: ProcessTree | WindowsProcessTree, grace_seconds: float = 0) -> None:
+        processes = f"processes of {self._launch.program.arguments[0]}"
+        timeout_warning = f"Killing the {processes} that did not stop within {STOP_TIMEOUT_SECONDS:g} seconds"
+        self._stopping_tree = tree
+        await wait_for_event(self._session.clock, tree.ended, grace_seconds)
+        await tree.stop(signal.SIGTERM, self._session.clock, on_timeout=lambda: self._warn(timeout_warning))
+        self._stopping_tree = None
+        if tree.has_survivors:
+            self._warn(f"Some {processes} could not be killed, and still have the secrets")
 
     async def _cancel(self, tasks: Sequence[asyncio.Task[None]]) -> None:
         for task in tasks:

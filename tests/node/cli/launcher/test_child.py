@@ -8,8 +8,9 @@ import pytest
 
 pytestmark = pytest.mark.integration
 
+UNDISTURBED = -signal.SIGPROF
 PARENT = """
-import os, shutil, signal, subprocess, sys, threading
+import asyncio, os, shutil, signal, subprocess, sys, threading
 from types import SimpleNamespace
 from strongroom_node.cli.launcher.child import ChildProcess
 
@@ -37,11 +38,17 @@ child = ChildProcess(SimpleNamespace(path=shutil.which("cat"), arguments=["cat"]
 child.capture_signals(lambda _: None)
 if moment == "before":
     send_and_wait_until_handled()
+
+async def run_once():
+    tree = await child.start({})
+    if moment == "never" or (moment, number) == ("before", signal.SIGUSR1):
+        tree.send_signal(signal.SIGPROF)  # after any deferred signal
+    print(await tree.wait_for_exit())
+    await tree.release()
+
+reader, writer = os.pipe()
 for _ in range(2):
-    reader, writer = os.pipe()
-    child.start({})
-    os.close(writer)
-    print(child.wait())
+    asyncio.run(run_once())
     moment = "never"
 """
 
@@ -53,9 +60,9 @@ def run_program_twice(name, moment):
 
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGALRM", "SIGRTMIN"])
 def test_signal_reaches_a_program_whose_process_id_is_not_known_yet(name):
-    assert run_program_twice(name, "during") == [-signal.Signals[name], 0]
+    assert run_program_twice(name, "during") == [-signal.Signals[name], UNDISTURBED]
 
 
-@pytest.mark.parametrize(("name", "status"), [("SIGTERM", -signal.SIGTERM), ("SIGUSR1", 0)])
+@pytest.mark.parametrize(("name", "status"), [("SIGTERM", -signal.SIGTERM), ("SIGUSR1", UNDISTURBED)])
 def test_only_a_terminating_signal_from_before_the_start_reaches_the_program(name, status):
-    assert run_program_twice(name, "before") == [status, 0]
+    assert run_program_twice(name, "before") == [status, UNDISTURBED]

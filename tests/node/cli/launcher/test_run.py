@@ -203,6 +203,7 @@ def test_lease_is_revoked_if_a_later_path_fails(leases, run):
 
 def test_lease_is_revoked_if_the_program_cannot_be_executed(leases, run, tmp_path):
     (tmp_path / "app").touch(0o755)
+    (tmp_path / "app").write_bytes(b"\xcf\xfa\xed\xfe\0")
     assert run(leases, LEASED, "./app") == (126, "", "Cannot run ./app: exec format error\n")
     assert REVOKE + "1" in leases.paths()
 
@@ -310,3 +311,50 @@ def test_killing_the_command_kills_the_program(leases, start):
         pid = process.stdout.readline().split()[0]
         process.kill()
         wait_for(lambda: read_state(pid) == "Z")
+
+
+@pytest.mark.parametrize(
+    ("flags", "number", "survives"),
+    [([], 0, True), (["-watch"], 0, False), ([], signal.SIGTERM, False), ([], signal.SIGKILL, False)],
+)
+def test_daemon_survives_only_a_program_that_completes_without_watch(leases, start, flags, number, survives):
+    script = "(setsid sh -c 'echo $$; exec sleep 600' &); read line"
+    with start(leases, *flags, LEASED, "sh", "-c", script, process_group=0) as process:
+        pid = int(process.stdout.readline())
+        if number:
+            os.killpg(process.pid, number)
+        else:
+            process.stdin.close()
+        process.wait()
+        if survives:
+            assert read_state(pid) != "Z"
+            os.kill(pid, signal.SIGKILL)
+        wait_for(lambda: read_state(pid) == "Z")
+
+
+def test_first_process_of_a_container_leaves_no_zombies(node, start):
+    wrapper = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"]
+    if subprocess.run([*wrapper, "true"], check=False, capture_output=True).returncode:
+        pytest.skip("needs user namespaces")
+    wrapper += ["sh", "-c", 'sleep 600 & OTHER=$! exec "$@"', "sh"]
+    script = """for pid in $OTHER $(sleep 600 >&2 & echo $!); do
+        kill $pid; while test -e /proc/$pid; do sleep 0.05; done
+    done; exit 7"""
+    with start(node, "-watch", "-path=v2/prod", "sh", "-c", script, wrapper=wrapper) as process:
+        assert process.wait(120) == 7
+
+
+@pytest.mark.parametrize("flags", [[], ["-watch"]])
+def test_script_without_an_interpreter_line_runs_as_with_env(node, run, tmp_path, flags):
+    (tmp_path / "app").write_text('echo "$0 $1 $A ${LC_CTYPE-unset}"')
+    (tmp_path / "app").chmod(0o700)
+    result = run(node, "-path=v2/prod", *flags, "./app", "$(a); b", wrapper=["env"])
+    assert result == (0, "./app $(a); b prod unset\n", "")
+
+
+def test_passed_token_is_renewed_without_any_lease(vault, start):
+    vault.add_response("GET", "sys/internal/ui/mounts/kv/a", {"data": {"path": "kv/", "type": "kv"}})
+    vault.add_response("GET", "kv/a", {"data": {"A": "a"}})
+    vault.add_response("GET", "auth/token/lookup-self", {"data": {"ttl": 1, "renewable": True}})
+    with start(vault, "-pass-token", "-path=kv/a", "cat"):
+        wait_for(lambda: "PUT auth/token/renew-self" in vault.paths())
