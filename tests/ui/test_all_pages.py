@@ -115,6 +115,7 @@ def test_long_versions_names_and_addresses_break_no_other_word(open_tab, api):
     tab.page.route("**/v1/sys/ha-status*", lambda route: route.fulfill(json={"data": {"nodes": build_long_nodes()}}))
     tab.log_in(api.token, "sys/ha-status")
     expect(tab.page.get_by_role("cell", name="0.4.0+8bc5182", exact=True)).to_have_count(3)
+    expect(tab.page.locator(".diagram .name")).to_have_text([node["node_id"] for node in build_long_nodes()])
     problems = find_broken_words(tab, "cluster")
     for route in routes:
         tab.go(f"{route}{'&' if '?' in route else '?'}namespace={tenant.namespace}")

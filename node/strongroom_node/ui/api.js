@@ -173,8 +173,8 @@ function decodeResponse(request, response, text) {
 }
 
 /** Return the `data` of a path, or null if it does not exist. See `send` for `isPreview`. */
-export async function read(path, query, signal, { isPreview = false } = {}) {
-	const body = await send({ method: "GET", path, query, signal, isPreview });
+export async function read(path, query, signal, { isPreview = false, namespace = currentNamespace() } = {}) {
+	const body = await send({ method: "GET", path, query, signal, isPreview, namespace });
 	return body && (body.data ?? body);
 }
 

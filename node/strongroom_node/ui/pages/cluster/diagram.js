@@ -3,7 +3,8 @@
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 
-const NAME_CHARACTERS_MAX = 14;
+const NAME_LINES_MAX = 5;
+const LINE_PIXELS = 16;
 const SYMBOLS = { ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
 
 export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
@@ -11,11 +12,20 @@ export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
 	return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
 }
 
+/** Split a node's ID into lines, after a separator where possible. The table has an ID that needs more lines. */
+function wrapName(id, charactersMax) {
+	const line = `.{1,${charactersMax}}$|.{1,${charactersMax - 1}}[-._ ]|.{${charactersMax}}`;
+	const lines = id.match(new RegExp(line, "gsu")) ?? [];
+	return lines.length > NAME_LINES_MAX ? [...lines.slice(0, NAME_LINES_MAX - 2), "…", lines.at(-1)] : lines;
+}
+
 export function Diagram({ nodes, isStale }) {
 	const standbys = nodes.filter((node) => !node.active_node);
 	const isRing = standbys.length > 2;
 	const width = innerWidth < 960 ? 326 : 640;
-	const radius = { x: width / 2 - 50, y: isRing ? 150 : 0 };
+	const names = new Map(nodes.map((node) => [node, wrapName(node.id, width < 640 ? 11 : 14)]));
+	const extraHeight = LINE_PIXELS * (Math.max(1, ...[...names.values()].map((lines) => lines.length)) - 1);
+	const radius = { x: width / 2 - 50, y: isRing ? 150 + 1.5 * extraHeight : 0 };
 	/** @returns {[number, number]} */
 	function locate(node) {
 		const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + Number(isRing)) / standbys.length);
@@ -51,11 +61,11 @@ export function Diagram({ nodes, isStale }) {
 			h(
 				"text",
 				{ y: 44, class: "name" },
-				node.id.length > NAME_CHARACTERS_MAX ? `…${node.id.slice(1 - NAME_CHARACTERS_MAX)}` : node.id,
+				names.get(node).map((line, index) => h("tspan", { x: 0, dy: index && LINE_PIXELS }, line)),
 			),
-			h("text", { y: 60 }, isStale ? "" : node.role),
+			h("text", { y: 44 + LINE_PIXELS * names.get(node).length }, isStale ? "" : node.role),
 		);
-	const height = 2 * radius.y + 110;
+	const height = 2 * radius.y + 110 + extraHeight;
 	return h(
 		"svg",
 		{

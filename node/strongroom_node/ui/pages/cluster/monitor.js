@@ -11,6 +11,7 @@ export const AUTOPILOT = "sys/storage/raft/autopilot/state";
 export const HISTORY_MS = 120_000;
 const IDLE_INTERVAL_MS = 30_000; // every poll is an entry in the audit log
 const TIMEOUT_MS = 3000; // a standby holds a request while it waits for a leader
+const ROOT_PREVIEW = { ...PREVIEW, namespace: "" }; // the user may open a namespace during a poll
 
 /** The result of `assessCluster`. If `isStale`, the nodes are those of the last successful poll. */
 export const cluster = { nodes: [], history: [], polledAt: 0, isStale: false };
@@ -30,9 +31,9 @@ async function load(signal) {
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
 	const [{ nodes, leader_changes: leaderChanges }, autopilot, site] = await Promise.all([
-		read("sys/ha-status", { leader_changes: true }, signal, PREVIEW),
-		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal, PREVIEW) : null,
-		read("sys/replication/dr/status", {}, signal).catch(() => null),
+		read("sys/ha-status", { leader_changes: true }, signal, ROOT_PREVIEW),
+		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal, ROOT_PREVIEW) : null,
+		read("sys/replication/dr/status", {}, signal, ROOT_PREVIEW).catch(() => null),
 	]);
 	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges };
 }
