@@ -73,6 +73,8 @@ class Field:
     values_from: str = field(default="", kw_only=True)
     alias_of: tuple[str, ...] = field(default=(), kw_only=True)
     """The other fields of the path that this one sets or overrides. A policy's constraints on them apply to it too."""
+    checked_unless: tuple[str, ...] = field(default=(), kw_only=True)
+    """A new record's form ticks this checkbox while those other fields are empty, until the user changes it."""
 
     schema: ClassVar[dict[str, Any]] = {}
     has_slash: ClassVar[bool] = False

@@ -146,7 +146,7 @@ PATHS = (
             "rate": Number("Requests per interval."),
             "interval": Duration("Length of the rate limit interval."),
             "block_interval": Duration("How long a client is blocked after exceeding the limit."),
-            "inheritable": Bool("Apply to child namespaces too."),
+            "inheritable": Bool("Apply to child namespaces too.", checked_unless=("path",)),
             **_GROUPING_FIELDS,
         },
         response_fields=_GROUPING_FIELDS,

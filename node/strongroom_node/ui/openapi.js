@@ -17,6 +17,7 @@ export function describeField(name, schema, required, mountPath = "") {
 		label: schema["x-strongroom-label"] ?? display?.name,
 		topic: display?.group,
 		syntax: schema["x-strongroom-syntax"],
+		checkedUnless: schema["x-strongroom-checked-unless"],
 		isDuration: Boolean(schema["x-strongroom-duration"]),
 		name,
 		required,

@@ -230,6 +230,9 @@ async def _check_named(mounted, path, example):
 def _check_shown(path, example, shown):
     """Check that written fields, except secrets, are read back. Go clients cannot decode `60.0` as an integer."""
     assert not [name for name, value in shown.items() if isinstance(value, float)]
+    for name, field in path.fields.items():
+        if isinstance(shown.get(name), bool) and name not in example and not field.checked_unless:
+            assert shown[name] is bool(field.default), f"a form would show a wrong default for {name}"
     for name, value in example.items():
         if path.fields[name].secret:
             assert name not in shown

@@ -177,7 +177,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "bound_projects": StringList("Projects whose accounts or instances may log in.", common=True),
     "add_group_aliases": Bool("Add group aliases for the caller's project, folders and organization."),
     "max_jwt_exp": Duration("iam roles: maximum time until a JWT expires; 15 minutes by default, at most 1 hour."),
-    "allow_gce_inference": Bool("iam roles: also accept GCE instance identity tokens. Default: true."),
+    "allow_gce_inference": Bool("iam roles: also accept GCE instance identity tokens.", default=True),
     "bound_zones": StringList("gce roles: zones of the instances that may log in."),
     "bound_regions": StringList("gce roles: regions of the instances that may log in. Ignored if bound_zones is set."),
     "bound_instance_groups": StringList(

@@ -213,7 +213,7 @@ _FIELDS: Final[dict[str, Field]] = {
         "Allowed signing algorithms. Default: RS256 for oidc, all asymmetric ones for jwt."
     ),
     "jwt_validation_pubkeys": StringList("Public keys that verify signatures, in PEM."),
-    "namespace_in_state": Bool("Accepted for compatibility; it has no effect."),
+    "namespace_in_state": Bool("Accepted for compatibility; it has no effect.", default=True),
     "oidc_client_id": Text("OAuth client ID.", common=True),
     "oidc_client_secret": Text("OAuth client secret.", secret=True, common=True),
     "oidc_discovery_ca_pem": Text(

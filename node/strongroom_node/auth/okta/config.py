@@ -20,7 +20,7 @@ _FIELDS: Final = {
     "bypass_okta_mfa": Bool("Skip MFA and accept the password alone, even if Okta requires a second factor."),
     "organization": Text("Deprecated alias of org_name."),
     "token": Text("Deprecated alias of api_token.", secret=True),
-    "production": Bool("Deprecated in favor of base_url; false selects oktapreview.com."),
+    "production": Bool("Deprecated in favor of base_url; false selects oktapreview.com.", default=True),
     **{name: DEPRECATED_TOKEN_FIELDS[name] for name in ("ttl", "max_ttl")},
 }
 

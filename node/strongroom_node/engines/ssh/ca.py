@@ -166,7 +166,10 @@ _UNSUPPORTED_SNAPSHOT_FIELD: Final = Unsupported(
 )
 
 KEY_FIELDS: Final[dict[str, Field]] = {
-    "generate_signing_key": Bool("Whether to generate the key pair; otherwise provide both keys."),
+    "generate_signing_key": Bool(
+        "Whether to generate the key pair; otherwise provide both keys.",
+        checked_unless=("private_key", "public_key", "external_key_ref"),
+    ),
     "key_type": Text(
         "Type of the generated key: ssh-rsa, ec or ed25519.", default="ssh-rsa", options=("ssh-rsa", "ec", "ed25519")
     ),

@@ -146,7 +146,9 @@ _FIELDS: Final[dict[str, Field]] = {
         "Signing issuer: `default`, a name or an ID.", default=DEFAULT_REFERENCE, values_from="issuers", label="Issuer"
     ),
     "allow_user_certificates": Bool(
-        "Whether user certificates are allowed. A `ca` role needs user or host certificates.", common=True
+        "Whether user certificates are allowed. A `ca` role needs user or host certificates.",
+        common=True,
+        checked_unless=("allow_host_certificates", "cidr_list"),
     ),
     "allow_host_certificates": Bool("Whether host certificates are allowed."),
     "allow_commas_in_identity_templates": Ignored("a template's value never adds a principal"),

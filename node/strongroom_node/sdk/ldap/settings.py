@@ -74,7 +74,7 @@ FIELDS: Final[dict[str, Field]] = {
     ),
     "max_page_size": Int("Page size of the group search; 0 or less disables paging."),
     "case_sensitive_names": Bool("Treat the names of local users and groups as case-sensitive."),
-    "deny_null_bind": Bool("Has no effect: empty passwords are always rejected."),
+    "deny_null_bind": Bool("Has no effect: empty passwords are always rejected.", default=True),
     "username_as_alias": Bool(
         "Use the username from the login request as the alias name, instead of the value of `userattr`."
     ),

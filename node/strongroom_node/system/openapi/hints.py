@@ -34,6 +34,7 @@ def describe_field(field: Field) -> dict[str, Any]:
             "label": field.label,
             "options": field.options,
             "syntax": field.syntax,
+            "checked-unless": field.checked_unless,
         }
     )
 

@@ -27,10 +27,12 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 		raw: {},
 		filter: "",
 		openTopics: new Set(),
+		isEditing: !isEmpty(values),
 	};
-	state.isEditing = !isEmpty(values);
 	for (const field of fields.filter(({ required, enum: choices }) => required && choices))
 		state.texts[field.name] ||= String(field.default ?? field.enum[0]);
+	const updateDefaults = trackDefaults(state, initial);
+	updateDefaults();
 	const pristine = { ...state.texts };
 	state.controls = new Map(fields.map((field) => [field, createControl(state, field, values[field.name])]));
 	const hasCommon = fields.some((field) => field.isCommon);
@@ -44,6 +46,7 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 			field.required ||
 			field.isCommon ||
 			field.isShown ||
+			field.checkedUnless ||
 			leading.includes(field) ||
 			isSet(field),
 	);
@@ -54,6 +57,7 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 	const listChanged = () => fields.filter(({ name }) => state.texts[name] !== initial[name]);
 
 	function readChanges(errors = {}) {
+		updateDefaults();
 		return Object.fromEntries(
 			listChanged().flatMap((field) => {
 				const text = state.texts[field.name];
@@ -89,8 +93,9 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 		revealError(state, sections);
 	}
 
-	const view = (button, ...others) =>
-		h(
+	function view(button, ...others) {
+		updateDefaults();
+		return h(
 			"form",
 			{ onsubmit },
 			main.map((field) => Control(state, field)),
@@ -103,10 +108,27 @@ export function createForm({ fields: declared, values = {}, submit, id = "field"
 				others,
 			),
 		);
+	}
 	return {
 		view,
 		readChanges,
 		isDirty: () => !state.isSaved && fields.some(({ name }) => state.texts[name] !== pristine[name]),
+	};
+}
+
+/** Return a function that updates the checkboxes whose default depends on other fields. */
+function trackDefaults({ fields, texts, isEditing }, initial) {
+	const defaults = new Map(fields.filter((field) => field.checkedUnless && !isEditing).map((field) => [field, false]));
+	return () => {
+		for (const [field, previous] of defaults) {
+			if (texts[field.name] === previous) {
+				texts[field.name] = !field.checkedUnless.some((name) => texts[name]);
+				defaults.set(field, texts[field.name]);
+			} else {
+				defaults.delete(field);
+				initial[field.name] = null; // the user's choice is sent even if it is false
+			}
+		}
 	};
 }
 
