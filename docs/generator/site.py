@@ -8,7 +8,7 @@ from urllib.parse import unquote, urlsplit
 from docs.generator.references import DOCS, build_pages
 from strongroom_node.cli.manual_links import iter_link_targets, list_manual_files
 from strongroom_node.manual.markdown import ManualInvalid
-from strongroom_node.manual.navigation import UNLISTED_DIRECTORY, build_navigation
+from strongroom_node.manual.navigation import UNLISTED_DIRECTORIES, build_navigation
 from strongroom_node.manual.page import render_page
 from strongroom_node.manual.site import format_file_name, render_site
 from strongroom_node.manual.sources import Sources, load_sources
@@ -26,7 +26,7 @@ def build_site() -> Path:
     sources = load_sources(PROJECT)
     check_navigation(sources)
     check_anchors(sources)
-    for name, content in render_site(sources).items():
+    for name, content in render_site(sources):
         (SITE / name).parent.mkdir(parents=True, exist_ok=True)
         (SITE / name).write_bytes(content)
     return SITE / "index.html"
@@ -43,14 +43,14 @@ def check_link_targets(project: Path) -> None:
 def check_navigation(sources: Sources) -> None:
     """Raise ManualInvalid if the navigation lacks a page."""
     listed = {page for entry in build_navigation(sources.pages) for page in entry.list_pages()}
-    missing = (page for page in sources.pages.keys() - listed if not page.is_relative_to(UNLISTED_DIRECTORY))
+    missing = (page for page in sources.pages.keys() - listed if page.parent not in UNLISTED_DIRECTORIES)
     if names := ", ".join(sorted(str(page).lstrip("/") for page in missing)):
         raise ManualInvalid(f"these pages are not in the navigation; link to them in docs/README.md: {names}")
 
 
 def check_anchors(sources: Sources) -> None:
     """Raise ManualInvalid if a link leads to a heading that the site lacks."""
-    pages = {format_file_name(path): render_page(text) for path, text in sources.pages.items()}
+    pages = {format_file_name(path): render_page(sources.read_text(path)) for path in sources.pages}
     anchors = {(name, section.anchor) for name, page in pages.items() for section in page.sections}
     for name, page in pages.items():
         for url in map(urlsplit, page.links):

@@ -72,7 +72,7 @@ def test_every_path_and_field_of_the_api_has_a_description() -> None:
 )
 def test_generation_fails_for_an_undescribed_path_or_field(path, subject) -> None:
     with pytest.raises(ManualInvalid, match=re.escape(subject)):
-        build_api_page(API("x", "x", "x/", [path]))
+        build_api_page(API("x", "x", "x/", lambda: [path]))
 
 
 def test_handwritten_pages_name_every_setting_of_the_seals_and_audit_devices() -> None:

@@ -49,6 +49,10 @@ def test_approvals_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "approvals.md"), tmp_path, build_environment())
 
 
+def test_temporary_access_tutorial_runs_as_printed(tmp_path):
+    run_steps(read_steps(TUTORIALS / "temporary-access.md"), tmp_path, build_environment())
+
+
 def test_cluster_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
 

@@ -64,6 +64,8 @@ def test_wheel_contains_only_code_type_markers_data_files_and_the_licence(wheel:
     data_files = {f"strongroom_node/engines/gcp/{name}.txt" for name in ("resource_types", "regional_hosts")}
     theme = ui.with_name("manual") / "theme"
     data_files |= {f"strongroom_node/manual/theme/{path.name}" for path in theme.iterdir()}
+    notes = (f"release-notes/{path.name}" for path in (PROJECT / "release-notes").iterdir())
+    data_files |= {f"strongroom_node/{name}" for name in ("CHANGELOG.md", "SECURITY.md", *notes)}
     ui_files = {f"strongroom_node/ui/{path.relative_to(ui)}" for path in ui.rglob("*") if path.is_file()}
     assert {name for name in inside if not name.endswith((".py", ".typed"))} == ui_files | data_files
 

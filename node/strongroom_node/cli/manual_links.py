@@ -29,6 +29,12 @@ def list_manual_files(directory: Path) -> list[Path]:
     return sorted(path for path in directory.rglob("*") if path.suffix in _SUFFIXES)
 
 
+def list_release_pages(root: Path) -> list[Path]:
+    """List the pages outside `docs/` that an operator needs for an upgrade."""
+    patterns = ("CHANGELOG.md", "SECURITY.md", "release-notes/*.md")
+    return sorted(path for pattern in patterns for path in root.glob(pattern))
+
+
 def iter_link_targets(page: Path, text: str) -> Iterator[Path]:
     """Yield the file that each relative link in `text` refers to. `page` is the file that contains `text`."""
     return (_resolve(page, link["path"]) for link in _CODE_OR_LINK.finditer(text) if link["path"])

@@ -5,11 +5,13 @@ import gzip
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import PurePosixPath
-from typing import Final
+from typing import BinaryIO, Final, cast
+from weakref import WeakValueDictionary
 
-import msgspec
+import msgpack
 import structlog
 
 from strongroom_node.http.errors import encode_error_body
@@ -17,10 +19,12 @@ from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.response import EncodedResponse
 
 ROOT: Final = "/ui/manual/"
-RENDER_SECONDS_MAX: Final = 120
-"""Rendering takes three seconds of CPU time; the rest is for a busy machine."""
+RENDER_SECONDS_MAX: Final = 300
+"""Rendering takes several seconds of CPU time; the rest is for a busy machine."""
 RETRY_INTERVAL_SECONDS: Final = 300
 """The wait after a failure. Requests need no token, so without it anyone could keep a process running."""
+_NAME_BYTES_MAX: Final = 512
+"""More than any page's name, and what a pipe takes without blocking."""
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",
@@ -48,7 +52,9 @@ class Manual:
     def __init__(self, command: Sequence[str], clock: Callable[[], float] = time.monotonic) -> None:
         self._command = command
         self._clock = clock
-        self._files: Mapping[str, bytes] = {}
+        self._files: dict[str, bytes] = {}
+        self._is_complete = False
+        self._awaited: WeakValueDictionary[str, asyncio.Event] = WeakValueDictionary()
         self._decompressed: dict[str, bytes] = {}
         self._rendering: asyncio.Task[None] | None = None
         self._retry_time = float("-inf")
@@ -57,15 +63,13 @@ class Manual:
         """Return the response for a URL path at or below `ROOT`, or None if there is no such file."""
         if f"{path}/" == ROOT:
             return EncodedResponse(307, headers={"Location": ROOT})
-        if not self._files and self._clock() >= self._retry_time:
-            if self._rendering is None or self._rendering.done():
-                self._rendering = asyncio.create_task(self._render())
-            await asyncio.shield(self._rendering)  # a client that disconnects must not restart it
-        if not self._files:
-            return _UNAVAILABLE
         name = path.removeprefix(ROOT) or "index.html"
+        if name not in self._files and not self._is_complete and self._clock() >= self._retry_time:
+            if self._rendering is None or self._rendering.done():
+                self._rendering = asyncio.create_task(self._render(name))
+            await self._awaited.setdefault(name, asyncio.Event()).wait()
         if name not in self._files:
-            return None
+            return None if self._is_complete else _UNAVAILABLE
         content_type = _CONTENT_TYPES[PurePosixPath(name).suffix]
         if accepts_gzip:
             return EncodedResponse(200, self._files[name], content_type, {"Content-Encoding": "gzip"})
@@ -73,33 +77,55 @@ class Manual:
             self._decompressed[name] = gzip.decompress(self._files[name])
         return EncodedResponse(200, self._decompressed[name], content_type)
 
-    async def _render(self) -> None:
+    async def _render(self, first_name: str) -> None:
         try:
-            self._files = msgspec.msgpack.decode(await self._run_command(), type=dict[str, bytes])
-        except (OSError, subprocess.TimeoutExpired, msgspec.DecodeError) as error:
+            await self._run_command(first_name)
+            self._is_complete = True
+        except (OSError, ValueError, TypeError) as error:  # the last two for output that is not a list of files
             self._retry_time = self._clock() + RETRY_INTERVAL_SECONDS
             _log.warning("manual could not be rendered", error=str(error))
+        finally:
+            while self._awaited:
+                self._awaited.popitem()[1].set()
 
-    async def _run_command(self) -> bytes:
+    def _add_file(self, name: str, content: bytes) -> None:
+        self._files[name] = content
+        if event := self._awaited.pop(name, None):
+            event.set()
+
+    async def _run_command(self, first_name: str) -> None:
+        loop = asyncio.get_running_loop()
+
+        def add_file(name: str, content: bytes) -> None:
+            loop.call_soon_threadsafe(self._add_file, name, content)
+
         process = subprocess.Popen(  # noqa: S603, ASYNC220  -- this interpreter and constants
             self._command,
-            stdin=subprocess.DEVNULL,
+            bufsize=0,
+            stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             env=build_child_environment(),
         )
+        deadline = loop.call_later(RENDER_SECONDS_MAX, process.kill)
         try:
-            output, errors = await asyncio.to_thread(process.communicate, timeout=RENDER_SECONDS_MAX)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            await asyncio.to_thread(process.communicate)
-            raise
+            await asyncio.to_thread(_read_files, process, first_name, add_file=add_file)
         finally:
+            deadline.cancel()
             process.kill()  # a server that stops does not wait for the manual
-        if process.returncode:
-            last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
-            raise ChildProcessError(last_line or f"exit status {process.returncode}")
-        return output
+
+
+def _read_files(process: subprocess.Popen[bytes], first_name: str, *, add_file: Callable[[str, bytes], object]) -> None:
+    """Pass on each file as the renderer writes it. Raise ChildProcessError if the renderer fails."""
+    with process:
+        with suppress(BrokenPipeError), cast("BinaryIO", process.stdin) as stdin:
+            stdin.write(first_name.encode(errors="replace")[:_NAME_BYTES_MAX])
+        for name, content in msgpack.Unpacker(process.stdout):
+            add_file(name, content)
+        errors = cast("BinaryIO", process.stderr).read()
+    if process.returncode:
+        last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
+        raise ChildProcessError(last_line or f"exit status {process.returncode}")
 
 
 MANUAL: Final = Manual((sys.executable, "-P", "-m", "strongroom_node.manual"))

@@ -1,4 +1,7 @@
-"""Write the rendered manual to standard output, as a MessagePack map from each file's name to its gzipped content."""
+"""Write the rendered manual to standard output: for each file, its name and gzipped content in MessagePack.
+
+Standard input has the name of the page that a reader waits for.
+"""
 
 import gzip
 import sys
@@ -9,5 +12,7 @@ from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.manual.site import render_site
 from strongroom_node.manual.sources import load_sources
 
-_files = render_site(load_sources(find_manual_root()))
-sys.stdout.buffer.write(msgspec.msgpack.encode({name: gzip.compress(body, 6) for name, body in _files.items()}))
+_first_name = sys.stdin.buffer.read().decode(errors="replace")
+for _name, _content in render_site(load_sources(find_manual_root()), _first_name):
+    sys.stdout.buffer.write(msgspec.msgpack.encode((_name, gzip.compress(_content, 6))))
+    sys.stdout.buffer.flush()

@@ -5,19 +5,18 @@ These pages exist only in the site, because they are large and change with every
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from pkgutil import resolve_name
 from typing import NamedTuple
 
 from strongroom_node.auth import registry as auth_methods
-from strongroom_node.engines import identity, kv
 from strongroom_node.engines import registry as engines
 from strongroom_node.manual.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
+from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.fields import Field, Placeholder, Unsupported
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
-from strongroom_node.system import paths as system
-from strongroom_node.system.openapi import direct
-from strongroom_node.tokens import engine as tokens
 
 METHODS = {
     Operation.READ: "GET",
@@ -29,6 +28,7 @@ METHODS = {
     Operation.DELETE: "DELETE",
 }
 TYPES = {"seconds": "duration", "unix-time": "Unix time", "array": "list", "boolean": "bool", "object": "map"}
+_DIRECT_PATHS = "system.openapi.direct:PATHS"
 
 
 class API(NamedTuple):
@@ -37,31 +37,44 @@ class API(NamedTuple):
     name: str
     title: str
     mount: str
-    paths: Sequence[Path]
+    load_paths: Callable[[], Sequence[Path]]
+    """Imports the engine. All engines take seconds of CPU time, which only the API pages should wait for."""
     guide: str = ""
+
+
+def _import_paths(*names: str) -> list[Path]:
+    return [path for name in names for path in resolve_name(f"strongroom_node.{name}")]
+
+
+def _load_paths(load_type: Callable[[str], EngineType], name: str) -> Sequence[Path]:
+    return load_type(name).paths
 
 
 def list_apis() -> list[API]:
     """List the APIs of all built-in mount types."""
     secrets = [
-        API("secrets-identity", "identity secrets engine", "identity/", identity.PATHS, "engines/identity.md"),
-        API("secrets-kv-v1", "kv version 1 secrets engine", "kv/", kv.v1.PATHS, "engines/kv.md"),
-        API("secrets-kv-v2", "kv version 2 secrets engine", "secret/", kv.VERSIONED_PATHS, "engines/kv.md"),
+        API(f"secrets-{name}", f"{title} secrets engine", mount, partial(_import_paths, paths), f"engines/{guide}.md")
+        for name, title, mount, paths, guide in (
+            ("identity", "identity", "identity/", "engines.identity:PATHS", "identity"),
+            ("kv-v1", "kv version 1", "kv/", "engines.kv.v1:PATHS", "kv"),
+            ("kv-v2", "kv version 2", "secret/", "engines.kv:VERSIONED_PATHS", "kv"),
+        )
     ]
     for name in engines.BUILTIN.keys() - {"kv"}:
-        paths = engines.load_engine_type(name).paths
-        secrets.append(API(f"secrets-{name}", f"{name} secrets engine", f"{name}/", paths, f"engines/{name}.md"))
-    auth = [API("auth-token", "token auth method", "auth/token/", tokens.PATHS)]
+        load = partial(_load_paths, engines.load_engine_type, name)
+        secrets.append(API(f"secrets-{name}", f"{name} secrets engine", f"{name}/", load, f"engines/{name}.md"))
+    auth = [API("auth-token", "token auth method", "auth/token/", partial(_import_paths, "tokens.engine:PATHS"))]
     for name in auth_methods.BUILTIN.keys() - {"oidc"}:  # another name of jwt
-        paths = auth_methods.load_auth_method(name).paths
-        auth.append(API(f"auth-{name}", f"{name} auth method", f"auth/{name}/", paths, f"auth/{name}.md"))
-    return [API("sys", "sys", "sys/", (*direct.PATHS, *system.PATHS)), *sorted(secrets), *sorted(auth)]
+        load = partial(_load_paths, auth_methods.load_auth_method, name)
+        auth.append(API(f"auth-{name}", f"{name} auth method", f"auth/{name}/", load, f"auth/{name}.md"))
+    system = API("sys", "sys", "sys/", partial(_import_paths, _DIRECT_PATHS, "system.paths:PATHS"))
+    return [system, *sorted(secrets), *sorted(auth)]
 
 
 def check_descriptions(api: API) -> None:
     """Raise ManualInvalid if a path, or a field of its request or response, has no description."""
     undescribed = []
-    for path in api.paths:
+    for path in api.load_paths():
         # A catch-all path cannot declare its placeholder, because a secret may have a key of that name.
         fields = path.fields if path.pattern == "{path*}" else path.all_fields
         names = [name for name, field in (*fields.items(), *path.response_fields.items()) if not field.description]
@@ -118,7 +131,10 @@ def describe_path(api: API, path: Path) -> Iterator[str]:
         path.sudo and "Needs `sudo`.",
         path.exists and "A write needs `create` if the item is new, and otherwise `update`.",
         path.accepts_any_fields and "Accepts any fields.",
-        api.name == "sys" and not path.in_namespaces and path not in direct.PATHS and "Only in the root namespace.",
+        api.name == "sys"
+        and not path.in_namespaces
+        and path not in _import_paths(_DIRECT_PATHS)
+        and "Only in the root namespace.",
     )
     yield f"{methods}: {escape_text(path.help)} {' '.join(note for note in notes if note)}".strip()
     yield escape_text(path.description)
@@ -133,7 +149,7 @@ def describe_path(api: API, path: Path) -> Iterator[str]:
 def group_by_url(api: API) -> Iterable[tuple[str, list[Path]]]:
     """Return the declarations of each URL, in alphabetical order."""
     paths_by_url: dict[str, list[Path]] = {}
-    for path in api.paths:
+    for path in api.load_paths():
         paths_by_url.setdefault(api.mount + re.sub(r"[+*]\}", "}", path.pattern), []).append(path)
     return sorted(paths_by_url.items())
 

@@ -14,8 +14,8 @@ from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.manual.sources import ROOT
 
 INDEX: Final = ROOT / "README.md"
-UNLISTED_DIRECTORY: Final = ROOT / "adr"
-"""The decision records are built because pages link to them, but are in neither the navigation nor the search."""
+UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "adr", ROOT / "release-notes"})
+"""These pages are built because others link to them, but are in neither the navigation nor the search."""
 
 
 class Entry(NamedTuple):
@@ -33,7 +33,7 @@ class Entry(NamedTuple):
 
 def build_navigation(pages: Mapping[Path, str]) -> list[Entry]:
     """Return the navigation of the pages that the first page leads to. Raises ManualInvalid."""
-    pending = {page for page in pages if page != INDEX and not page.is_relative_to(UNLISTED_DIRECTORY)}
+    pending = {page for page in pages if page != INDEX and page.parent not in UNLISTED_DIRECTORIES}
     listed = set(iter_link_targets(INDEX, pages[INDEX]))
 
     def list_entries(targets: Iterable[Path]) -> tuple[Entry, ...]:

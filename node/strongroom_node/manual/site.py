@@ -1,39 +1,46 @@
 """Assemble the site's files: each page in the theme's frame, the images, the theme and the search index."""
 
 import json
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from html import escape
 from pathlib import Path
 from string import Template
 from typing import Final
 
-from strongroom_node.manual.navigation import UNLISTED_DIRECTORY, Entry, build_navigation, read_title
+from strongroom_node.manual.navigation import UNLISTED_DIRECTORIES, Entry, build_navigation, read_title
 from strongroom_node.manual.page import Page, convert_link, render_page
 from strongroom_node.manual.sources import ROOT, Sources
 
 _THEME: Final = Path(__file__).with_name("theme")
 _ASSETS: Final = ("logo.svg", "manual.css", "manual.js", "search.js")
+_TASKS: Final = ROOT / "tasks.md"
+"""The search treats the text of each link on this page as a second heading of its target."""
 
 
-def render_site(sources: Sources) -> dict[str, bytes]:
-    """Return the content of each file of the site by its relative path. Raises ManualInvalid."""
-    files = {f"assets/{name}": (_THEME / name).read_bytes() for name in _ASSETS}
-    files |= {format_file_name(path): content for path, content in sources.images.items()}
+def render_site(sources: Sources, first_name: str = "") -> Iterator[tuple[str, bytes]]:
+    """Yield the relative path and the content of each file, with the page `first_name` before the other pages.
+
+    Raises ManualInvalid.
+    """
+    yield from ((f"assets/{name}", (_THEME / name).read_bytes()) for name in _ASSETS)
+    yield from ((format_file_name(path), content) for path, content in sources.images.items())
     frame = Template((_THEME / "page.html").read_text("utf-8"))
     navigation = build_navigation(sources.pages)
-    pages = {path: render_page(text) for path, text in sources.pages.items()}
-    for path, page in pages.items():
+    pages = {}
+    for path in sorted(sources.pages, key=lambda path: format_file_name(path) != first_name):
+        page = pages[path] = render_page(sources.read_text(path))
         # Links are relative, so that the site also works from files, and below any path.
         root = "../" * (len(path.relative_to(ROOT).parts) - 1)
-        files[format_file_name(path)] = frame.substitute(
+        html = frame.substitute(
             title=escape(read_title(path, sources.pages[path])),
             root=root,
             navigation=_format_navigation(navigation, path, root),
             content=page.html,
             outline=_format_outline(page),
-        ).encode()
-    files["assets/index.js"] = _format_search_index(pages).encode()
-    return files
+        )
+        yield format_file_name(path), html.encode()
+    yield "assets/index.js", _format_search_index(pages, sources.pages.get(_TASKS, "")).encode()
 
 
 def format_file_name(path: Path) -> str:
@@ -63,7 +70,7 @@ def _format_outline(page: Page) -> str:
     return "".join(f'<a href="#{anchor}">{label}</a>' for anchor, label in labels.items())
 
 
-def _format_search_index(pages: Mapping[Path, Page]) -> str:
+def _format_search_index(pages: Mapping[Path, Page], tasks: str) -> str:
     """Format the sections as a script, because a page that is sandboxed or opened from a file cannot fetch JSON."""
     sections = [
         {
@@ -72,8 +79,12 @@ def _format_search_index(pages: Mapping[Path, Page]) -> str:
             "title": section.title,
             "text": " ".join(" ".join(section.texts).split()),
         }
-        for path, page in pages.items()
-        if not path.is_relative_to(UNLISTED_DIRECTORY)
+        for path, page in sorted(pages.items())
+        if path.parent not in UNLISTED_DIRECTORIES and path != _TASKS
         for section in page.sections
     ]
+    section_by_url = {section["url"]: section for section in sections}
+    for task, link in re.findall(r"\[([^]]+)\]\(([^)]+)\)", tasks):
+        if target := section_by_url.get(convert_link(link)):
+            sections.append({**target, "title": task, "text": target["text"].partition(". ")[0]})
     return f"globalThis.manualSections = {json.dumps(sections)};\n"

@@ -2,8 +2,10 @@
 
 import asyncio
 import gzip
+import os
 import runpy
 import shutil
+import signal
 import sys
 
 import msgspec
@@ -17,6 +19,7 @@ pytestmark = pytest.mark.integration
 
 FILES = {"index.html": b"first", "a/b.html": b"page", "assets/index.js": b"[]"}
 COMPRESSED = {name: gzip.compress(content) for name, content in FILES.items()}
+OUTPUT = b"".join(map(msgspec.msgpack.encode, COMPRESSED.items()))
 RENDERER = (
     "import sys; open(sys.argv[1] + '.runs', 'a').write('.'); sys.stdout.buffer.write(open(sys.argv[1], 'rb').read())"
 )
@@ -37,7 +40,7 @@ def site(tmp_path, monkeypatch, clock):
 
 @pytest.fixture
 def built_site(site):
-    site.write_bytes(msgspec.msgpack.encode(COMPRESSED))
+    site.write_bytes(OUTPUT)
     return site
 
 
@@ -112,11 +115,24 @@ async def test_failed_rendering_is_retried_only_after_the_interval(site, clock):
         client = await node.connect()
         response = await client.get("/ui/manual/")
         assert (response.status, "deploy-files" in response.errors[0]) == (503, True)
-        site.write_bytes(msgspec.msgpack.encode(COMPRESSED))
+        site.write_bytes(OUTPUT)
         clock[0] += manual.RETRY_INTERVAL_SECONDS - 1
         assert ((await client.get("/ui/manual/")).status, count_runs(site)) == (503, 1)
         clock[0] += 1
         assert (await client.get("/ui/manual/")).body == b"first"
+
+
+async def test_requested_page_is_served_while_the_others_are_rendered():
+    program = (
+        "import msgpack, os, signal, sys;"
+        "os.write(1, msgpack.packb([sys.stdin.read(), b'%d' % os.getpid()])); signal.pause()"
+    )
+    unfinished = manual.Manual((sys.executable, "-Ic", program))
+    response = await unfinished.serve(f"{manual.ROOT}a/b.html", accepts_gzip=True)
+    assert response.status == 200
+    os.kill(int(response.body), signal.SIGKILL)
+    assert (await unfinished.serve(manual.ROOT, accepts_gzip=True)).status == 503
+    assert (await unfinished.serve(f"{manual.ROOT}a/b.html", accepts_gzip=True)).status == 200
 
 
 async def test_renderer_that_hangs_is_killed(monkeypatch):

@@ -57,6 +57,10 @@ PAGE_BY_QUESTION = {
     "how do I go back to the old version after a bad upgrade": "operations/upgrade",
     "database passwords are not being revoked": "deploy/runbooks/StrongroomSecretsNotRevoked",
     "user is locked out after wrong passwords": "reference/auth/userpass",
+    "give a team read-only access": "policies",
+    "too many leases": "operations/usage-tools",
+    "which ports must be open in the firewall": "operations/configure",
+    "k8s login": "operations/kubernetes-login",
 }
 
 

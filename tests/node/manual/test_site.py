@@ -1,5 +1,8 @@
 """The site's pages, links and navigation, and the checks of `make site`."""
 
+import subprocess
+import sys
+
 import pytest
 
 from docs.generator.site import PROJECT, check_anchors, check_link_targets, check_navigation
@@ -50,7 +53,7 @@ def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_
         Entry("One", None, (Entry("Plan", None, (Entry("A", ROOT / "a.md"), directory)),)),
         Entry("Two", None, (Entry("D", ROOT / "b/d.md"),)),
     ]
-    files = render_site(source)
+    files = dict(render_site(source))
     assert b'<a href="../b/c.html" aria-current="page">C</a>' in files["b/c.html"]
     assert b'href="b/index.html">y<' in files["index.html"]
     assert b"Why" in files["adr/1.html"]
@@ -68,6 +71,20 @@ def test_every_page_of_the_manual_is_in_the_navigation():
     check_navigation(sources)
     assert ROOT / "reference/api/secrets-pki.md" in sources.pages
     assert "(../api/secrets-pki.md)" in sources.pages[ROOT / "reference/engines/pki.md"]
+
+
+@pytest.mark.integration
+def test_requested_page_is_rendered_first_and_imports_no_engine():
+    program = """
+import sys
+from strongroom_node.cli.manual_links import find_manual_root
+from strongroom_node.manual import site, sources
+files = site.render_site(sources.load_sources(find_manual_root()), "SECURITY.html")
+print(next(name for name, _ in files if name.endswith(".html")), *sys.modules)
+"""
+    page, *modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert page == "SECURITY.html"
+    assert not {"strongroom_node.system", "strongroom_node.engines.pki", "aiohttp"} & set(modules)
 
 
 def test_link_to_a_missing_anchor_fails_the_build(tmp_path):

@@ -7,14 +7,14 @@ from typing import Final
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed
-from strongroom_node.cli.manual_links import find_manual_root, list_manual_files, relocate_links
+from strongroom_node.cli.manual_links import find_manual_root, list_manual_files, list_release_pages, relocate_links
 
 
 def _copy_files(root: Path, target: Path) -> None:
     """Copy `deploy/` to `target`, and the manual that its runbooks link to into `target/docs`."""
     shutil.copytree(root / "deploy", target, copy_function=shutil.copy, dirs_exist_ok=True)
     destinations = {path: target / path.relative_to(root / "deploy") for path in (root / "deploy").rglob("*")}
-    for path in list_manual_files(root / "docs"):
+    for path in (*list_manual_files(root / "docs"), *list_release_pages(root)):
         destinations[path] = target / path.relative_to(root)
         destinations[path].parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, destinations[path])

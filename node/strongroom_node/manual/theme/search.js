@@ -1,8 +1,39 @@
 // Ranks the manual's sections for a query with BM25. These are classic scripts: a sandboxed page cannot load modules.
 
 const STOP_WORDS = new Set(
-	"a an and are being can do does for how i in is it my of on s t the to what why with".split(" "),
+	`a an and are be being can do does for from how i in is it me must my of on our s should t the this to we what which why with`.split(
+		" ",
+	),
 );
+/** Each line has words that readers use for one thing. */
+const SYNONYMS = `
+add create new
+allow grant give permit
+app application program service
+backup snapshot
+certificate cert
+change rotate reset replace
+corrupt corruption damaged
+delete remove erase destroy
+denied forbidden 403
+employee person people staff user
+expire expiry ttl lifetime
+gone lost forgot missing
+k8s kubernetes
+mfa 2fa
+memory ram
+node server machine host
+postgres postgresql
+restore recover
+rollback downgrade revert
+slow latency
+sso oidc
+ssl tls https
+team group
+update upgrade`;
+const SYNONYM_WEIGHT = 0.6;
+/** A page's other sections rank lower, so that the first results offer different pages. */
+const REPEATED_PAGE_WEIGHT = 0.5;
 const HEADING_WEIGHT = 6;
 const PAGE_TITLE_WEIGHT = 2;
 const PREFIX_WEIGHT = 0.5;
@@ -18,6 +49,19 @@ function splitTerms(text) {
 		.flatMap((word) => (word.includes("_") ? [word, ...word.split("_")] : word))
 		.filter((word) => word && !STOP_WORDS.has(word))
 		.map((word) => word.replace(/(?<=\w{3})(?:ies|ied|ions?|ing|ed|es|e|y|(?<!s)s)$/, ""));
+}
+
+/** Return the sections of the matches, best first. A section that also matches as a task appears once. */
+function rank(matches) {
+	const compare = (a, b) => b.score - a.score;
+	const pages = new Set();
+	const matchByURL = new Map();
+	for (const { section, score } of matches.sort(compare)) {
+		if (matchByURL.has(section.url)) continue;
+		matchByURL.set(section.url, { section, score: score * (pages.has(section.page) ? REPEATED_PAGE_WEIGHT : 1) });
+		pages.add(section.page);
+	}
+	return [...matchByURL.values()].sort(compare).map((match) => match.section);
 }
 
 /** Index the sections, and return a function from a query to the matching sections, best first. */
@@ -49,12 +93,23 @@ globalThis.createSearch = (sections) => {
 		});
 	}
 
+	const synonyms = SYNONYMS.split("\n").map(splitTerms);
+	function scoreWithSynonyms(term, allowsPrefix) {
+		const scores = new Map(scoreTerm(term, allowsPrefix).map(({ section, score }) => [section, score]));
+		for (const synonym of synonyms.find((terms) => terms.includes(term)) ?? []) {
+			for (const { section, score } of scoreTerm(synonym, false)) {
+				scores.set(section, Math.max(scores.get(section) ?? 0, score * SYNONYM_WEIGHT));
+			}
+		}
+		return scores;
+	}
+
 	return (query) => {
 		const terms = [...new Set(splitTerms(query))];
 		const phrase = query.trim().toLowerCase();
 		const matches = new Map();
 		for (const term of terms) {
-			for (const { section, score } of scoreTerm(term, term === terms.at(-1))) {
+			for (const [section, score] of scoreWithSynonyms(term, term === terms.at(-1))) {
 				const match = matches.get(section) ?? { section, score: 0, terms: 0 };
 				matches.set(section, { section, score: match.score + score, terms: match.terms + 1 });
 			}
@@ -65,6 +120,6 @@ globalThis.createSearch = (sections) => {
 			match.score *= match.terms * (page.startsWith("API: ") && !isPathMatch ? API_WEIGHT : 1);
 			if (`${title} ${text}`.toLowerCase().includes(phrase)) match.score *= 1.5;
 		}
-		return [...matches.values()].sort((a, b) => b.score - a.score).map((match) => match.section);
+		return rank([...matches.values()]);
 	};
 };
