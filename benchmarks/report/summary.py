@@ -8,6 +8,13 @@ from benchmarks.macro.peers import OURS, THEIRS
 from benchmarks.report.sections import Part, Table, describe_conditions
 from benchmarks.results import Result
 
+HEADLINE_TITLES = (
+    "Read, 100 per second",
+    "Write, saturated",
+    "Kubernetes login, one node",
+    "Idle single node, private memory",
+)
+
 
 class Cost(NamedTuple):
     """What one kind of work costs each server. `lead` is the ratio of OpenBao's cost to ours."""
@@ -64,9 +71,10 @@ def tabulate_workers(result: Result) -> list[Part]:
 
 def build_headline(result: Result) -> list[Part]:
     """Return the generated part of the README."""
-    return [tabulate_costs(result), describe_conditions(result)]
+    head, *rows = tabulate_costs(result).rows
+    return [Table([head, *(row for row in rows if row[0] in HEADLINE_TITLES)])]
 
 
 def build_summary(result: Result) -> list[Part]:
     """Return the generated part of the performance page."""
-    return [*build_headline(result), *tabulate_workers(result)]
+    return [tabulate_costs(result), describe_conditions(result), *tabulate_workers(result)]
