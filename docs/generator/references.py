@@ -5,6 +5,7 @@ from pathlib import Path
 
 from docs.generator.agent_settings import build_agent_page
 from docs.generator.cli import build_cli_page
+from docs.generator.differences import insert_differences
 from docs.generator.server_settings import build_configuration_page
 from strongroom_cluster.raft.events import EVENTS
 from strongroom_node.manual.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
@@ -53,4 +54,6 @@ def build_pages() -> dict[Path, str]:
         "reference/configuration.md": build_configuration_page(),
         "reference/raft-events.md": build_raft_events_page(),
     }
-    return {DOCS / name: join_paragraphs((NOTICE, *paragraphs)) for name, paragraphs in pages.items()}
+    texts = {DOCS / name: join_paragraphs((NOTICE, *paragraphs)) for name, paragraphs in pages.items()}
+    compatibility = DOCS / "compatibility.md"
+    return texts | {compatibility: insert_differences(compatibility.read_text(encoding="utf-8"))}

@@ -19,7 +19,7 @@ class Action(Enum):
     """The converter rewrites the item so that it behaves as before. A reason is reported as a change."""
     REPORT = "Reported"
     CONSENT = "Needs consent"
-    """The item is converted but restricts less. Only a handback does this."""
+    """The item is converted but restricts less, or is unreachable. Only a handback does this."""
     OMIT = "Omitted"
 
 
@@ -39,6 +39,8 @@ class Effect:
 
 
 NO_EFFECT: Final = Effect(Action.NONE)
+MOUNT_OMITTED: Final = Effect(Action.OMIT)
+"""The effect for a mount type that has no converter."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +57,8 @@ class Difference:
     openbao: str
     takeover: Effect
     handback: Effect
+    is_tested: bool = True
+    """Whether `tests/support/differences` has a probe that sends the request to the real servers."""
 
     def get_result(self, product: str) -> str:
         """Return the result of Strongroom, Vault or OpenBao."""

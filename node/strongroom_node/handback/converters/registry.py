@@ -35,6 +35,7 @@ STEPS: Final = (
     "auth.token_roles:convert_roles",
     "core.mounts:write_mount_tables",
     "policies.store:convert_policies",
+    "auth.secret_id_metadata:check_templates",
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",
     "core.leases:convert_leases",

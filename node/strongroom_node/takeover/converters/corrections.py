@@ -8,6 +8,7 @@ from typing import Any, Final, Literal, TypeVar, cast
 
 import msgspec
 
+from strongroom_node.differences.row import Difference
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -57,6 +58,10 @@ class Corrections:
     def report_change(self, reason: str) -> None:
         """Report an adjustment of the item."""
         self.item.report_change(reason)
+
+    def report_difference(self, difference: Difference, **values: object) -> None:
+        """Apply a difference's effect to the item."""
+        self._section.conversion.report_difference(difference, self.item, **values)
 
     def report_if_invalid(self, field: str, consequence: str, validate: Callable[[], object]) -> None:
         """Report a field that `validate` rejects, and that is carried anyway because it fails only when it is used."""

@@ -56,6 +56,7 @@ STEPS: Final = (
     "identity.entities:require_exact_aliases",
     "identity.mfa:discard_unused_seeds",
     "core.mounts:convert_mounts",
+    "auth.approle:check_policy_templates",
     "core.external_keys:convert_external_keys",
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.approle.engine import DELETED_ROLES, ROLE_IDS, ROLES, Role
 from strongroom_node.auth.approle.secret_id_store import ACCESSOR_PREFIX, EXPIRY_INDEX, SECRET_ID_PREFIX, SecretID
+from strongroom_node.differences import logins
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.converters.identity.names import lowercase_as_go, open_identity_store
@@ -70,7 +71,7 @@ def _has_target_hash(role: Role) -> bool:
 
 def _encode_role(mount: HandbackMount, item: HandbackItem, role: Role) -> dict[str, Any]:
     if role.token.bound_cidrs:
-        item.report_change("its token_bound_cidrs restrict only the token, and no longer the login")
+        mount.handback.report_difference(logins.APPROLE_TOKEN_CIDRS, item)
     fields = _ROLE.encode(role) | encode_token_params(mount, item, role.token)
     return fields | {
         "hmac_key": role.hash_key.decode() if _has_target_hash(role) else random_uuid(),

@@ -3,8 +3,8 @@
 from typing import Any, Final
 
 from strongroom_node.auth.cert.records import CRLS, REVOCATION_MARKER_KEY, ROLES, Config, Role, StoredCRL
+from strongroom_node.differences import logins
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
-from strongroom_node.handback.converters.auth.records import report_laxer_logins
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
@@ -43,9 +43,6 @@ def convert(mount: HandbackMount) -> None:
         with mount.item(f"crls/{record.name}", "crls", is_essential=True) as item:
             item.put(f"crls/{record.name}", _encode_crl(item, item.decode(record, _CRL)))
     mount.discard(REVOCATION_MARKER_KEY)
-    report_laxer_logins(mount, "common names that differ only in case share one entity")
-    if not mount.handback.is_openbao:
-        report_laxer_logins(mount, "a token's renewal does not need the key that logged in")
 
 
 def _encode_role(mount: HandbackMount, item: HandbackItem, name: str, role: Role) -> dict[str, Any]:
@@ -58,7 +55,7 @@ def _encode_role(mount: HandbackMount, item: HandbackItem, name: str, role: Role
         if role.ocsp_this_update_max_age or role.ocsp_max_retries != Role(certificate="").ocsp_max_retries:
             item.report_change("OpenBao has no ocsp_max_retries or ocsp_this_update_max_age")
     if _has_other_ocsp_ca(role):
-        raise Omitted(f"{mount.handback.product} would trust its ocsp_ca_certificates to issue client certificates")
+        mount.handback.report_difference(logins.OCSP_CA, item)
     return fields
 
 

@@ -9,8 +9,9 @@ from strongroom_node.auth.jwt.polling import ConfirmedLogin
 from strongroom_node.auth.jwt.provider import DeviceAuthorization, DiscoveryDocument
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, CONFIG, ROLES, Config, Role
 from strongroom_node.auth.jwt.state import STATE_PREFIX, OAuthState
+from strongroom_node.differences import logins
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
-from strongroom_node.handback.converters.auth.records import convert_config, convert_records, report_laxer_logins
+from strongroom_node.handback.converters.auth.records import convert_config, convert_records
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
@@ -41,13 +42,17 @@ Layout(
 )
 NOT_RETURNED: Final = (ConfirmedLogin, DeviceAuthorization, DiscoveryDocument, OAuthState)
 
+_STRING_CLAIMS: Final = frozenset({"email", "family_name", "given_name", "iss", "name", "preferred_username", "sub"})
+"""Common claims that OpenID Connect defines as strings."""
+_SAFE_INTEGER_MAX: Final = 2**53 - 1
+"""The target decodes claims as 64-bit floats, which cannot distinguish all larger integers."""
+
 
 def convert(mount: HandbackMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, _CONFIG, _encode_config)
     convert_records(mount, ROLES.prefix, "role/", "roles", _ROLE, _encode_role)
     mount.discard(STATE_PREFIX)
-    report_laxer_logins(mount, "users whose names differ only in case share one entity, and so do groups")
 
 
 def _encode_config(mount: HandbackMount, item: HandbackItem, config: Config) -> dict[str, Any]:
@@ -73,10 +78,28 @@ def _encode_role(mount: HandbackMount, item: HandbackItem, role: Role) -> dict[s
             raise Omitted(f"Vault has no callback_mode {role.callback_mode}")
         config = CONFIG.get(mount.view)
         if role.role_type == "jwt" and config is not None and config.oidc_client_id:
-            item.report_change("Vault rejects JWT logins on a mount with an oidc_client_id: move the role to another")
+            mount.handback.report_difference(logins.JWT_ON_OIDC_MOUNT, item)
         if role.poll_interval or role.oidc_disable_confirmation:
             item.report_change("Vault has no poll_interval or oidc_disable_confirmation")
+    _check_claims(mount, item, role)
     return encode_token_params(mount, item, role.token)
+
+
+def _check_claims(mount: HandbackMount, item: HandbackItem, role: Role) -> None:
+    """Name the claims that the target may read differently. No record shows their types in future tokens."""
+    numbers = [
+        (name, value)
+        for name, bound in role.bound_claims.items()
+        for value in (bound if isinstance(bound, list) else [bound])
+        if type(value) in {int, float}
+    ]
+    for difference, names in (
+        (logins.MAPPED_CLAIM, role.claim_mappings.keys() - _STRING_CLAIMS),
+        (logins.NUMERIC_BOUND_CLAIM, {name for name, _ in numbers}),
+        (logins.LONG_BOUND_CLAIM, {name for name, value in numbers if abs(value) > _SAFE_INTEGER_MAX}),
+    ):
+        if names:
+            mount.handback.report_difference(difference, item, claims=", ".join(sorted(names)))
 
 
 CONVERTER: Final = HandbackConverter(convert)

@@ -5,7 +5,7 @@ from typing import Any, Final
 from strongroom_node.auth.kubernetes.account import ISSUER_DEFAULT
 from strongroom_node.auth.kubernetes.engine import ROLES, Config, Role
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
-from strongroom_node.handback.converters.auth.records import convert_config, convert_records, report_laxer_logins
+from strongroom_node.handback.converters.auth.records import convert_config, convert_records
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
@@ -27,8 +27,6 @@ def convert(mount: HandbackMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, _CONFIG, _encode_config)
     convert_records(mount, ROLES.prefix, "role/", "roles", _ROLE, _encode_role)
-    if not mount.handback.is_openbao:
-        report_laxer_logins(mount, "a token is renewed even after its service account or its pod is deleted")
 
 
 def _encode_config(mount: HandbackMount, item: HandbackItem, config: Config) -> dict[str, Any]:

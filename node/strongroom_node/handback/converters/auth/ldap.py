@@ -5,7 +5,7 @@ from urllib.parse import unquote
 
 from strongroom_node.auth.ldap.engine import GROUPS, USERS, Config, PolicyMapping
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
-from strongroom_node.handback.converters.auth.records import convert_config, report_laxer_logins
+from strongroom_node.handback.converters.auth.records import convert_config
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.converters.identity.ldap_aliases import check_aliases, uses_search
 from strongroom_node.handback.items import HandbackItem
@@ -41,7 +41,6 @@ def convert(mount: HandbackMount) -> None:
                 item.put(prefix + name, _MAPPING.encode(item.decode(record, _MAPPING)))
     if mount.handback.is_openbao:
         mount.report_change("", "OpenBao 2.7 has no built-in ldap: logins fail until you register its plugin as ldap")
-    report_laxer_logins(mount, "a username with surplus spaces or Unicode variants may miss its mapping and its entity")
 
 
 def _encode_config(mount: HandbackMount, item: HandbackItem, config: Config) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from strongroom_node.handback.context import HandbackMount
+from strongroom_node.handback.converters.route_names import require_routable_name
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 
@@ -30,10 +31,5 @@ def convert_records(
     for record in mount.scan(prefix):
         with mount.item(path + record.name, kind) as item:
             value = item.decode(record, layout)
+            require_routable_name(mount.handback, item, record.name)
             item.put(prefix + record.name, layout.encode(value) | encode(mount, item, value))
-
-
-def report_laxer_logins(mount: HandbackMount, rules: str) -> None:
-    """Report login rules that the target lacks, where no record shows whom they affect. Skip an unused mount."""
-    if mount.view.list_page(limit=1):
-        mount.report_change("login", f"in {mount.handback.product}, {rules}")

@@ -2,7 +2,9 @@
 
 from typing import Final
 
+from strongroom_node.differences import limits
 from strongroom_node.handback.context import HandbackNamespace
+from strongroom_node.handback.converters.route_names import require_routable_name
 from strongroom_node.handback.layout import Layout
 from strongroom_node.takeover.converters.core.mounts import TOKEN_TYPES
 from strongroom_node.takeover.errors import Omitted
@@ -22,7 +24,12 @@ def convert_roles(namespace: HandbackNamespace) -> None:
     for record in namespace.scan(f"token/{ROLES.prefix}"):
         with namespace.item(f"auth/token/roles/{record.name}", "roles") as item:
             role = item.decode(record, _ROLE)
-            if role.token_type in {"batch", "default-batch"} and (limits := role.service_only_limits):
-                raise Omitted(f"the target would issue batch tokens without its {', '.join(limits)}")
-            fields = _ROLE.encode(role) | {"token_type": TOKEN_TYPES.index(role.token_type)}
+            require_routable_name(namespace.handback, item, record.name)
+            token_type = role.token_type
+            if token_type != "service" and (names := ", ".join(role.service_only_limits)):
+                if token_type in {"batch", "default-batch"}:
+                    raise Omitted(f"the target would issue batch tokens without its {names}")
+                token_type = "service"
+                namespace.handback.report_difference(limits.BATCH_TOKEN_LIMITS, item, limits=names)
+            fields = _ROLE.encode(role) | {"token_type": TOKEN_TYPES.index(token_type)}
             item.put(f"sys/token/roles/{record.name}", fields)

@@ -6,6 +6,7 @@ import msgspec
 
 from strongroom_node.audit.files.rotation import remove_rotation_options
 from strongroom_node.audit.table import AuditDevice
+from strongroom_node.differences import cluster
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.layout import Layout
 from strongroom_node.takeover.errors import Omitted
@@ -31,7 +32,7 @@ def convert_audit_devices(namespace: HandbackNamespace) -> None:
             if item.check(device).type not in _PORTABLE_TYPES:
                 raise Omitted(f"devices of the type {device.type} cannot return")
             item.put(f"audit/{device.uuid}/salt", device.salt)
-            item.report_change("the target must be able to write to it, or it serves no request")
+            namespace.handback.report_difference(cluster.FAILED_AUDIT_DEVICE, item)
             options = remove_rotation_options(device.options)
             if options != device.options:
                 item.report_change("the target does not rotate its file: set up logrotate, or the disk fills")

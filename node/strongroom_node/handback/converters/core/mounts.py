@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from strongroom_node.differences.table import iter_mount_changes
 from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.converters import registry
 from strongroom_node.handback.converters.core import plugins
@@ -70,11 +71,19 @@ def convert_mounts(namespace: HandbackNamespace) -> None:
         savepoint = namespace.report.create_savepoint()
         try:
             mount.converter.convert(mount)
+            _report_differences(mount)
         except Exception as error:
             if not is_item_error(error):
                 raise
             namespace.report.roll_back(savepoint)
             _omit_mount(mount, describe_item_error(error))
+
+
+def _report_differences(mount: HandbackMount) -> None:
+    if mount.view.list_page(limit=1):  # an empty mount has no clients
+        product = mount.handback.product
+        for path, reason in iter_mount_changes(mount.entry, product, get_effect=lambda row: row.handback):
+            mount.report_change(path, reason)
 
 
 def _omit_mount(mount: HandbackMount, reason: str) -> None:

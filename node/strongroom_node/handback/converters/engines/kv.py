@@ -4,6 +4,7 @@ import hashlib
 from dataclasses import dataclass, field
 from typing import Annotated, Final
 
+from strongroom_node.differences import api, engines
 from strongroom_node.engines.kv.author import Author
 from strongroom_node.engines.kv.engine import (
     CONFIG_STORAGE_KEY,
@@ -19,7 +20,7 @@ from strongroom_node.engines.kv.record import Config, DeletionPeriod, SecretMeta
 from strongroom_node.engines.kv.trash import TRASH, TrashedSecret
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.engines.kv_names import NameCipher
-from strongroom_node.handback.go_values import to_protobuf_time
+from strongroom_node.handback.go_values import has_lossy_number, to_protobuf_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.sdk.parsing.protobuf_messages import Timestamp, encode_message
@@ -97,6 +98,12 @@ def convert(mount: HandbackMount) -> None:
     for record in mount.scan(UNVERSIONED_PREFIX):
         with mount.item(record.name, "secrets") as item:
             item.put(record.name, item.read(record))
+            _check_name(mount, item, record.name)
+
+
+def _check_name(mount: HandbackMount, item: HandbackItem, name: str) -> None:
+    if not name.isprintable():
+        mount.handback.report_difference(api.UNPRINTABLE_NAME, item)
 
 
 class _VersionedWriter:
@@ -146,6 +153,10 @@ class _VersionedWriter:
             version = metadata.versions[number]
             message = _Version(body, version.created_time, version.deletion_time)
             item.put(f"{self._prefix}versions/{digest[:3]}/{digest[3:]}", encode_message(message))
+        _check_name(self._mount, item, name)
+        if numbers := [number for number, body in bodies.items() if has_lossy_number(body)]:
+            versions = "its current version" if secret.current_version in numbers else "an earlier version"
+            self._mount.handback.report_difference(engines.KV_NUMBER, item, versions=versions)
         item.count("versions", len(bodies))
         report = self._mount.report
         report.latest_write_time = max(report.latest_write_time, secret.updated / seconds_to_micros(1))

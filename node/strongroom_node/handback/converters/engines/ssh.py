@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.ssh.engine import ROLES, ZERO_ADDRESS_ROLES, OTPRole, SigningRole
 from strongroom_node.engines.ssh.issuer_store import (
     DEFAULT_ISSUER,
@@ -17,6 +18,7 @@ from strongroom_node.engines.ssh.keypair import encode_private_key
 from strongroom_node.engines.ssh.otp import OTP_PREFIX, OTPRecord
 from strongroom_node.handback.context import HandbackConverter, HandbackMount, VaultSecret
 from strongroom_node.handback.converters.identity.references import rewrite_role_templates
+from strongroom_node.handback.converters.route_names import require_routable_name
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.lease_index.lease import Lease
@@ -63,6 +65,7 @@ def convert(mount: HandbackMount) -> None:
     for record in mount.scan(ROLES.prefix):
         with mount.item(f"roles/{record.name}", "roles") as item:
             role = item.check(ROLES.decode(item.read(record)))
+            require_routable_name(mount.handback, item, record.name, allows_at=True)
             if isinstance(role, OTPRole):
                 fields = _OTP_ROLE.encode(role) | {"key_type": "otp"}
             else:
@@ -99,9 +102,10 @@ def _encode_signing_role(mount: HandbackMount, item: HandbackItem, role: Signing
         default = get_default_issuer(mount.view)
         if role.issuer_ref not in {DEFAULT_REFERENCE, *((default.id, default.stored.name) if default else ())}:
             raise Omitted("Vault cannot enforce its issuer_ref, and would sign with the default issuer")
-        if flags := [name for name in _TEMPLATE_FLAGS if getattr(role, name)]:
-            reason = f"Vault does not reject identity values with a comma or * in its {', '.join(flags)}"
-            item.omit_restriction("templates", reason)
+    if flags := [name for name in _TEMPLATE_FLAGS if getattr(role, name)]:
+        mount.handback.report_difference(engines.SSH_TEMPLATE_COMMA, item, flags=", ".join(flags))
+    if role.allow_host_certificates and role.allowed_domains_template:
+        mount.handback.report_difference(engines.SSH_TEMPLATE_WILDCARD, item)
     ttls = {name: f"{getattr(role, name)}s" for name in ("ttl", "max_ttl")}
     return _SIGNING_ROLE.encode(role) | ttls | {"key_type": "ca"}
 

@@ -3,6 +3,7 @@
 import json
 from typing import Final
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.transit import gojson
 from strongroom_node.engines.transit.batch import BatchItem
 from strongroom_node.engines.transit.crypto.material import VersionRecord
@@ -66,9 +67,7 @@ def convert(mount: HandbackMount) -> None:
                 key = _adapt_to_vault(item, key)
             _put_key(mount, item, record.name, key, versions)
             if key.convergent:
-                item.report_change(
-                    "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match"
-                )
+                mount.handback.report_difference(engines.CONVERGENT_NONCE, item)
     mount.discard(ROTATION_INDEX)
 
 

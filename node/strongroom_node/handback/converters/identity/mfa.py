@@ -14,6 +14,7 @@ from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.converters.identity import mfa_messages as messages
 from strongroom_node.handback.converters.identity.names import open_identity_store, qualify_id
 from strongroom_node.handback.converters.identity.references import select_groups_by_name
+from strongroom_node.handback.converters.route_names import report_unroutable_name
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.records import (
@@ -125,6 +126,7 @@ def convert_enforcements(namespace: HandbackNamespace, methods: dict[str, MFAMet
         with namespace.item("identity/mfa/login-enforcement/", "mfa_enforcements", is_essential=True) as item:
             enforcement = item.decode(record, _ENFORCEMENT)
             item.path += enforcement.name
+            report_unroutable_name(namespace.handback, item, enforcement.name)
             method_ids = tuple(filter(methods.__contains__, enforcement.mfa_method_ids))
             if not method_ids:
                 item.report_change("none of its methods returns, so the logins that it applies to fail")

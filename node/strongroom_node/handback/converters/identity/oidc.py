@@ -20,6 +20,7 @@ from strongroom_node.engines.identity.oidc.records import (
 )
 from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.converters.identity.names import qualify_id
+from strongroom_node.handback.converters.route_names import report_unroutable_name, require_routable_name
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
@@ -79,6 +80,10 @@ def _convert_table(
         is_essential = record.name == store.DEFAULT
         with mount.item(f"oidc/{prefix}{record.name}", f"oidc_{prefix[:-1]}s", is_essential=is_essential) as item:
             value = item.decode(record, layout)
+            if prefix in {store.ROLES.prefix, store.PROVIDERS.prefix}:
+                require_routable_name(mount.handback, item, record.name)
+            else:
+                report_unroutable_name(mount.handback, item, record.name)
             fields = {} if encode is None else encode(mount, item, record.name, value)
             item.put(target_prefix + record.name, layout.encode(value) | fields)
 

@@ -12,19 +12,21 @@ from strongroom_node.auth.approle.engine import ROLE_ID_CHARACTERS_MAX, ROLES, R
 from strongroom_node.auth.approle.roles import generate_secret_id_prefix
 from strongroom_node.auth.approle.secret_id_store import SecretID, put_secret_id
 from strongroom_node.auth.approle.secret_ids import METADATA_CHARACTERS_MAX
+from strongroom_node.differences import logins
+from strongroom_node.differences.alias_templates import find_metadata_accessors
 from strongroom_node.sdk.names.validation import validate_name
 from strongroom_node.sdk.parsing.cidr import is_within, parse_cidr_blocks
-from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
+from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount, SourceNamespace
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Obsolete, Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.records import Outcome
 
 _SHARED_PREFIX: Final = "secret_id/"
 _LOCAL_PREFIX: Final = "secret_id_local/"
 _ACCESSOR_PREFIXES: Final = {_SHARED_PREFIX: "accessor/", _LOCAL_PREFIX: "accessor_local/"}
-_METADATA_CHANGE: Final = "a login no longer copies a secret ID's metadata to the entity alias, for policy templates"
 
 
 def convert(mount: SourceMount) -> None:
@@ -59,6 +61,14 @@ def convert(mount: SourceMount) -> None:
         mount.omit("role/", "these secret IDs may belong to a role that is unreadable", *_ACCESSOR_PREFIXES)
     # The remaining secret IDs belong to deleted roles. The other records are indexes and the salt.
     mount.discard(*_ACCESSOR_PREFIXES, *_ACCESSOR_PREFIXES.values(), "role_id/", "salt")
+
+
+def check_policy_templates(namespace: SourceNamespace) -> None:
+    """Report the policies that read an AppRole alias's metadata, even if no secret ID has any at present."""
+    accessors = {mount.entry.accessor for mount in namespace.mounts.values() if mount.entry.type == "approle"}
+    for record in namespace.scan("sys/policy/", include_processed=True) if accessors else ():
+        if record.outcome is Outcome.CONVERTED and accessors & find_metadata_accessors(record.peek()):
+            namespace.report_change(f"sys/policies/acl/{record.name}", logins.SECRET_ID_METADATA.takeover.reason)
 
 
 def _read_mixed_case_names(mount: SourceMount) -> dict[str, str]:
@@ -102,7 +112,7 @@ def _read_role(fields: JSONFields, corrections: Corrections) -> Role:
     if not (role.bind_secret_id or cidrs or role.token.bound_cidrs):
         raise corrections.build_omission("bind_secret_id", "is false, and it has no other constraint", "true")
     if role.token.bound_cidrs:
-        corrections.report_change("its token_bound_cidrs now restrict the login too, not only the token")
+        corrections.report_difference(logins.APPROLE_TOKEN_CIDRS)
     return role
 
 
@@ -122,7 +132,7 @@ def _convert_secret_ids(mount: SourceMount, name: str, role: Role, name_digest: 
             if not all(is_within(cidr, role.token.bound_cidrs) for cidr in secret.token_bound_cidrs):
                 item.report_change("its token_bound_cidrs apply only where they are within those of its role")
             if secret.metadata:
-                mount.report_change(f"role/{name}", _METADATA_CHANGE)
+                mount.report_change(f"role/{name}", logins.SECRET_ID_METADATA.takeover.reason)
             put_secret_id(item.tx, f"{role.secret_id_prefix}/{bytes.fromhex(record.name).hex()}", secret)
             item.report_write_time(secret.updated)
 

@@ -38,7 +38,6 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
@@ -85,7 +84,6 @@ def convert(mount: SourceMount) -> None:
         with mount.item(DENY_LIST, "denied_role_tags", is_essential=True) as item:
             put_entry(item.tx, DENY_LIST, decode_base64(record.name).decode(), _read_list_entry(item.read_json(record)))
     mount.discard("config/version")
-    report_stricter_logins(mount, "an iam login must sign a POST request, not a GET request")
 
 
 def _read_client(item: Item, fields: JSONFields, corrections: Corrections) -> ClientConfig:

@@ -14,7 +14,6 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.azure_rotation import apply_root_rotation
@@ -33,7 +32,6 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, "config", CONFIG, partial(_read_config, mount))
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
-    report_stricter_logins(mount, "metadata has only those login fields that the token or Azure confirms")
     mount.discard("wal/")  # WAL entries only mark root rotations, whose secrets are in the configuration
 
 

@@ -9,23 +9,19 @@ from strongroom_node.auth.cert import config, roles
 from strongroom_node.auth.cert.login import KEY_IDS_FIELD, PUBLIC_KEY_HASH_FIELD, hash_public_key
 from strongroom_node.auth.cert.records import CONFIG, CRLS, ROLES, Config, Role, StoredCRL, encode_serial
 from strongroom_node.auth.cert.trust import explain_unusable_ca
+from strongroom_node.differences import logins
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import GO_STRUCT_FIELD_NAMES, read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_STRICTER_RULES: Final = (
-    "an intermediate CA that only clients send must have an RSA (2048 bits), P-256, P-384 or P-521 key and no URI "
-    "constraint, and a new token is renewed only with the key that logged in"
-)
 _ROLE_FIELDS: Final = {
     "allowed_common_names": "AllowedCommonNames",
     "allowed_dns_sans": "AllowedDNSSANs",
@@ -53,7 +49,6 @@ def convert(mount: SourceMount) -> None:
     convert_config(mount, "config", CONFIG, _read_config)
     convert_records(mount, "cert/", "certs/", "roles", ROLES, _read_role)
     convert_records(mount, "crls/", "crls/", "crls", CRLS, _read_crl, is_essential=True)
-    report_stricter_logins(mount, _STRICTER_RULES)
 
 
 def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
@@ -78,7 +73,7 @@ def _read_role(item: Item, fields: JSONFields, corrections: Corrections) -> Role
                 item.report_change(f"the clients of its CA certificate {number} cannot log in, because that {reason}")
         responders = read_certificates(role.ocsp_ca_certificates) if role.ocsp_ca_certificates else ()
         if any(is_ca_certificate(responder) and responder not in certificates for responder in responders):
-            item.report_change("a CA that is only in its ocsp_ca_certificates is no longer trusted to issue clients")
+            corrections.report_difference(logins.OCSP_CA)
     return role
 
 

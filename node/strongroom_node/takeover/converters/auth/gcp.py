@@ -17,7 +17,6 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import COMMON_LEGACY_FIELDS, read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
@@ -35,7 +34,6 @@ def convert(mount: SourceMount) -> None:
     """Convert the configuration and the roles."""
     convert_config(mount, "config", CONFIG, partial(_read_config, mount))
     convert_records(mount, "role/", "role/", "roles", ROLES, _read_role)
-    report_stricter_logins(mount, "a JWT needs an aud claim, and an instance's service account must be enabled")
 
 
 def _read_config(mount: SourceMount, item: Item, fields: JSONFields, corrections: Corrections) -> Config:

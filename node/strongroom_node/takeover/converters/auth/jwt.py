@@ -7,6 +7,7 @@ from strongroom_node.auth.jwt import config, roles
 from strongroom_node.auth.jwt.engine import parse_provider_config
 from strongroom_node.auth.jwt.google import GoogleSettings
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
+from strongroom_node.differences import logins
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
@@ -61,15 +62,15 @@ def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Co
         provider = parse_provider_config(settings)
     is_google_used = isinstance(provider, GoogleSettings) and (provider.fetch_groups or provider.fetch_user_info)
     if is_google_used and not settings.provider_config.get("gsuite_service_account", "").lstrip().startswith("{"):
-        item.report_change("logins fail unless every node has the Google key file; GCE credentials are not supported")
+        corrections.report_difference(logins.GOOGLE_CREDENTIALS)
     if not settings.jwt_validation_pubkeys:
-        item.report_change("the provider's RSA keys need 2048 bits, and its redirects are not followed")
+        corrections.report_difference(logins.JWT_PROVIDER_KEYS)
     if settings.oidc_discovery_url:
-        item.report_change("logins fail if the discovery document points to another host that is internal or not https")
+        corrections.report_difference(logins.OIDC_DISCOVERY_HOST)
     if settings.oidc_client_id:
-        item.report_change("a client's redirect URI must have the same case as in its role's allowed_redirect_uris")
+        corrections.report_difference(logins.REDIRECT_URI_CASE)
     if settings.oidc_response_mode == "form_post":
-        item.report_change("the web UI cannot log in with its oidc_response_mode")
+        corrections.report_difference(logins.FORM_POST)
     return settings
 
 

@@ -14,7 +14,6 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
@@ -22,9 +21,6 @@ from strongroom_node.takeover.converters.structs import is_true_or_absent
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
 
-_STRICTER_RULES: Final = (
-    "a username must have no surplus spaces or Unicode variants, and an alias has only the metadata key name"
-)
 _FIELDS: Final = (
     *("anonymous_group_search", "binddn", "bindpass", "certificate", "deny_null_bind", "dereference_aliases"),
     *("discoverdn", "groupdn", "insecure_tls", "max_page_size", "password_policy", "rotation_url", "schema"),
@@ -60,7 +56,6 @@ def convert(mount: SourceMount) -> None:
             build_key=encode_key_segment,
             is_essential=True,  # a mapped policy can deny, so omit the mount if a mapping cannot be converted
         )
-    report_stricter_logins(mount, _STRICTER_RULES)
 
 
 def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:

@@ -12,17 +12,11 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
-
-_STRICTER_RULES: Final = (
-    "a push must be approved within 45 seconds, a username must have no surplus spaces or Unicode variants, and the "
-    "mappings of a user's short and full name both apply, which ends the renewals of tokens that lack their policies"
-)
 
 
 def convert(mount: SourceMount) -> None:
@@ -34,7 +28,6 @@ def convert(mount: SourceMount) -> None:
     convert_records(
         mount, "group/", "groups/", "mappings", GROUPS, _read_group, build_key=build_group_key, is_essential=True
     )
-    report_stricter_logins(mount, _STRICTER_RULES)
 
 
 def _read_config(_item: Item, fields: JSONFields, corrections: Corrections) -> Config:

@@ -11,7 +11,6 @@ from strongroom_node.takeover.converters.auth.records import (
     apply_record,
     convert_config,
     convert_records,
-    report_stricter_logins,
 )
 from strongroom_node.takeover.converters.auth.token_fields import read_token_params
 from strongroom_node.takeover.converters.corrections import Corrections
@@ -33,7 +32,6 @@ def convert(mount: SourceMount) -> None:
     convert_records(
         mount, "user/", "users/", "mappings", USERS, _read_user, build_key=build_user_key, is_essential=True
     )
-    report_stricter_logins(mount, "a username must have no surplus spaces or Unicode variants")
 
 
 def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:

@@ -66,12 +66,6 @@ def convert_records(
             records.put(item.tx, key, None, read(item, fields, corrections))
 
 
-def report_stricter_logins(mount: SourceMount, rules: str) -> None:
-    """Report login rules that the source lacks, where no record shows whom they affect. Skip an unused mount."""
-    if mount.view.list_page(limit=1):
-        mount.report_change("login", f"unlike on the source, {rules}")
-
-
 def apply_record(
     corrections: Corrections,
     fields: JSONFields,

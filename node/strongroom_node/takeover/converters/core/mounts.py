@@ -11,6 +11,8 @@ from msgspec.structs import replace
 from strongroom_node.core.mounts.external import RESERVED_NAMES
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, build_default_mounts, normalize_mount_path
 from strongroom_node.core.mounts.trash import erase_mount_data
+from strongroom_node.differences import api
+from strongroom_node.differences.table import iter_mount_changes
 from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.sdk.mount import Mount, MountConfig
 from strongroom_node.takeover.context import SourceMount, SourceNamespace
@@ -185,7 +187,7 @@ def _read_config(config: JSONFields) -> MountConfig:
 def _report_ineffective_settings(item: Item, fields: JSONFields) -> None:
     for name in _INEFFECTIVE_SETTINGS:
         if fields.object("config").raw(name):
-            item.report_change(f"the setting {name} has no effect")
+            item.report_change(api.MOUNT_SETTINGS.takeover.reason.format(name=name))
 
 
 def _require_supported(mount: SourceMount, fields: JSONFields) -> None:
@@ -216,6 +218,7 @@ def convert_mounts(namespace: SourceNamespace) -> None:
         savepoint = namespace.report.create_savepoint()
         try:
             mount.converter.convert(mount)
+            _report_differences(mount)
         except Exception as error:
             if not is_item_error(error):
                 raise
@@ -226,6 +229,13 @@ def convert_mounts(namespace: SourceNamespace) -> None:
             namespace.conversion.run(erase_mount_data(mount.view))
             namespace.conversion.run(namespace.components.mounts.remove(mount.entry))
             _omit_mount(mount, describe_item_error(error))
+
+
+def _report_differences(mount: SourceMount) -> None:
+    if mount.view.list_page(limit=1):  # an empty mount has no clients
+        product = mount.conversion.source.product
+        for path, reason in iter_mount_changes(mount.entry, product, get_effect=lambda row: row.takeover):
+            mount.report_change(path, reason)
 
 
 def _omit_mount(mount: SourceMount, reason: str) -> None:

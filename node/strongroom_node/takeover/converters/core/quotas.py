@@ -1,5 +1,6 @@
 """Rate limit quotas and their configuration."""
 
+from strongroom_node.differences import limits
 from strongroom_node.quotas.bucket import RateLimit
 from strongroom_node.quotas.store import EXEMPT_PATHS, QuotaConfig
 from strongroom_node.system.quotas import QUOTAS_MAX, normalize_quota_path, supports_role_quotas
@@ -21,6 +22,8 @@ def convert_quotas(namespace: SourceNamespace) -> None:
     if record := namespace.get("sys/quotas/config"):
         with namespace.item("sys/quotas/config") as item:
             config = _read_config(item, item.read_json(record))
+            if paths := list_exact_exemptions(config):
+                namespace.conversion.report_difference(limits.EXEMPT_PREFIX, item, paths=", ".join(paths))
         if item.is_converted:
             namespace.conversion.run(quotas.configure(config))
     namespace.discard("sys/quotas/default_rate_limit_exempt_paths_toggle")
@@ -31,6 +34,12 @@ def convert_quotas(namespace: SourceNamespace) -> None:
                 raise Omitted(f"there are more than {QUOTAS_MAX} quotas")
         if item.is_converted:
             namespace.conversion.run(quotas.put(rule))
+
+
+def list_exact_exemptions(config: QuotaConfig) -> list[str]:
+    """List the exempt paths, other than the defaults, that we match exactly and Vault matches as prefixes."""
+    paths = (*config.rate_limit_exempt_paths, *config.absolute_rate_limit_exempt_paths)
+    return [path for path in paths if path and not path.endswith(("/", "*")) and not path.startswith(EXEMPT_PATHS)]
 
 
 def _read_config(item: Item, fields: JSONFields) -> QuotaConfig:
@@ -71,6 +80,8 @@ def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFi
         raise corrections.build_omission("role", "is not supported for this auth method", "")
     if fields.number("rate") <= 0:
         raise corrections.build_omission("rate")
+    if fields.text("path_suffix") and not path.endswith(("*", "/login")):
+        corrections.report_difference(limits.EXACT_QUOTA_LISTING)
     is_inheritable = fields.boolean("inheritable")
     return RateLimit(
         name=name,

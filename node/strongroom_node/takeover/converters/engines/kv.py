@@ -5,6 +5,7 @@ from collections.abc import Container
 from functools import partial
 from typing import Final, cast
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.kv import record
 from strongroom_node.engines.kv.author import ACTOR_CHARACTERS_MAX, Author
 from strongroom_node.engines.kv.body import decode_members, validate_secret_json
@@ -76,7 +77,7 @@ def _convert_versioned(mount: SourceMount) -> None:
             _convert_secret(mount, item, item.read_protobuf(metadata), salt)
             mount.allow_reuse(item)
     if salt or mount.path in mount.store.reused_mount_paths:
-        mount.report_change("", "the names of secrets are no longer encrypted in storage")
+        mount.report_change("", engines.KV_NAMES.takeover.reason)
     # The remaining versions belong to no secret. The key policy and its archive were used to encrypt the names.
     mount.discard(*(prefix + key for key in ("versions/", "salt", "upgrading", "policy/metadata", "archive/metadata")))
 

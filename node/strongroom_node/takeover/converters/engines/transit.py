@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.transit import gojson, versions
 from strongroom_node.engines.transit.crypto.material import VersionRecord
 from strongroom_node.engines.transit.engine import CONFIG, KEYS, generate_key_id, put_version
@@ -67,9 +68,7 @@ def _convert_key(mount: SourceMount, item: Item, name: str) -> None:
     if next_rotation_time := key.compute_next_rotation():
         item.report_rotation(next_rotation_time / MICROSECONDS)
     if key.convergent:
-        item.report_change(
-            "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match"
-        )
+        mount.conversion.report_difference(engines.CONVERGENT_NONCE, item)
 
 
 def _put_versions(key: TransitKey, first_version: int, version_records: list[VersionRecord], tx: Transaction) -> None:

@@ -1,5 +1,6 @@
 """Convert the token roles that Vault stored into Strongroom's records."""
 
+from strongroom_node.differences import limits
 from strongroom_node.sdk.parsing.cidr import CIDRS_MAX, parse_cidrs
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.auth.token_fields import select_ip_cidrs
@@ -20,6 +21,8 @@ def convert_roles(namespace: SourceNamespace) -> None:
                 raise corrections.build_omission("token_num_uses", "is negative")
             for name in role.service_only_limits if role.token_type in {"batch", "default-batch"} else ():
                 item.report_change(corrections.describe(name, "cannot apply to batch tokens, so it issues none", "0"))
+            if role.token_type == "default-service" and role.service_only_limits:
+                corrections.report_difference(limits.BATCH_TOKEN_LIMITS, limits=", ".join(role.service_only_limits))
             ROLES.put(item.tx.for_view(namespace.components.tokens.view), record.name, None, role)
 
 

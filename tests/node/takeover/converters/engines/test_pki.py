@@ -169,7 +169,7 @@ async def test_unsupported_pki_items_are_reported_as_omitted_and_are_not_replace
         assert (account["status"], account["eab"]["eab_id"]) == ("revoked", "unknown")
     omitted = "acme/mgmt/account/keyid/a-2 cel/roles/a cert/09 config/acme issuer/root key/key-managed roles/restricted roles/weak"
     assert sorted(list_reasons(node.report)) == [f"pki/{path}" for path in omitted.split()]
-    assert sorted(list_reasons(node.report, "changed")) == ["pki/issuer/child", "pki/issuer/managed"]
+    assert sorted(list_reasons(node.report, "changed")) == ["pki/issuer/child", "pki/issuer/managed", "pki/roles/any"]
     assert "s3cret" not in str(node.report)
 
 

@@ -3,6 +3,7 @@
 from ipaddress import ip_network
 from typing import Any, Final
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.pki.engine import ROLES
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.handback.context import HandbackMount
@@ -37,6 +38,8 @@ def convert_roles(mount: HandbackMount) -> None:
                 require_defaults(mount, role, "serial_number_source")
             else:
                 _check_for_vault(mount, item, role)
+            if (role.allow_subdomains or role.allow_glob_domains) and not role.allow_any_name:
+                mount.handback.report_difference(engines.PKI_HOST_CASE, item)
             item.put(f"role/{record.name}", rewrite_role_templates(mount.namespace, item, _encode_role(role)))
 
 

@@ -4,6 +4,7 @@ from ipaddress import ip_address, ip_network
 
 from msgspec.structs import replace
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.pki.engine import ROLES
 from strongroom_node.engines.pki.paths.roles import validate_role
 from strongroom_node.engines.pki.records import Role
@@ -25,6 +26,8 @@ def convert_roles(mount: SourceMount) -> None:
             corrections = Corrections(mount, item, "patch")
             role = replace(role, ttl=int(corrections.cap("ttl", role.ttl, "max_ttl", role.max_ttl)))
             role = corrections.validate_struct(role, validate_role, tolerated=("not_after",))
+            if role.allow_any_name or any(domain.endswith((".", "*")) for domain in role.allowed_domains):
+                corrections.report_difference(engines.PKI_TRAILING_DOT)
             ROLES.put(item.tx, record.name, None, role)
     for record in mount.scan("cel/role/"):
         mount.omit(f"cel/roles/{record.name}", "CEL roles are not supported", record)

@@ -1,0 +1,99 @@
+"""Differences in clustering, seals and auditing."""
+
+from typing import Final
+
+from strongroom_node.differences.row import NO_EFFECT, NOT_COMPARED, Action, Difference, Effect
+
+STANDBY_READ: Final = Difference(
+    request="A read on a standby",
+    strongroom="Served, as current as the active node's. `X-Vault-Index` and 412 work",
+    vault="Forwarded",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+UNKNOWN_OUTCOME: Final = Difference(
+    request="A write whose outcome is unknown",
+    strongroom="503 that says so",
+    vault="500, or a 307 that makes the client repeat the write",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+NO_QUORUM: Final = Difference(
+    request="A request to a node without a quorum",
+    strongroom="503, except for its own status",
+    vault="May get stale data for a while",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+NODE_CERTIFICATE: Final = Difference(
+    request="Join `vault-0.vault-internal`, whose certificate has `*.vault-internal`",
+    strongroom="`Hostname mismatch`: a wildcard needs two more labels. Set `leader_tls_servername` to another name "
+    "in the certificate",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+REKEY_BATCH_TOKENS: Final = Difference(
+    request="Use a batch token after a rekey",
+    strongroom="Rejected. A rekey also replaces [the other keys that a member "
+    "holds](concepts/threat-model.md#compromised-node)",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+CEREMONY_TOKEN: Final = Difference(
+    request="Rekey or generate a root token without a token",
+    strongroom="Accepted, unless `enable_unauthenticated_access` is set",
+    vault="Rejected by default since 2.0",
+    openbao="Rejected by default",
+    takeover=Effect(Action.CORRECT),
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+INIT_SHARES: Final = Difference(
+    request="`sys/init` with auto-unseal and `secret_shares`, `secret_threshold` or `pgp_keys`",
+    strongroom="Applied to the recovery keys, with a warning. Rejected if those have different values, which Vault's"
+    " CLI always sends",
+    vault="Rejected",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+SEAL_UNAVAILABLE: Final = Difference(
+    request="Start while auto-unseal is failing",
+    strongroom="`sys/seal-status` and `status` show `seal_unavailable` (`reason`, `retry_seconds`)",
+    vault="Version 1.15 exits",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+MLOCK: Final = Difference(
+    request="Start with `disable_mlock = false` if memory cannot be locked",
+    strongroom="Logs a warning",
+    vault="Exits",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+FAILED_AUDIT_DEVICE: Final = Difference(
+    request="A request while all audit devices fail",
+    strongroom="[Served](operations/audit-logging.md#when-a-device-fails)",
+    vault="Not served",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=Effect(Action.REPORT, "the target must be able to write to it, or it serves no request"),
+    is_tested=False,
+)

@@ -1,0 +1,121 @@
+"""Differences in secrets engines."""
+
+from typing import Final
+
+from strongroom_node.differences.row import MOUNT_OMITTED, NO_EFFECT, NOT_COMPARED, SAME, Action, Difference, Effect
+
+KV_NUMBER: Final = Difference(
+    request="Read a number such as `1234567890123456789` or `1.10` from KV version 2",
+    strongroom="As written",
+    vault="Rounded, and formatted as a 64-bit float",
+    openbao="Rounded, and formatted as a 64-bit float",
+    takeover=NO_EFFECT,
+    handback=Effect(Action.REPORT, "{product} rounds or reformats a number in {versions}: store it as a string"),
+)
+KV_NAMES: Final = Difference(
+    request="Read the names of KV version 2 secrets from the storage",
+    strongroom="[Readable](concepts/threat-model.md#stolen-or-modified-storage)",
+    vault="Encrypted",
+    openbao="Encrypted",
+    takeover=Effect(Action.REPORT, "the names of secrets are no longer encrypted in storage"),
+    handback=Effect(Action.CORRECT),
+    is_tested=False,
+)
+KV_EXCLUDE_DELETED: Final = Difference(
+    request="List with `exclude_deleted` a secret whose `delete_version_after` has not passed",
+    strongroom="Listed",
+    vault="Not listed",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+CONVERGENT_NONCE: Final = Difference(
+    request="Encrypt twice with a convergent key and different `associated_data`",
+    strongroom="Two nonces",
+    vault="One nonce",
+    openbao="One nonce",
+    takeover=Effect(
+        Action.REPORT,
+        "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match",
+    ),
+    handback=Effect(
+        Action.REPORT,
+        "with associated_data, new ciphertexts differ from the old ones, so equality lookups fail to match",
+    ),
+)
+STATIC_ROLE_CONNECTION: Final = Difference(
+    request="Create a static database role whose connection does not exist",
+    strongroom="400. Ansible's `vault_database_static_role_create` then shows its own advice, which fails that test "
+    "of `community.hashi_vault`",
+    vault="500",
+    openbao="500",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+SSH_TEMPLATE_COMMA: Final = Difference(
+    request="Request the SSH principal `root` with the template value `ann,root`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=SAME,
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.CONSENT, "Vault does not reject identity values with a comma or * in its {flags}", "templates"
+    ),
+)
+SSH_TEMPLATE_WILDCARD: Final = Difference(
+    request="Request an SSH host certificate for a template value with `?`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.CONSENT,
+        "{product} does not reject identity values with the wildcard ? in its allowed_domains_template",
+        "wildcards",
+    ),
+)
+SSH_CA_REPLACEMENT: Final = Difference(
+    request="Write `ssh/config/ca` again",
+    strongroom="Rejected",
+    vault=SAME,
+    openbao="Accepted: it replaces the default issuer",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+SSH_CA_PRIVATE_KEY: Final = Difference(
+    request="Write `ssh/config/ca` with only a `private_key`",
+    strongroom="Rejected",
+    vault="Generates another CA",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+PKI_HOST_CASE: Final = Difference(
+    request="Request a certificate for a subdomain of `allowed_domains` in another case",
+    strongroom="Accepted",
+    vault="Rejected",
+    openbao="Rejected",
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.REPORT, "{product} rejects a subdomain unless it has the case of the role's allowed_domains"
+    ),
+)
+PKI_TRAILING_DOT: Final = Difference(
+    request="Request a certificate for a host name with a trailing dot",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=SAME,
+    takeover=Effect(Action.REPORT, "host names with a trailing dot are rejected"),
+    handback=NO_EFFECT,
+)
+KUBERNETES_UNKNOWN_FIELD: Final = Difference(
+    request="A `kubernetes` role whose selector or rules have an unknown field",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)

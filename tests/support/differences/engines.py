@@ -1,0 +1,102 @@
+"""Probes of secrets engines."""
+
+from support.differences.probe import observe_post, probe
+from support.takeover.logins import log_in
+from support.takeover.servers import retry
+
+from strongroom_node.differences import engines
+
+LOSSY_NUMBERS = ("1234567890123456789", "0.12345678901234567890", "1.10", "1e3", "1e-400", str(10**21))
+EXACT_NUMBERS = ("0", "-0", "100", "-1.5", "0.1", "0.000001", "1e-7", "1e+21", str(2**53), str(10**20))
+
+
+@probe(engines.KV_NUMBER, "number-{}/a", cases=LOSSY_NUMBERS)
+def prepare_kv_number(source, number):
+    path = f"number-{number}/data/a"
+    exact = f'"exact":[{",".join(EXACT_NUMBERS)}]'.encode()
+    lossy = f'"lossy":[{number}]'.encode()
+    source.post(f"sys/mounts/number-{number}", type="kv-v2")
+    retry(lambda: source.send("POST", path, b'{"data":{%s,%s}}' % (exact, lossy)))
+
+    def observe(server):
+        body = retry(lambda: server.send("GET", path))
+        assert exact in body
+        return "As written" if lossy in body else "Rounded"
+
+    return observe
+
+
+@probe(engines.CONVERGENT_NONCE, "convergent/keys/a")
+def prepare_convergent_nonce(source):
+    source.post("sys/mounts/convergent", type="transit")
+    source.post("convergent/keys/a", derived=True, convergent_encryption=True)
+
+    def read_nonce(server, data):
+        response = server.post("convergent/encrypt/a", plaintext="YQ==", context="YQ==", associated_data=data)
+        return response["data"]["ciphertext"].removeprefix("vault:v1:")[:16]
+
+    return lambda server: "One nonce" if read_nonce(server, "YQ==") == read_nonce(server, "Yg==") else "Two nonces"
+
+
+@probe(engines.STATIC_ROLE_CONNECTION)
+def prepare_static_role_connection(source):
+    source.post("sys/mounts/unconnected", type="database")
+    role = {"db_name": "missing", "username": "a", "rotation_period": 600}
+    return lambda server: str(server.status("POST", "unconnected/static-roles/a", **role))
+
+
+def enable_ssh(source, mount):
+    source.post(f"sys/mounts/{mount}", type="ssh")
+    source.post(f"{mount}/config/ca", key_type="ed25519")
+
+
+def prepare_ssh_template(source, mount, value, principal, cert_type):
+    enable_ssh(source, mount)
+    field = "allowed_users" if cert_type == "user" else "allowed_domains"
+    role = {field: "{{identity.entity.metadata.a}}", f"{field}_template": True, f"allow_{cert_type}_certificates": True}
+    source.post(f"{mount}/roles/a", key_type="ca", allow_bare_domains=True, **role)
+    source.post(f"sys/policies/acl/{mount}", policy=f'path "{mount}/issue/a" {{ capabilities = ["update"] }}')
+    source.post(f"sys/auth/{mount}", type="userpass")
+    source.post(f"auth/{mount}/users/ann", password="pw", token_policies=mount)
+    issue = observe_post(f"{mount}/issue/a", key_type="ed25519", cert_type=cert_type, valid_principals=principal)
+
+    def observe(server):
+        auth = log_in(server, f"auth/{mount}/login/ann", password="pw")
+        server.post(f"identity/entity/id/{auth['entity_id']}", metadata={"a": value})
+        return issue(server.with_token(auth["client_token"]))
+
+    return observe
+
+
+@probe(engines.SSH_TEMPLATE_COMMA, "ssh-comma/roles/a")
+def prepare_ssh_template_comma(source):
+    return prepare_ssh_template(source, "ssh-comma", "ann,root", "root", "user")
+
+
+@probe(engines.SSH_TEMPLATE_WILDCARD, "ssh-wildcard/roles/a")
+def prepare_ssh_template_wildcard(source):
+    return prepare_ssh_template(source, "ssh-wildcard", "web?", "web?", "host")
+
+
+@probe(engines.SSH_CA_REPLACEMENT)
+def prepare_ssh_ca_replacement(source):
+    enable_ssh(source, "ssh-twice")
+    return observe_post("ssh-twice/config/ca", key_type="ed25519")
+
+
+def prepare_pki(source, mount, common_name, **role):
+    source.post(f"sys/mounts/{mount}", type="pki")
+    source.post(f"{mount}/root/generate/internal", common_name="Root", key_type="ec", ttl="100h")
+    source.post(f"{mount}/roles/a", key_type="ec", ttl="1h", **role)
+    source.post(f"{mount}/issue/a", common_name="www.shop.test")
+    return observe_post(f"{mount}/issue/a", common_name=common_name)
+
+
+@probe(engines.PKI_HOST_CASE, "pki-case/roles/a")
+def prepare_pki_host_case(source):
+    return prepare_pki(source, "pki-case", "www.SHOP.test", allowed_domains="shop.test", allow_subdomains=True)
+
+
+@probe(engines.PKI_TRAILING_DOT, "pki-dot/roles")
+def prepare_pki_trailing_dot(source):
+    return prepare_pki(source, "pki-dot", "shop.test.", allow_any_name=True)

@@ -1,0 +1,128 @@
+"""Probes of auth methods and identity."""
+
+import json
+import time
+import uuid
+
+from joserfc import jwk, jwt
+from support.differences.probe import describe_status, observe_post, probe
+from support.samples.certificates import SampleCA
+from support.takeover.logins import log_in
+
+from strongroom_node.differences import logins
+
+
+@probe(logins.SECRET_ID_METADATA, "sys/policies/acl/by-secret-id")
+def prepare_secret_id_metadata(source):
+    source.post("sys/auth/tagged", type="approle")
+    source.post("sys/mounts/tagged", type="kv")
+    template = "{{identity.entity.aliases." + source.get("sys/auth")["tagged/"]["accessor"] + ".metadata.team}}"
+    source.post("sys/policies/acl/by-secret-id", policy=f'path "tagged/{template}" {{ capabilities = ["create"] }}')
+    source.post("auth/tagged/role/a", role_id="a", token_policies="by-secret-id", secret_id_num_uses=1)
+
+    def observe(server):
+        team = uuid.uuid4().hex
+        secret = server.post("auth/tagged/role/a/secret-id", metadata=json.dumps({"team": team}))["data"]
+        auth = log_in(server, "auth/tagged/login", role_id="a", secret_id=secret["secret_id"])
+        return describe_status(server.with_token(auth["client_token"]).status("POST", f"tagged/{team}", a="b"))
+
+    return observe
+
+
+@probe(logins.APPROLE_TOKEN_CIDRS, "auth/bound/role/a")
+def prepare_approle_token_cidrs(source):
+    source.post("sys/auth/bound", type="approle")
+    source.post("auth/bound/role/a", role_id="a", bind_secret_id=False, token_bound_cidrs="10.0.0.0/8")
+    return observe_post("auth/bound/login", role_id="a")
+
+
+@probe(logins.LONG_PASSWORD)
+def prepare_long_password(source):
+    source.post("sys/auth/long", type="userpass")
+    source.post("auth/long/users/ann", password="x" * 72)
+    return observe_post("auth/long/login/ann", password="x" * 73)
+
+
+def prepare_jwt(source, mount, accepted, probed, **role):
+    """Log in with the `accepted` claims as a control, and return the observer of a login with the `probed` ones."""
+    key = jwk.ECKey.generate_key()
+    source.post(f"sys/auth/{mount}", type="jwt")
+    source.post(f"auth/{mount}/config", jwt_validation_pubkeys=key.as_pem(private=False).decode())
+    source.post(f"auth/{mount}/role/a", role_type="jwt", user_claim="sub", bound_audiences="a", **role)
+
+    def sign(claims):
+        now = int(time.time())
+        return jwt.encode({"alg": "ES256"}, {"sub": "ann", "aud": "a", "iat": now, "exp": now + 7200} | claims, key)
+
+    source.post(f"auth/{mount}/login", role="a", jwt=sign(accepted))
+    return observe_post(f"auth/{mount}/login", role="a", jwt=sign(probed))
+
+
+@probe(logins.MAPPED_CLAIM, "auth/mapped-{}/role/a", cases=("number", "list", "boolean"))
+def prepare_mapped_claim(source, kind):
+    value = {"number": 1, "list": ["a"], "boolean": True}[kind]
+    return prepare_jwt(source, f"mapped-{kind}", {"c": "a"}, {"c": value}, claim_mappings={"c": "c"})
+
+
+@probe(logins.NUMERIC_BOUND_CLAIM, "auth/numeric-{}/role/a", cases=("fraction", "list"))
+def prepare_numeric_bound_claim(source, kind):
+    value = {"fraction": 2.5, "list": [1]}[kind]
+    return prepare_jwt(source, f"numeric-{kind}", {"c": 1}, {"c": value}, bound_claims={"c": [1, 2.5]})
+
+
+@probe(logins.LONG_BOUND_CLAIM, "auth/rounded/role/a")
+def prepare_long_bound_claim(source):
+    return prepare_jwt(source, "rounded", {"c": 2**53}, {"c": 2**53 + 1}, bound_claims={"c": 2**53})
+
+
+@probe(logins.NUMERIC_JWT_ID, "auth/jti/login")
+def prepare_numeric_jwt_id(source):
+    return prepare_jwt(source, "jti", {"jti": "1"}, {"jti": 1})
+
+
+@probe(logins.JWT_ALIAS_CASE, "auth/jwt-case/login")
+def prepare_jwt_alias_case(source):
+    return prepare_jwt(source, "jwt-case", {}, {"sub": "Ann"})
+
+
+def enable_cert(source, mount):
+    ca = SampleCA(now=time.time())
+    source.post(f"sys/auth/{mount}", type="cert")
+    source.post(f"auth/{mount}/certs/a", certificate=ca.pem)
+    return ca
+
+
+@probe(logins.CERT_ALIAS_CASE, "auth/cert-case/login")
+def prepare_cert_alias_case(source):
+    ca = enable_cert(source, "cert-case")
+    source.with_certificate(ca.issue("ann")).post("auth/cert-case/login")
+    return lambda server: observe_post("auth/cert-case/login")(server.with_certificate(ca.issue("Ann")))
+
+
+def renew_with(server, mount, first, second):
+    client = server.with_certificate(first)
+    token = log_in(client, f"auth/{mount}/login")["client_token"]
+    client.with_token(token).post("auth/token/renew-self")
+    return observe_post("auth/token/renew-self")(server.with_certificate(second).with_token(token))
+
+
+@probe(logins.CERT_RENEWAL, "auth/cert-renewal/login")
+def prepare_cert_renewal(source):
+    ca = enable_cert(source, "cert-renewal")
+    return lambda server: renew_with(server, "cert-renewal", ca.issue_version_1(), ca.issue_version_1())
+
+
+@probe(logins.CERT_REISSUED, "auth/cert-reissued/login")
+def prepare_cert_reissued(source):
+    ca = enable_cert(source, "cert-reissued")
+    first = ca.issue()
+    return lambda server: renew_with(server, "cert-reissued", first, ca.issue(key=first.key))
+
+
+@probe(logins.DISABLED_ENTITY_MERGE)
+def prepare_disabled_entity_merge(_source):
+    def observe(server):
+        disabled, enabled = (server.post("identity/entity", disabled=flag)["data"]["id"] for flag in (True, False))
+        return observe_post("identity/entity/merge", from_entity_ids=[disabled], to_entity_id=enabled)(server)
+
+    return observe
