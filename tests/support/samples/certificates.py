@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from cryptography import x509
 from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, NameOID
@@ -85,15 +85,16 @@ class SampleCA(Issued):
             _sign(self.now, subject(name, *units, organizations=organizations), key, self, days, extensions), key, self
         )
 
-    def issue_version_1(self, name="ann", digest=hashes.SHA256, has_extensions=False):
-        """Issue a certificate without version and extensions, as `openssl x509 -req` does. Needs an EC key."""
-        issued = self.issue(name)
+    def issue_version_1(self, name="ann", digest=hashes.SHA256, has_extensions=False, key=None):
+        """Issue a certificate without version and extensions, as `openssl x509 -req` does. Not for RSA."""
+        issued = self.issue(name, key=key)
         tbs = b"".join(_split_sequence(issued.certificate.tbs_certificate_bytes)[1 : None if has_extensions else -1])
         algorithm = _split_sequence(issued.der)[1]
         if digest is hashes.SHA224:
             tbs = tbs.replace(algorithm, algorithm := algorithm[:-1] + b"\x01")
         tbs = _encode_element(0x30, tbs)
-        signature = _encode_element(0x03, b"\0" + self.key.sign(tbs, ec.ECDSA(digest())))
+        scheme = [ec.ECDSA(digest())] if isinstance(self.key, ec.EllipticCurvePrivateKey) else []
+        signature = _encode_element(0x03, b"\0" + self.key.sign(tbs, *scheme))
         return Issued(
             x509.load_der_x509_certificate(_encode_element(0x30, tbs + algorithm + signature)), issued.key, self
         )
@@ -109,7 +110,7 @@ class SampleCA(Issued):
             builder = builder.add_revoked_certificate(entry.revocation_date(self.now).build())
         for extension, is_critical in extensions:
             builder = builder.add_extension(extension, is_critical)
-        return builder.sign((signer or self).key, hashes.SHA256()).public_bytes(Encoding.DER)
+        return _sign_builder(builder, (signer or self).key).public_bytes(Encoding.DER)
 
     def build_ocsp_response(
         self, issued, status=ocsp.OCSPCertStatus.GOOD, *, signer=None, hours=24, age_hours=0, digest=hashes.SHA256
@@ -130,7 +131,7 @@ class SampleCA(Issued):
         builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signed.certificate)
         if signer is not None:
             builder = builder.certificates([signer.certificate])
-        return builder.sign(signed.key, digest()).public_bytes(Encoding.DER)
+        return _sign_builder(builder, signed.key, digest).public_bytes(Encoding.DER)
 
 
 def build_ocsp_extension(url):
@@ -166,4 +167,8 @@ def _sign(now, name, key, signer, days, extensions):
     ]
     for extension, is_critical in (*usual, *extensions):
         builder = builder.add_extension(extension, is_critical)
-    return builder.sign(signer.key, hashes.SHA256())
+    return _sign_builder(builder, signer.key)
+
+
+def _sign_builder(builder, key, digest=hashes.SHA256):
+    return builder.sign(key, None if isinstance(key, ed25519.Ed25519PrivateKey) else digest())

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from strongroom_node.auth.cert import ocsp
+from strongroom_node.auth.cert import ocsp, rejections
 from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import CRLS, REVOCATION_MARKER_KEY, ROLES, StoredCRL
@@ -25,7 +25,6 @@ from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 
-_NO_MATCHING_ROLE_MESSAGE: Final = "no chain matching all constraints could be found for this login certificate"
 PUBLIC_KEY_HASH_FIELD: Final = "public_key"
 KEY_IDS_FIELD: Final = "key_ids"
 """Internal data field with the subject and authority key IDs. Migrated tokens may have it instead of the key hash."""
@@ -98,7 +97,7 @@ def _get_common_name(leaf: x509.Certificate) -> str:
 def _parse_client_chain(request: Request) -> Chain:
     """Return the client's certificate and intermediates. Raise BadRequest if they are missing or malformed."""
     if not request.client_certificate:
-        raise BadRequest("no client certificate found")
+        raise rejections.build_no_certificate_error()
     try:
         encoded_chain = (request.client_certificate, *request.client_chain)
         return tuple(ensure_parsed(x509.load_der_x509_certificate(der)) for der in encoded_chain)
@@ -133,7 +132,7 @@ async def _find_matching_role(engine: CertEngine, chain: Chain, name: str) -> Ro
         current_role = engine.get_role(match.name)  # the role may have changed or been deleted during the checks
         if current_role is not None and current_role.role == role:
             return match
-    raise BadRequest(_NO_MATCHING_ROLE_MESSAGE)
+    raise rejections.build_no_match_error()
 
 
 def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) -> list[RoleMatch]:
@@ -150,12 +149,7 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
         except CertificateUntrusted as error:
             reasons.append(str(error))
     if not chains:
-        reason = max(reasons, key=bool)
-        raise BadRequest(
-            f"failed to verify client's certificate: {reason}"
-            if reason
-            else "invalid certificate or no client certificate supplied"
-        )
+        raise rejections.build_untrusted_error(max(reasons, key=bool))
     matches = [
         RoleMatch(name, loaded_role, chains[loaded_role.role.certificate])
         for name, loaded_role in roles.items()

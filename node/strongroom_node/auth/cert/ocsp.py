@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
@@ -197,10 +197,12 @@ def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 
 def _has_signed_response(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> bool:
     key, algorithm = certificate.public_key(), response.signature_hash_algorithm
-    if algorithm is None or algorithm.digest_size < hashes.SHA256.digest_size:
-        return False
     try:
-        if isinstance(key, rsa.RSAPublicKey):
+        if isinstance(key, ed25519.Ed25519PublicKey):
+            key.verify(response.signature, response.tbs_response_bytes)
+        elif algorithm is None or algorithm.digest_size < hashes.SHA256.digest_size:
+            return False
+        elif isinstance(key, rsa.RSAPublicKey):
             key.verify(response.signature, response.tbs_response_bytes, padding.PKCS1v15(), algorithm)
         elif isinstance(key, ec.EllipticCurvePublicKey):
             key.verify(response.signature, response.tbs_response_bytes, ec.ECDSA(algorithm))

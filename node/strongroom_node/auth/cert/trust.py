@@ -1,14 +1,18 @@
 """Verify a certificate chain against trusted CAs (RFC 5280, section 6). No I/O, but takes milliseconds."""
 
+import re
 from datetime import datetime
+from itertools import pairwise
 from typing import Final
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID
 from cryptography.x509.verification import Criticality, ExtensionPolicy, Policy, PolicyBuilder, Store, VerificationError
+
+from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, is_ca_certificate
 
 DEPTH_MAX: Final = 8
 """Maximum number of intermediate CAs. Real chains rarely have more than three."""
@@ -16,11 +20,10 @@ DEPTH_MAX: Final = 8
 _CLIENT_USAGES: Final = frozenset({ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE})
 
 _RSA_BITS_MIN: Final = 2048
-_CURVES: Final = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
+_CURVES: Final = (ec.SECP224R1, ec.SECP256R1, ec.SECP384R1, ec.SECP521R1)
 _DIGESTS: Final = (hashes.SHA256, hashes.SHA384, hashes.SHA512)
-_POLICY_EXTENSIONS: Final = frozenset(
-    {ExtensionOID.INHIBIT_ANY_POLICY, ExtensionOID.POLICY_CONSTRAINTS, ExtensionOID.POLICY_MAPPINGS}
-)
+_OUTSIDE_WEB_PKI: Final = re.compile(r"Forbidden|unsupported|malformed|2\.5\.29\.(33|36|54)")
+"""Matches the library's errors about a feature that `private_pki` supports, which are not why a login failed."""
 
 Chain = tuple[x509.Certificate, ...]
 
@@ -102,9 +105,37 @@ class TrustAnchors:
         if not allows_client_auth(leaf):
             raise CertificateUntrusted("certificate specifies an incompatible key usage")
         candidates = tuple(intermediates_by_subject.values())
-        if leaf.version is x509.Version.v1:
-            return self._verify_version_1(leaf, candidates, now)
-        return self._build_chain(leaf, candidates, now, _LEAF_POLICY)
+        is_version_1 = leaf.version is x509.Version.v1
+        if is_version_1 and leaf.extensions:
+            raise CertificateUntrusted("a version 1 certificate cannot have extensions")
+        try:
+            if is_version_1:
+                return self._verify_version_1(leaf, candidates, now)
+            return self._build_chain(leaf, candidates, now, _LEAF_POLICY)
+        except CertificateUntrusted as error:
+            reason = str(error)
+        try:
+            return self._build_private_chain(leaf, candidates, now)
+        except PARSE_ERRORS as error:
+            raise CertificateUntrusted(str(error)[:200] if _OUTSIDE_WEB_PKI.search(reason) else reason) from None
+
+    def _build_private_chain(self, leaf: x509.Certificate, intermediates: Chain, now: datetime) -> Chain:
+        """Verify a chain without the restrictions of the Web PKI. Raises one of PARSE_ERRORS."""
+        from strongroom_node.auth.cert import private_pki  # noqa: PLC0415 -- most nodes never need pyOpenSSL
+
+        chain = private_pki.build_chain(leaf, intermediates, self.certificates, now)
+        if len(chain) > DEPTH_MAX + 2:
+            raise ValueError("chain construction exceeds max depth")
+        for certificate, issuer in pairwise(chain):
+            # A version 1 root has no extension that makes it a CA. As a role's first certificate, it is a client.
+            is_version_1_root = issuer.version is x509.Version.v1 and issuer in self.certificates[1:]
+            if not is_ca_certificate(issuer) and not is_version_1_root:
+                raise ValueError("basicConstraints.cA must be asserted in a CA certificate")
+            if not allows_client_auth(issuer):
+                raise ValueError("a CA specifies an incompatible key usage")
+            if not _has_allowed_algorithms(certificate, issuer):
+                raise ValueError("the signature has a forbidden algorithm")
+        return chain
 
     def _build_chain(
         self, leaf: x509.Certificate, intermediates: Chain, now: datetime, policy: ExtensionPolicy
@@ -138,11 +169,9 @@ class TrustAnchors:
 
 
 def _verify_signature(leaf: x509.Certificate, issuer: x509.Certificate) -> None:
-    """Raise CertificateUntrusted unless the issuer signed the leaf with the algorithms that the library allows."""
+    """Raise CertificateUntrusted unless the issuer signed the leaf with an allowed algorithm."""
     try:
-        if leaf.extensions:
-            raise CertificateUntrusted("a version 1 certificate cannot have extensions")
-        if not _has_supported_key(issuer) or not isinstance(leaf.signature_hash_algorithm, _DIGESTS):
+        if not _has_allowed_algorithms(leaf, issuer):
             raise CertificateUntrusted("the signature has a forbidden algorithm")
         leaf.verify_directly_issued_by(issuer)
     except (InvalidSignature, UnsupportedAlgorithm, TypeError, ValueError):
@@ -156,6 +185,11 @@ def _check_path_lengths(issuers: Chain) -> None:
             raise CertificateUntrusted("path length constraint violated")
 
 
+def _has_allowed_algorithms(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    digest = certificate.signature_hash_algorithm  # None for Ed25519
+    return _has_supported_key(issuer) and (digest is None or isinstance(digest, _DIGESTS))
+
+
 def _has_supported_key(ca: x509.Certificate) -> bool:
     try:
         key = ca.public_key()
@@ -163,29 +197,16 @@ def _has_supported_key(ca: x509.Certificate) -> bool:
         return False
     if isinstance(key, rsa.RSAPublicKey):
         return key.key_size >= _RSA_BITS_MIN
-    return isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, _CURVES)
+    if isinstance(key, ec.EllipticCurvePublicKey):
+        return isinstance(key.curve, _CURVES)
+    return isinstance(key, ed25519.Ed25519PublicKey)
 
 
 def explain_unusable_ca(ca: x509.Certificate) -> str:
     """Return why certificates of a CA that Go's verifier accepts are rejected here, or "" if they are not."""
-    if ca.version is x509.Version.v1:
-        return "is of version 1"
     if not _has_supported_key(ca):
-        return f"has another key than RSA with at least {_RSA_BITS_MIN} bits, P-256, P-384 or P-521"
-    for extension in ca.extensions:
-        if extension.critical and extension.oid in _POLICY_EXTENSIONS:
-            return "has a critical constraint on certificate policies"
-        if isinstance(constraints := extension.value, x509.NameConstraints):
-            names = (*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ()))
-            if not all(map(_is_supported_name_constraint, names)):
-                return "constrains URIs, or has a DNS name constraint that is empty or starts with a dot"
+        return f"has another key than RSA with at least {_RSA_BITS_MIN} bits, P-224, P-256, P-384, P-521 or Ed25519"
     return ""
-
-
-def _is_supported_name_constraint(name: x509.GeneralName) -> bool:
-    if isinstance(name, x509.DNSName):
-        return name.value[:1] not in {"", "."}
-    return not isinstance(name, x509.UniformResourceIdentifier)
 
 
 def allows_client_auth(certificate: x509.Certificate) -> bool:

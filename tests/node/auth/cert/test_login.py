@@ -3,6 +3,7 @@
 import pytest
 from cryptography import x509
 from support.samples.certificates import SampleCA, build_unknown_extension
+from support.suites.differential.client_chains import KEY_TYPES, build_login_cases
 
 from strongroom_node.auth.cert import ENGINE
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -50,15 +51,17 @@ async def test_login_selects_the_role_with_the_nearest_trusted_certificate(cert,
 
 async def test_untrusted_expired_or_malformed_certificate_is_rejected(cert, ca):
     untrusted = SampleCA("Stranger").issue()
-    with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
+    with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied; failed to match"):
         await cert.login(ca.issue())
     await cert.role("web", ca, token_bound_cidrs="10.0.0.0/8")
     for issued, name in ((untrusted, ""), (ca.issue(), "no-such-role"), (ca.issue(), "../config")):
-        with pytest.raises(BadRequest, match=r"^invalid certificate or no client certificate supplied$"):
+        with pytest.raises(
+            BadRequest, match=r"^invalid certificate or no client certificate supplied; failed to match"
+        ):
             await cert.login(issued, name)
     with pytest.raises(BadRequest, match=r"failed to verify client's certificate: .*expired"):
         await cert.login(ca.issue(days=-1))
-    with pytest.raises(BadRequest, match="no client certificate found"):
+    with pytest.raises(BadRequest, match=r"no client certificate found.*client certificate must be supplied"):
         await cert.request("update", "login")
     for malformed in (
         b"nonsense",
@@ -145,3 +148,14 @@ async def test_role_with_a_client_certificate_and_its_chain_trusts_only_that_cer
     assert (await cert.login(ann)).metadata["cert_name"] == "ann"
     with pytest.raises(BadRequest, match="invalid certificate"):
         await cert.login(ca.issue("bob"))
+
+
+@pytest.mark.parametrize("key_type", KEY_TYPES)
+async def test_login_has_the_result_and_the_message_that_it_has_in_vault(cert, key_type):
+    for name, case in build_login_cases(key_type).items():
+        await cert.role("web", case.trusted, allowed_common_names="ann*")
+        if case.error:
+            with pytest.raises(BadRequest, match=case.error):
+                await cert.login(case.client)
+        else:
+            assert await cert.login(case.client), name

@@ -4,8 +4,9 @@ import ssl
 
 import pytest
 from cryptography import x509
-from support.fakes.vault import running_fake
+from support.fakes.vault import FakeResponse, running_fake
 from support.samples.certificates import SampleCA, build_unknown_extension, subject
+from support.suites.differential.client_chains import KEY_TYPES, NO_MATCH
 
 from strongroom_node.auth.cert import ENGINE, revocation
 from strongroom_node.sdk.errors import BadRequest
@@ -248,3 +249,19 @@ async def test_chain_of_a_trusted_client_certificate_verifies_crls(cert, ca):
     await cert.request("update", "certs/ann", {"certificate": ann.pem + ca.pem})
     with pytest.raises(BadRequest, match="not signed by its issuer"):
         await cert.request("update", "crls/one", {"crl": to_pem(SampleCA().revoke(ann))})
+
+
+@pytest.mark.parametrize("key_type", KEY_TYPES)
+async def test_ca_of_each_key_type_revokes_by_crl_and_ocsp(cert, key_type):
+    ca, forger = (SampleCA(key=KEY_TYPES[key_type]()) for _ in range(2))
+    ann = ca.issue()
+    with running_fake() as server:
+        await cert.role("web", ca, ocsp_enabled=True, ocsp_servers_override=f"{server.address}/ocsp")
+        server.responses["POST", "/ocsp"] = [FakeResponse(200, ca.build_ocsp_response(ann, signer=forger), {})]
+        with pytest.raises(BadRequest, match=NO_MATCH):
+            await cert.login(ann)
+        server.responses["POST", "/ocsp"] = [FakeResponse(200, ca.build_ocsp_response(ann), {})]
+        assert await cert.login(ann)
+        await cert.request("update", "crls/one", {"crl": to_pem(ca.revoke(ann))})
+        with pytest.raises(BadRequest, match=NO_MATCH):
+            await cert.login(ann)

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from support.samples.certificates import CLIENT, SERVER, SampleCA, build_unknown_extension
 
 from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors, explain_unusable_ca
@@ -123,7 +123,7 @@ def test_version_1_leaf_is_held_to_the_rules_of_other_leaves(ca):
     client = ca.issue("client")
     short = SampleCA("Short", ca, path_length=0)
     servers = SampleCA("Servers", ca, extensions=[(x509.ExtendedKeyUsage([SERVER]), False)])
-    weak = SampleCA("Weak", ca, key=ec.generate_private_key(ec.SECP224R1()))
+    weak = SampleCA("Weak", ca, key=ec.generate_private_key(ec.SECP256K1()))
     forged = SampleCA("client", key=client.key).issue_version_1()
     for reason, leaf, sent in (
         ("signature", SampleCA().issue_version_1(), []),
@@ -151,10 +151,12 @@ def test_version_1_leaf_cannot_have_extensions_because_no_constraint_would_check
         verify_chain(leaf, ca)
 
 
-def test_ca_with_an_ed25519_key_is_explained_as_unusable(ca):
-    assert "another key" in explain_unusable_ca(
-        SampleCA("Edwards", ca, key=ed25519.Ed25519PrivateKey.generate()).certificate
-    )
+def test_ca_with_a_short_rsa_key_is_rejected_and_explained_as_unusable():
+    weak = SampleCA(key=rsa.generate_private_key(65537, 1024))
+    assert "another key" in explain_unusable_ca(weak.certificate)
+    with pytest.raises(CertificateUntrusted):
+        verify_chain(weak.issue(), weak)
+    assert not explain_unusable_ca(SampleCA(key=ed25519.Ed25519PrivateKey.generate()).certificate)
 
 
 def test_leaf_may_be_marked_as_a_ca_and_a_ca_may_have_a_critical_usage_that_allows_clients(ca):
@@ -171,12 +173,28 @@ def test_leaf_may_be_marked_as_a_ca_and_a_ca_may_have_a_critical_usage_that_allo
         x509.NameConstraints([x509.DNSName(".example")], None),
         x509.NameConstraints([x509.UniformResourceIdentifier("a.example")], None),
         x509.InhibitAnyPolicy(0),
+        x509.PolicyConstraints(0, 0),
     ],
 )
-def test_ca_is_explained_as_unusable_if_its_clients_are_rejected(ca, extension):
+def test_ca_with_a_constraint_outside_the_web_pki_is_usable(extension):
     root = SampleCA(extensions=[(extension, True)])
     names = [x509.DNSName("a.example"), x509.UniformResourceIdentifier("spiffe://a.example/b")]
+    assert verify_chain(root.issue(names=names), root)
+    assert not explain_unusable_ca(root.certificate)
+
+
+def test_self_signed_version_1_certificate_is_a_ca_only_after_a_roles_first_certificate(ca):
+    old = SampleCA("Old")
+    old.certificate = old.issue_version_1("Old", key=old.key).certificate
+    assert verify_chain(old.issue(), ca, old)
     with pytest.raises(CertificateUntrusted):
-        verify_chain(root.issue(names=names), root)
-    assert explain_unusable_ca(root.certificate)
-    assert not explain_unusable_ca(ca.certificate)
+        verify_chain(old.issue(), old)
+
+
+def test_chain_has_at_most_eight_intermediates(ca):
+    issuer = ca
+    for number in range(8):
+        issuer = SampleCA(f"Level {number}", issuer, key=ed25519.Ed25519PrivateKey.generate())
+    assert verify_chain(issuer.issue(), ca)
+    with pytest.raises(CertificateUntrusted, match="depth"):
+        verify_chain(SampleCA("Ninth", issuer).issue(), ca)

@@ -113,7 +113,7 @@ OMISSIONS = [
 
 def test_plan_names_stricter_rules_and_for_an_omission_one_field_with_its_command(tmp_path):
     storage = SourceStorage()
-    weak_ca = SampleCA(key=ec.generate_private_key(ec.SECP224R1()))
+    weak_ca = SampleCA(key=ec.generate_private_key(ec.SECP256K1()))
     role = {"Name": "a", "Certificate": SampleCA().pem + weak_ca.pem}
     changes = [*CHANGES, ("cert", "cert/a", role, "certs/a", "CA certificate 2 cannot log in")]
     for number, (mount_type, key, value, *_) in enumerate(changes + OMISSIONS):
