@@ -4,6 +4,7 @@ import asyncio
 import base64
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from strongroom_storage.seal.errors import ShareConfigInvalid
@@ -29,10 +30,12 @@ class PGPRecipient:
 def parse_recipient(text: str) -> PGPRecipient:
     """Parse a base64 public key. Raises ShareConfigInvalid.
 
-    It encrypts a test message, so that an expired, revoked or signing-only key is rejected before a ceremony starts and
-    not after the shares have been generated.
+    It encrypts a test message, so that an unusable key is rejected before a ceremony starts and not after the shares
+    have been generated. An expired key is accepted, because its holder can still decrypt.
     """
     import pysequoia  # noqa: PLC0415  -- see PGPRecipient.encrypt
+
+    from strongroom_node.core.ceremonies.pgp_diagnosis import explain_unusable_key  # noqa: PLC0415
 
     if len(text) > KEY_CHARACTERS_MAX:
         raise ShareConfigInvalid(f"error decoding given PGP key: longer than {KEY_CHARACTERS_MAX} characters")
@@ -42,10 +45,16 @@ def parse_recipient(text: str) -> PGPRecipient:
         raise ShareConfigInvalid("error decoding given PGP key: illegal base64 data") from None
     try:
         certificate = pysequoia.Cert.from_bytes(raw)
-        recipient = PGPRecipient(str(certificate.fingerprint), certificate)
-        recipient.encrypt(b"")
     except (RuntimeError, ValueError, TypeError) as error:
         raise ShareConfigInvalid(f"error parsing given PGP key: {_extract_first_line(error)}") from None
+    recipient = PGPRecipient(str(certificate.fingerprint), certificate)
+    if certificate.is_revoked:  # its private key may be lost or stolen
+        raise ShareConfigInvalid(f"error parsing given PGP key: {recipient.fingerprint.upper()} is revoked")
+    try:
+        recipient.encrypt(b"")
+    except (RuntimeError, ValueError, TypeError) as error:
+        cause = explain_unusable_key(raw, datetime.now(UTC))  # Sequoia reads the system's clock too
+        raise ShareConfigInvalid(f"error parsing given PGP key: {_extract_first_line(error)}: {cause}") from None
     return recipient
 
 
