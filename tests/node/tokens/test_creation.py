@@ -352,3 +352,29 @@ def test_custom_id_is_rejected_in_a_namespace_even_with_sudo():
     parent = TokenEntry(key="hp", policies=("a",), namespace="child")
     with pytest.raises(BadRequest, match="only be manually specified in the root namespace"):
         restrict_to_namespace(TokenRequest(id="mine"), parent, "child", is_sudo=True)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "overriding", "agreeing"),
+    [
+        ("no_parent", True, {}, {"orphan": True}),
+        ("type", "batch", {"token_type": "service"}, {"token_type": "default-service"}),
+        ("type", "service", {"token_type": "batch"}, {"token_type": "default-batch"}),
+        ("renewable", True, {"renewable": False}, {"renewable": True}),
+        ("num_uses", 3, {"token_num_uses": 2}, {"token_num_uses": 4}),
+        ("ttl", 30.0, {"token_period": 60.0}, {"token_period": 30.0}),
+    ],
+)
+def test_parameter_that_a_role_overrides_causes_a_warning(name, value, overriding, agreeing):
+    def list_warnings(settings, **fields):
+        return draft_token(TokenRequest(**fields), PARENT, TokenRole(name="ci", **settings), build_context()).warnings
+
+    [warning] = list_warnings(overriding, **{name: value})
+    assert warning.startswith(f'The role "ci" overrides {name}: ')
+    assert list_warnings(agreeing, **{name: value}) == list_warnings(overriding) == []
+
+
+def test_custom_id_of_a_batch_token_causes_a_warning():
+    role = TokenRole(name="ci", token_type="batch")
+    [warning] = draft_token(TokenRequest(id="mine"), PARENT, role, build_context(is_sudo=True)).warnings
+    assert warning.startswith("id has no effect")
