@@ -4,7 +4,9 @@ import errno
 import hashlib
 import os
 import stat
+from contextlib import ExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from strongroom_node.plugin_host.errors import PluginUnavailable
 
@@ -27,7 +29,7 @@ class PluginBinary:
     kind: str
     """`secret`, `auth` or `database`."""
     command: str
-    """The name of a file directly in the plugin directory."""
+    """The name of a file or a symbolic link directly in the plugin directory."""
     sha256: str
     args: tuple[str, ...] = field(default=(), repr=False)
     env: tuple[str, ...] = field(default=(), repr=False)
@@ -46,22 +48,42 @@ def open_verified(settings: HostSettings, binary: PluginBinary) -> int:
     if "/" in binary.command or "\0" in binary.command:
         raise PluginUnavailable(binary.name, "the command must name a file directly in plugin_directory")
     try:
-        directory = os.open(settings.directory, os.O_PATH | os.O_DIRECTORY)
-        try:
-            _check_permissions(settings, binary, os.fstat(directory), "plugin_directory")
-            # Without O_NONBLOCK, opening a FIFO would block the thread.
-            descriptor = os.open(binary.command, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
-        finally:
-            os.close(directory)
+        descriptor = _open_command(settings, binary)
         try:
             _check_file(settings, binary, descriptor)
         except BaseException:
             os.close(descriptor)
             raise
     except OSError as error:
-        reason = "it is a symbolic link" if error.errno == errno.ELOOP else error.strerror
-        raise PluginUnavailable(binary.name, f"cannot read the binary in plugin_directory: {reason}") from None
+        raise PluginUnavailable(binary.name, f"cannot read the binary in plugin_directory: {error.strerror}") from None
     return descriptor
+
+
+def resolve_command(directory: str, command: str) -> Path:
+    """Follow a command's symbolic links, and return its path relative to the plugin directory. Blocks.
+
+    Raises OSError, also for a link that leaves the directory.
+    """
+    root = os.path.realpath(directory, strict=True)
+    target = Path(os.path.realpath(Path(root, command), strict=True))
+    if not target.is_relative_to(root):
+        raise PermissionError(errno.EACCES, "cannot execute files outside of configured plugin directory")
+    return target.relative_to(root)
+
+
+def _open_command(settings: HostSettings, binary: PluginBinary) -> int:
+    """Open the resolved path without following links, so that a link that appears meanwhile cannot lead outside."""
+    path = resolve_command(settings.directory, binary.command)
+    with ExitStack() as stack:
+        directory = os.open(settings.directory, os.O_PATH | os.O_DIRECTORY)
+        stack.callback(os.close, directory)
+        _check_permissions(settings, binary, os.fstat(directory), "plugin_directory")
+        for name in path.parent.parts:
+            directory = os.open(name, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=directory)
+            stack.callback(os.close, directory)
+            _check_permissions(settings, binary, os.fstat(directory), "a subdirectory of plugin_directory")
+        # Without O_NONBLOCK, opening a FIFO would block the thread.
+        return os.open(path.name or ".", os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
 
 
 def _check_file(settings: HostSettings, binary: PluginBinary, descriptor: int) -> None:

@@ -25,7 +25,7 @@ from strongroom_node.plugin_host.logs import PluginLog
 from strongroom_node.plugin_host.messages import Callbacks, ConnInfo, NumberMessage, StdioData, TextMessage
 from strongroom_node.plugin_host.rpc import CallbackServer, PluginChannel
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
-from strongroom_node.sdk.errors import Internal
+from strongroom_node.sdk.errors import Internal, RequestError
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
 
 T = TypeVar("T")
@@ -185,14 +185,17 @@ class PluginProcess:
         if self._call_count >= CALLS_MAX:
             raise PluginUnavailable(name, f"{CALLS_MAX} calls are already in flight")
         self._call_count += 1
+        is_queued = self._call_slots.locked()
+        is_sent = False
         try:
             async with asyncio.timeout(timeout_seconds), self._call_slots:
                 if not self.is_running:
                     raise PluginUnavailable(name, f"{self._exit_reason}; retry the request")
+                is_sent = True
                 return await self._channel.call(method, message, reply_type, multiplex_id)
         except TimeoutError:
             self._start_health_check(self._channel)
-            raise PluginFailed(name, f"the process did not respond within {timeout_seconds:g} s") from None
+            raise _build_timeout_error(name, timeout_seconds, is_queued=is_queued, is_sent=is_sent) from None
         except PluginFailed:
             if (health_check := self._start_health_check(self._channel)) is not None:
                 await asyncio.wait([health_check])  # so that the next request is not sent to a dead process
@@ -311,3 +314,13 @@ class PluginProcess:
 def _describe_exit(exit_code: bytes) -> str:
     code = int(exit_code or -signal.SIGKILL)
     return f"the process was killed by signal {-code}" if code < 0 else f"the process exited with status {code}"
+
+
+def _build_timeout_error(name: str, timeout_seconds: float, *, is_queued: bool, is_sent: bool) -> RequestError:
+    if not is_queued:
+        return PluginFailed(name, f"the process did not respond within {timeout_seconds:g} s")
+    timeout = f"the call timed out after {timeout_seconds:g} s"
+    wait = f"waiting for one of {CONCURRENT_CALLS_MAX} call slots"
+    if is_sent:
+        return PluginFailed(name, f"{timeout}, including the time spent {wait}")
+    return PluginUnavailable(name, f"{timeout} {wait}, and was not sent; retry the request")

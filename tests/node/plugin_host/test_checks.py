@@ -1,16 +1,19 @@
 """The checks of a plugin's file, environment, handshake, output and responses, without a process."""
 
+import asyncio
 import base64
 import json
 import os
 import ssl
+from contextlib import nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.plugin import install_script
 
-from strongroom_node.plugin_host import handshake, logs
+from strongroom_node.plugin_host import handshake, logs, process
 from strongroom_node.plugin_host.backend import messages, paths, responses
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary, open_verified
 from strongroom_node.plugin_host.errors import TEXT_CHARACTERS_MAX, PluginFailed, PluginUnavailable
@@ -27,18 +30,44 @@ BINARY = PluginBinary("fake", "secret", "fake", "")
         ({"command": "link"}, "symbolic link"),
         ({"command": "plain"}, "not executable"),
         ({"command": "fifo"}, "not a regular file"),
-        ({"command": ".."}, "not a regular file"),
+        ({"command": "."}, "not a regular file"),
+        ({"command": ".."}, "outside of configured plugin directory"),
         ({"command": "./fake"}, "directly in plugin_directory"),
     ],
 )
 def test_only_a_regular_file_with_the_registered_checksum_is_opened(tmp_path, change, reason):
     binary, settings = install_script(tmp_path, "text"), HostSettings(str(tmp_path))
-    (tmp_path / "link").symlink_to("fake")
+    (tmp_path / "link").symlink_to("link")
     (tmp_path / "plain").write_text("text")
     os.mkfifo(tmp_path / "fifo")
     os.close(open_verified(settings, binary))
     with pytest.raises(PluginUnavailable, match=reason):
         open_verified(settings, replace(binary, **change))
+
+
+@pytest.mark.parametrize(
+    ("target", "reason"),
+    [
+        ("fake", ""),
+        ("{root}/plugins/fake", ""),
+        ("{root}/alias/fake", ""),
+        ("../plugins/fake", ""),
+        ("..data/fake", ""),  # as in a Kubernetes volume
+        ("../plugins2/fake", "outside of configured plugin directory"),
+        ("exit/fake", "outside of configured plugin directory"),
+        ("shared/fake", "writable by other users"),
+    ],
+)
+def test_link_is_followed_only_within_the_plugin_directory(tmp_path, target, reason):
+    for name in ("plugins", "plugins2", "plugins/v1", "plugins/shared"):
+        (tmp_path / name).mkdir(0o755)
+        binary = replace(install_script(tmp_path / name, "text"), command="link")
+    (tmp_path / "plugins/shared").chmod(0o777)
+    links = {"alias": "plugins", "plugins/..data": "v1", "plugins/exit": "../plugins2", "plugins/link": target}
+    for name, destination in links.items():
+        (tmp_path / name).symlink_to(destination.format(root=tmp_path))
+    with pytest.raises(PluginUnavailable, match=reason) if reason else nullcontext():
+        os.close(open_verified(HostSettings(str(tmp_path / "alias"), file_permissions=0o755), binary))
 
 
 @pytest.mark.parametrize("name", ["fake", "."])
@@ -160,3 +189,22 @@ def test_plugin_read_is_marked_as_having_side_effects_unless_it_is_a_list_or_its
     items = {"/creds/{n}": {"get": {}, "post": {}}, "/roles/{n}": {"get": {}, "delete": {}}, "/roles/": listing}
     parsed, _ = parse_document(json.dumps({"paths": items}).encode())
     assert [url for url, item in parsed.items() if "x-strongroom-side-effects" in item] == ["/creds/{n}"]
+
+
+async def test_timeout_distinguishes_waiting_for_a_slot_from_a_plugin_that_does_not_respond(monkeypatch):
+    async def hang(*_arguments):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(process, "CONCURRENT_CALLS_MAX", 1)
+    plugin = process.PluginProcess(BINARY, lambda _: None)
+    plugin.is_running = True
+    monkeypatch.setattr(plugin, "_channel", SimpleNamespace(call=hang))
+    monkeypatch.setattr(plugin, "_start_health_check", lambda _: None)
+    with pytest.raises(PluginFailed, match="did not respond"):
+        await plugin.call("method", None, object, "", 0)
+    slot_holder = asyncio.create_task(plugin.call("method", None, object, "", 3600))
+    await asyncio.sleep(0)
+    with pytest.raises(PluginUnavailable, match="call slots, and was not sent"):
+        await plugin.call("method", None, object, "", 0)
+    slot_holder.cancel()
+    await asyncio.wait([slot_holder])

@@ -1,7 +1,6 @@
 """Convert the plugin catalog and pinned versions, and copy the records of external plugins' mounts unchanged."""
 
 import hashlib
-import stat
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -21,6 +20,7 @@ from strongroom_node.core.mounts.external import (
 from strongroom_node.plugin_host.backend.paths import SECRET_KIND
 from strongroom_node.plugin_host.backend.requests import RESPONSE_DATA_KEY, encode_json
 from strongroom_node.plugin_host.backend.storage import PluginStorage
+from strongroom_node.plugin_host.binary import resolve_command
 from strongroom_node.takeover.context import (
     Conversion,
     ConvertedLease,
@@ -105,9 +105,9 @@ def _hash_file(conversion: Conversion, name: str) -> str:
     """Return the SHA-256 of a regular file in the new server's plugin directory, or "" if there is none."""
     if not conversion.config.plugin_directory:
         return ""
-    path = Path(conversion.config.plugin_directory, name)
     try:
-        if not stat.S_ISREG(path.lstat().st_mode):  # unlike Vault, the plugin host does not follow symbolic links
+        path = Path(conversion.config.plugin_directory, resolve_command(conversion.config.plugin_directory, name))
+        if not path.is_file():
             return ""
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()

@@ -76,13 +76,17 @@ async def test_plugin_in_a_container_or_outside_the_plugin_directory_is_omitted_
         }
 
 
-async def test_symlinked_plugin_binary_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(
-    tmp_path,
+async def test_link_out_of_the_directory_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(
+    tmp_path, tmp_path_factory
 ):
     for name in ("retired", "mssql-database-plugin"):
         (tmp_path / name).write_bytes(b"binary")
-    (tmp_path / "shop").symlink_to("retired")
+    outside = tmp_path_factory.mktemp("outside") / "shop"
+    outside.write_bytes(b"binary")
+    (tmp_path / "shop").symlink_to(outside)
+    (tmp_path / "linked").symlink_to("retired")
     storage = SourceStorage()
+    register(storage, "linked")
     register(storage, "shop")
     mount = storage.namespace("team").mount("db/", "database")
     for name in ("retired", "mssql-database-plugin"):
@@ -90,3 +94,4 @@ async def test_symlinked_plugin_binary_counts_as_missing_and_a_deregistered_data
     async with taken_over(storage, tmp_path, f'plugin_directory = "{tmp_path}"') as node:
         assert list(node.core.components.plugins.external.load_all("database")) == ["mssql-database-plugin"]
         assert "cannot run until" in list_reasons(node.report, "changed")["sys/plugins/catalog/secret/shop"]
+        assert "sys/plugins/catalog/secret/linked" not in list_reasons(node.report, "changed")
