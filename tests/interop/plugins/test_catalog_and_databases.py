@@ -91,6 +91,8 @@ def test_plugin_versions_can_be_registered_pinned_and_deleted(server, tmp_path):
     assert [server.status("POST", pin, version=version) for version in ("", "4", "1.9")] == [400, 400, 200]
     assert server.get(pin) == {"name": "versioned", "type": "database", "version": "v1.9.0"}
     assert server.get("sys/plugins/pins") == {"pinned_versions": [server.get(pin)]}
+    server.post(f"{database.mount}/reload/versioned")
+    assert server.get(f"{database.mount}/config/one")["running_plugin_version"] == "v1.9.0"
     with pytest.raises(RequestFailed, match="cannot delete a pinned version"):
         server.delete(f"{entry}?version=v1.9.0")
     server.delete(pin)

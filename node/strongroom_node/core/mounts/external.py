@@ -147,6 +147,13 @@ class ExternalCatalog:
             raise _build_not_found_error(name, version)
         return registration.versions[version].to_binary(kind, name, version)
 
+    def find_running_version(self, kind: str, name: str, version: str) -> str:
+        """Return the version that runs for a stored one, which a pin overrides; "" if it is not in the catalog."""
+        try:
+            return self.find_binary(kind, name, version).version
+        except BadRequest:
+            return ""
+
     async def inspect(self, binary: PluginBinary) -> str:
         """Run a plugin briefly, and return its version. Raises BadRequest if it fails, or is of another kind."""
         try:

@@ -15,6 +15,7 @@ from strongroom_node.engines.database.events import emit_events, send_events_out
 from strongroom_node.engines.database.external.details import describe_details
 from strongroom_node.engines.database.external_connections import (
     extract_engine_settings,
+    find_running_version,
     initialize_connection,
     select_external_version,
     update_external_connection,
@@ -232,6 +233,17 @@ def _split_certificate_and_key(request: Request) -> dict[str, str]:
     return {"tls_certificate": "\n".join(certificates), "private_key": "\n".join(keys)} if text else {}
 
 
+async def _read(engine: DatabaseEngine, request: Request) -> Response | None:
+    """Read a connection. As in Vault, `running_plugin_version` is omitted for a plugin without a version."""
+    config = CONFIGS.find(engine, request)
+    if config is None:
+        return None
+    data = with_whole_seconds(describe_connection(config))
+    if version := find_running_version(engine, config):
+        data["running_plugin_version"] = version
+    return Response(data=data)
+
+
 async def _write(engine: DatabaseEngine, request: Request) -> Response | None:
     """Create or update a connection, after a test login if `verify_connection` is set."""
     name, before = CONFIGS.key(request), CONFIGS.find(engine, request)
@@ -413,6 +425,7 @@ PATHS = (
         "config/{name}",
         fields=FIELDS,
         describe=describe_connection,
+        read=_read,
         write=_write,
         delete=_delete,
         has_create=True,
@@ -420,6 +433,7 @@ PATHS = (
         response_fields={
             "connection_details": Map("The settings of the connection, without secrets."),
             "root_credentials_rotate_statements": StringList("The value of `root_rotation_statements`."),
+            "running_plugin_version": Text("Version of the external plugin in use. A pin overrides `plugin_version`."),
         },
         allowed_during_takeover_hold=True,
         keeps_omitted_fields=True,

@@ -3,7 +3,7 @@
 `config.root` holds the current root account, and the pending password of an unfinished rotation.
 """
 
-from typing import Any, Final
+from typing import Any, Final, Protocol, cast
 
 from msgspec.structs import replace
 
@@ -24,6 +24,20 @@ ENGINE_SETTINGS: Final = (
 """The settings that the engine interprets. All other fields of a request are the plugin's."""
 
 _NON_PLUGIN_FIELDS: Final = frozenset({*ENGINE_SETTINGS, "name", "plugin_version", "rotation_policy"})
+
+
+class _VersionResolver(Protocol):
+    """A method of the node's plugin catalog that is not part of the plugin API."""
+
+    def find_running_version(self, kind: str, name: str, version: str) -> str: ...
+
+
+def find_running_version(engine: DatabaseEngine, config: Config) -> str:
+    """Return the version of the external plugin that serves a connection, or "" if it has none."""
+    if not config.is_external:
+        return ""
+    catalog = cast("_VersionResolver", engine.system.external_plugins)
+    return catalog.find_running_version("database", config.plugin_name, config.external_version)
 
 
 def select_external_version(engine: DatabaseEngine, existing_config: Config | None, request: Request) -> str | None:

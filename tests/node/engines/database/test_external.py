@@ -1,9 +1,11 @@
 """Connections that an external plugin serves. `tests/interop/plugins` runs real plugins through the host."""
 
 import asyncio
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 from support.harness.due_work import revoke_all_due
 from support.harness.hold import try_own_credential
 from support.harness.node import running_node
@@ -223,3 +225,19 @@ def test_password_in_a_url_is_removed_from_reads_and_errors(url):
     config = Config(details={"connection_url": url, "api_key": "k/1", "user": "sa"})
     assert describe_details(config)["connection_url"] == url.replace("p%40ss", "xxxxx")
     assert redact_error("sa p%40ss p@ss k/1 k%2F1 new", config, ["new"]) == "sa" + " […]" * 5
+
+
+async def test_connection_reports_the_pinned_version_as_running(node):
+    catalog = node.core.components.plugins.external
+    for version in ("v1.0.0", "v2.0.0"):
+        await catalog.register(PluginBinary("fake", "database", "fake", "00", version=version))
+    await node.request("update", "sys/mounts/versioned", type="database")
+    await node.request("update", "versioned/config/one", **CONNECTION, plugin_version="v1.0.0")
+    for change, running in (
+        ({"pinned_version": "v2.0.0"}, "v2.0.0"),
+        ({"pinned_version": ""}, "v1.0.0"),
+        ({"versions": {}}, None),
+    ):
+        await catalog.update("database", "fake", partial(replace, **change))
+        data = (await node.request("read", "versioned/config/one")).data
+        assert (data["plugin_version"], data.get("running_plugin_version")) == ("v1.0.0", running)
