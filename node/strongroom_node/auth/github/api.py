@@ -81,9 +81,8 @@ async def _fetch_all_pages(
     """Fetch all pages of a list. Build each URL locally, so that a Link header cannot send the token elsewhere."""
     all_items: list[T] = []
     for page in range(1, PAGES_MAX + 1):
-        items, has_more = await _fetch_page(
-            client, base_url, f"{path}?per_page={PAGE_SIZE}&page={page}", token, response_type
-        )
+        query = f"per_page={PAGE_SIZE}" if page == 1 else f"page={page}&per_page={PAGE_SIZE}"  # as Vault sends it
+        items, has_more = await _fetch_page(client, base_url, f"{path}?{query}", token, response_type)
         all_items += items
         if not has_more:
             return all_items

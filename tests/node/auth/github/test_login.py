@@ -168,3 +168,14 @@ async def test_calls_of_a_login_share_a_connection(mount, github):
     await login(mount, github.token("ann", ["acme"], {"acme": []}))
     await mount.engine.close()
     assert github.connection_count == 1
+
+
+async def test_login_requests_exactly_the_urls_that_vault_requests(mount, github):
+    github.requests.clear()
+    await login(mount, github.token("ann", ["acme"], {"acme": [f"team-{number}" for number in range(101)]}))
+    assert [request.path for request in github.requests] == [
+        "/user",
+        "/user/orgs?per_page=100",
+        "/user/teams?per_page=100",
+        "/user/teams?page=2&per_page=100",
+    ]
