@@ -25,6 +25,8 @@ policies that grant or deny access.
 _MEMBER_COUNT_FORMAT: Final = 4
 """The first format that stores a group's member count. Older nodes change memberships without updating the count."""
 
+_GROUP_COUNT_PREFIX: Final = b"<="
+
 
 class IndexReader(Protocol):
     """The subset of a view or transaction that is needed to read an index."""
@@ -158,8 +160,11 @@ def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
     _write_memberships(tx, group_id, {entity_id: False})
 
 
-def _write_memberships(tx: Transaction, group_id: str, is_member_by_id: dict[str, bool]) -> None:
-    """Add and remove members of a group, and update its member count once."""
+def _write_memberships(
+    tx: Transaction, group_id: str, is_member_by_id: dict[str, bool], markers: dict[str, bytes] | None = None
+) -> None:
+    """Add and remove members of a group, and update its member count once. `markers` are by entity ID."""
+    markers = markers or {}
     prefix = f"{keys.GROUP_MEMBER}{group_id}/"
     existing_count = sum(tx.get(prefix + entity_id) is not None for entity_id in is_member_by_id)
     if difference := sum(is_member_by_id.values()) - existing_count:
@@ -170,7 +175,7 @@ def _write_memberships(tx: Transaction, group_id: str, is_member_by_id: dict[str
                 tx.put(key, keys.PRESENT)
             else:
                 tx.delete(key)
-        tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, keys.PRESENT)
+        tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, markers.get(entity_id, keys.PRESENT))
 
 
 def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
@@ -241,14 +246,16 @@ def change_members(
     """
     sources = (tx, *ancestors)
     is_member_by_id = dict(changes)
+    markers = {}
     for entity_id, is_added in is_member_by_id.items():
         if not is_added:
             continue
         if not has_entity(sources, entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
-        if _has_reached_group_limit(tx, entity_id):
+        if (group_count := _estimate_group_count(tx, entity_id)) >= GROUPS_MAX:
             raise BadRequest(f"entity {entity_id} has reached the limit of {GROUPS_MAX} group memberships")
-    _write_memberships(tx, group_id, is_member_by_id)
+        markers[entity_id] = b"%s%d" % (_GROUP_COUNT_PREFIX, group_count + 1)
+    _write_memberships(tx, group_id, is_member_by_id, markers)
 
 
 def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
@@ -258,15 +265,18 @@ def has_entity(sources: Iterable[RecordReader], entity_id: str) -> bool:
     )
 
 
-def _has_reached_group_limit(tx: Transaction, entity_id: str) -> bool:
-    """Return whether an entity has reached the group limit.
+def _estimate_group_count(tx: Transaction, entity_id: str) -> int:
+    """Return an upper bound on an entity's direct groups. It is `GROUPS_MAX` only if the entity has reached the limit.
 
-    Most entities have never been in a group. They lack the marker key that every membership change writes, so their
-    groups need not be listed.
+    `change_members` stores the bound in the entity's marker. Every other membership change, also by an older node,
+    overwrites the marker without reading it, so a stored bound is never stale.
     """
-    if tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id) is None:
-        return False
-    return len(tx.list_page(f"{keys.ENTITY_GROUP}{entity_id}/", limit=GROUPS_MAX)) == GROUPS_MAX
+    marker = tx.get(keys.ENTITY_MEMBERSHIP_MARKER + entity_id)
+    if marker is None:
+        return 0
+    if marker.startswith(_GROUP_COUNT_PREFIX) and (bound := int(marker.removeprefix(_GROUP_COUNT_PREFIX))) < GROUPS_MAX:
+        return bound
+    return len(tx.list_page(f"{keys.ENTITY_GROUP}{entity_id}/", limit=GROUPS_MAX))
 
 
 def set_children(tx: Transaction, group_id: str, child_ids: Iterable[str], limit: int | None = None) -> list[str]:

@@ -4,7 +4,7 @@ entity/id/<id>                      record
 entity/name/<name>                  ID | name in its original case
 entity/merged/<id>                  ID of the entity that it was merged into
 entity/group/<id>/<group>           the entity's groups
-entity/joined/<id>                  written whenever the entity joins or leaves a group
+entity/joined/<id>                  written whenever the entity joins or leaves a group; may bound its group count
 entity/offboarded/<id>              the latest offboarding; it outlives the entity
 alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity; `alias_index.py` hashes some names

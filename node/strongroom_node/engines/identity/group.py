@@ -1,5 +1,6 @@
 """Paths of groups."""
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
@@ -118,7 +119,7 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
     member_changes: list[groups.MemberChange] = []
     first_count = 0
     await _precheck_member_entities(engine, request, find)
-    await _precheck_member_groups(engine, request)
+    await _precheck_member_groups(engine, request, find)
     await _remove_excess_members(engine, request, find)
     with engine.store.view.transaction() as tx:
         before = find(tx)
@@ -179,7 +180,7 @@ async def _remove_excess_members(engine: IdentityEngine, request: Request, find:
         groups.require_unique_name(tx, after)
         groups.set_children(tx, group.id, request.get("member_group_ids", []), limit=0)  # only rejects a cycle
     await _precheck_member_entities(engine, request, find, is_batched=True)
-    await _precheck_member_groups(engine, request, is_batched=True)
+    await _precheck_member_groups(engine, request, find, is_batched=True)
     for remove, member_ids in ((groups.remove_member, entity_ids), (groups.unlink_child, child_ids)):
         for start in range(0, len(member_ids), _MEMBERSHIP_BATCH_SIZE):
             with engine.store.view.transaction() as tx:
@@ -208,20 +209,34 @@ async def _precheck_member_entities(
     member_ids, store = request.get("member_entity_ids", []), engine.store
     if not is_batched and len(member_ids) <= _MEMBERSHIP_BATCH_SIZE:
         return
-    with store.view.transaction() as tx:
-        group = find(tx)
-    async for entity_id in iter_time_sliced(member_ids):
-        is_member = group is not None and groups.has_member(store.view, group.id, entity_id)
-        if not is_member and not groups.has_entity((store.view, *store.ancestors), entity_id):
+    async for entity_id in iter_time_sliced(await _select_new_members(engine, find, keys.GROUP_MEMBER, member_ids)):
+        if not groups.has_entity((store.view, *store.ancestors), entity_id):
             raise BadRequest(f'invalid entity ID "{entity_id[:64]}"')
 
 
-async def _precheck_member_groups(engine: IdentityEngine, request: Request, *, is_batched: bool = False) -> None:
+async def _precheck_member_groups(
+    engine: IdentityEngine, request: Request, find: _FindGroup, *, is_batched: bool = False
+) -> None:
     """Reject an unknown group before the first batch is stored, if the change needs several batches."""
     children = request.get("member_group_ids", [])
     if is_batched or len(children) > _MEMBERSHIP_BATCH_SIZE:
-        async for child in iter_time_sliced(children):
+        async for child in iter_time_sliced(await _select_new_members(engine, find, keys.GROUP_CHILD, children)):
             _require_member_group(engine, engine.store.view, child)
+
+
+async def _select_new_members(engine: IdentityEngine, find: _FindGroup, index: str, member_ids: list[str]) -> list[str]:
+    """Return the IDs that the group's `index` lacks. Listing the index costs a tenth of looking up each ID."""
+    with engine.store.view.transaction() as tx:
+        group = find(tx)
+    if group is None:
+        return member_ids
+    current_ids: set[str] = set()
+    after = ""
+    while page := engine.store.view.list_page(f"{index}{group.id}/", after, _MEMBERSHIP_BATCH_SIZE):
+        current_ids.update(page)
+        after = page[-1]
+        await asyncio.sleep(0)
+    return [member_id for member_id in member_ids if member_id not in current_ids]
 
 
 def _set_member_groups(engine: IdentityEngine, tx: Transaction, request: Request, group_id: str) -> bool:

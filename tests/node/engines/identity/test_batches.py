@@ -11,6 +11,7 @@ from strongroom_node.engines.identity.scim.clients import release_resources
 from strongroom_node.identity import groups
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 
 @pytest.fixture
@@ -136,3 +137,41 @@ async def test_scim_deactivates_a_user_and_then_removes_its_memberships_in_batch
     await release_resources(admin.components.router.find("identity/").engine, "model")
     assert set(states) - {(4, True)} == {(2, False), (0, False)}
     assert identity.get_generation(user_id) == 1
+
+
+def record_paths(monkeypatch, owner, *methods):
+    """Return a list of the paths that are passed to these methods from now on."""
+    paths = []
+    for name in methods:
+
+        def record(self, path, *arguments, original=vars(owner)[name], **options):
+            paths.append(path)
+            return original(self, path, *arguments, **options)
+
+        monkeypatch.setattr(owner, name, record)
+    return paths
+
+
+@pytest.mark.parametrize("kind", ["entity", "group"])
+async def test_rewriting_a_long_member_list_looks_up_only_the_new_members(node, monkeypatch, kind):
+    ids = await create_ids(node, f"identity/{kind}", 7)
+    await node.request("update", "identity/group/name/team", **{f"member_{kind}_ids": ids[:-1]})
+    paths = record_paths(monkeypatch, StorageView, "get_cached", "get_modify_index")
+    await node.request("update", "identity/group/name/team", **{f"member_{kind}_ids": ids[1:]})
+    assert [each for each in ids[1:] if any(each in path for path in paths)] == ids[-1:]
+
+
+async def test_group_limit_is_exact_without_listing_the_groups_at_each_addition(node, monkeypatch):
+    monkeypatch.setattr(groups, "GROUPS_MAX", 4)
+    [entity_id] = await create_ids(node, "identity/entity", 1)
+    paths = record_paths(monkeypatch, Transaction, "list_page")
+    group_ids = await create_ids(node, "identity/group", 2, {"member_entity_ids": [entity_id]})
+    assert not any(entity_id in path for path in paths)
+    group_ids += await create_ids(node, "identity/group", 1)
+    with node.core.components.identity.view.transaction() as tx:
+        groups.add_member(tx, group_ids[2], entity_id)  # as a login or an older node does
+        for _ in range(3):  # a SCIM client may repeat an addition
+            groups.change_members(tx, group_ids[0], [(entity_id, True)])
+    await tx.commit()
+    await node.request("update", "identity/group", member_entity_ids=[entity_id])
+    assert "limit of 4" in str(await node.expect_error("update", "identity/group", member_entity_ids=[entity_id]))
