@@ -12,6 +12,7 @@ from strongroom_node.core.mounts.trash import TrashedMount, erase_mount_data
 from strongroom_node.core.task_backup import back_up_tasks
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.namespace import Namespace
 
 MOVE_STATUSES_MAX = 1000
 """The number of recent moves whose status is kept in memory, for all namespaces together."""
@@ -87,15 +88,18 @@ class MountManager:
         components.router.refresh()
         _log.info("unmounted", path=mount.path, type=mount.type)
 
-    async def move(self, mount: Mount, target: str, migration_id: str) -> None:
+    async def move(self, mount: Mount, target: str, migration_id: str, *, requester: Namespace | None = None) -> None:
         """Taint a mount, revoke the leases of its old path, and serve it at the new path. Its data is not moved.
 
-        After a crash during the move, the mount stays tainted until the move is repeated.
+        After a crash during the move, the mount stays tainted until the move is repeated. If an ancestor namespace is
+        the `requester`, the status is reported there.
         """
         components = self._components
         tainted_mount = await self._taint_mount(mount)
-        info = {"source_mount": mount.path, "target_mount": target, "status": "in-progress"}
-        self._record_status(migration_id, info)
+        requester = requester or components.namespace
+        prefix = requester.build_relative_path(components.namespace)
+        info = {"source_mount": prefix + mount.path, "target_mount": prefix + target, "status": "in-progress"}
+        self._record_status(requester, migration_id, info)
         try:
             await self._announce_unmount(mount)
             await components.leases.revoke_prefix(mount.path)
@@ -104,9 +108,9 @@ class MountManager:
         except BaseException:
             with suppress(BadRequest):  # the move may commit even though this task was canceled
                 await components.mounts.replace(tainted_mount, mount)
-            self._record_status(migration_id, {**info, "status": "failure"})
+            self._record_status(requester, migration_id, {**info, "status": "failure"})
             raise
-        self._record_status(migration_id, {**info, "status": "success"})
+        self._record_status(requester, migration_id, {**info, "status": "success"})
         _log.info("mount moved", source=mount.path, target=target, migration_id=migration_id)
 
     async def tear_down(self, mount: Mount) -> None:
@@ -148,8 +152,8 @@ class MountManager:
                     advice="disable or move it again",
                 )
 
-    def _record_status(self, migration_id: str, info: dict[str, Any]) -> None:
-        self._move_statuses[self._components.namespace.id, migration_id] = info
+    def _record_status(self, requester: Namespace, migration_id: str, info: dict[str, Any]) -> None:
+        self._move_statuses[requester.id, migration_id] = info
         while len(self._move_statuses) > MOVE_STATUSES_MAX:
             self._move_statuses.popitem(last=False)
 

@@ -8,7 +8,7 @@ import hashlib
 import hmac
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -41,7 +41,7 @@ from strongroom_storage.view import StorageView
 
 if TYPE_CHECKING:
     from strongroom_node.core.components import Components
-    from strongroom_node.namespaces.tree import NamespaceTree
+    from strongroom_node.namespaces.tree import NamespaceRuntime, NamespaceTree
 
 REQUIRED_FORMAT: Final = 3
 """The first storage format with namespaces. An older active node would neither serve them nor expire their leases."""
@@ -165,8 +165,12 @@ class Descendants:
     @contextmanager
     def keep_open(self, namespace_id: str) -> Iterator["Components"]:
         """Yield the components of this namespace or a descendant. Raises NotFound for any other namespace."""
-        with self._tree.keep_open(self._require_within(namespace_id).id) as runtime:
+        with self.keep_runtime_open(namespace_id) as runtime:
             yield runtime.components
+
+    def keep_runtime_open(self, namespace_id: str) -> AbstractContextManager["NamespaceRuntime"]:
+        """Open a namespace like `keep_open`, for a caller that also needs its mount manager."""
+        return self._tree.keep_open(self._require_within(namespace_id).id)
 
     def find_within(self, namespace_id: str) -> Namespace | None:
         """Return this namespace or a descendant by its ID; None for any other, or one that is being deleted."""

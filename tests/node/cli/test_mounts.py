@@ -342,3 +342,12 @@ def test_default_debug_bundle_contains_every_target(strongroom, vault: FakeVault
     assert len(files) == 6
     assert all("answer" in entry for content in files.values() for entry in json.loads(content))
     assert any("standbycode=200" in path for path in vault.paths())
+
+
+@pytest.mark.parametrize(("prefix", "code"), [("auth/", 0), ("team/auth/", 0), ("oauth/", 2), ("", 2)])
+def test_auth_move_also_accepts_full_paths(strongroom, vault: FakeVault, prefix: str, code: int) -> None:
+    vault.add_response("POST", "sys/remount", {"errors": ["no matching mount"]}, status=400)
+    vault.add_response("POST", "sys/remount", {"data": {}})
+    assert strongroom("auth", "move", f"{prefix}a", f"{prefix}b").code == code
+    retries = [request.json for request in vault.requests[1:]]
+    assert retries == ([] if code else [{"from": f"{prefix}a/", "to": f"{prefix}b/"}])

@@ -198,21 +198,6 @@ async def test_ui_mounts_preflight_rejects_an_invalid_token_and_a_token_of_a_loc
     assert isinstance(await node.expect_error("read", path, token), NamespaceLocked)
 
 
-@pytest.mark.parametrize(
-    ("prefix", "source", "target", "advice"),
-    [
-        ("", "a/kv", "a/new", 'use -namespace=a, and move "kv/" to "new/"'),
-        ("a/", "c/auth/old", "c/auth/new", 'use -namespace=a/c, and move "auth/old/" to "auth/new/"'),
-        ("", "a/kv", "b/new", "cannot move to another namespace"),
-        ("", "absent", "new", 'no matching mount at "absent/"'),
-    ],
-)
-async def test_remount_inside_a_child_namespace_suggests_the_namespace_flag(node, prefix, source, target, advice):
-    error = await node.expect_error("update", f"{prefix}sys/remount", **{"from": source, "to": target})
-    assert isinstance(error, BadRequest)
-    assert error.messages[0].endswith(advice)
-
-
 @pytest.mark.parametrize("path", ["a/kv/x", "a/c/kv/x", "auth/token/lookup-self"])
 async def test_revoked_token_of_a_tenant_is_reported_as_invalid_so_that_its_agent_logs_in_again(node, path):
     token = await create_token(node, "a/")

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from strongroom_node.agent.proxy.messages import ProxyRequest, normalize_namespace
 
-EvictionKind = Literal["all", "request_path", "lease", "lease_prefix", "token", "token_accessor"]
+EvictionKind = Literal["all", "request_path", "lease", "lease_prefix", "mount", "token", "token_accessor"]
 
 _CLEAR_TYPES: Final[tuple[EvictionKind, ...]] = ("all", "request_path", "lease", "token", "token_accessor")
 
@@ -26,7 +26,7 @@ class Eviction:
     kind: EvictionKind
     value: str = field(default="", repr=False)
     namespace: str = ""
-    """The namespace of the requests to evict. Only the kind `request_path` uses it."""
+    """The namespace of the requests to evict. Only the kinds `request_path` and `mount` use it."""
     orphan_children: bool = False
     """Whether the child tokens of a token stay valid, as after `revoke-orphan`."""
 
@@ -54,8 +54,9 @@ def find_revocation(request: ProxyRequest) -> Eviction | None:
         return Eviction("lease_prefix", match[2] or "") if match[1] else Eviction("lease", lease_id)
     if request.method == "DELETE" and (match := _UNMOUNT.search(path)):
         return Eviction("lease_prefix", match[1])
-    if _REMOUNT.search(path):
-        return Eviction("lease_prefix", _get_string(request.parse_body(), "from").strip("/"))
+    if match := _REMOUNT.search(path):
+        namespace = normalize_namespace(request.namespace + path[: match.start()].removeprefix("/v1"))
+        return Eviction("mount", _get_string(request.parse_body(), "from").strip("/"), namespace)
     return Eviction("all") if _OWNER_REVOCATION.search(path) else None
 
 

@@ -51,10 +51,16 @@ class LeaseRecord:
                 return True
             case "request_path":
                 return self.namespace == eviction.namespace and self.path.startswith(value)
-            case "lease_prefix":  # the ID of a token's lease starts with its login path
+            case "mount" if self._is_below(eviction.namespace, value):  # the mount may be in a child namespace
+                return True
+            case "lease_prefix" | "mount":  # the ID of a token's lease starts with its login path
                 return f"{self.lease_id or self.path.removeprefix('/v1/')}/".startswith(f"{value}/")
             case kind:
                 return bool(value) and value == {"lease": self.lease_id, "token": self.token}.get(kind, self.accessor)
+
+    def _is_below(self, namespace: str, mount_path: str) -> bool:
+        full_path = f"{self.namespace}{self.path.removeprefix('/v1')}".lstrip("/")
+        return full_path.startswith(f"{namespace}/{mount_path}/".lstrip("/"))
 
 
 def build_record(key: str, request: ProxyRequest, response: Response, unix_time: float) -> LeaseRecord | None:

@@ -220,7 +220,13 @@ def move_mount(context: Context, noun: str, prefix: str) -> int:
     source, target = (argument.strip("/") + "/" for argument in context.arguments)
     error_prefix = f"Error moving {noun} {source} to {target}"
     body = {"from": f"{prefix}{source}", "to": f"{prefix}{target}"}
-    data = context.call(error_prefix, "POST", "sys/remount", body).data()
+    try:
+        data = context.call(error_prefix, "POST", "sys/remount", body).data()
+    except CommandFailed as error:
+        # Vault's CLI takes full paths: auth/old, or team/auth/old. An auth method may also have such a name.
+        if not prefix or f"/{prefix}" not in f"/{source}" or "no matching mount" not in str(error):
+            raise
+        data = context.call(error_prefix, "POST", "sys/remount", {"from": source, "to": target}).data()
     migration_id = str(data.get("migration_id") or "")
     summary = f"{noun} {source} to {target}, with migration ID {migration_id}"
     context.streams.print_line(f"Started moving {summary}")

@@ -3,6 +3,9 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
+from strongroom_node.core.components import Components
 from strongroom_node.core.mounts.table import PROTECTED_PATHS, Mount, normalize_mount_path
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied
@@ -110,9 +113,35 @@ def declare_auth_tune(pattern: str, *, sudo: bool) -> Path:
 
 
 async def remount(engine: "SystemEngine", request: Request) -> Response:
-    """Move a mount to another path. Its data is preserved and its leases are revoked."""
-    components = engine.components
+    """Move a mount within this namespace or a descendant. Its data is preserved and its leases are revoked."""
     requested_from, requested_to = request.get("from", ""), request.get("to", "")
+    namespace_id, relative_from = engine.descendants.locate(requested_from.lstrip("/"))
+    migration_id = random_uuid()
+    if namespace_id == engine.components.namespace.id or not requested_to:
+        await engine.mount_manager.move(*_validate_move(engine.components, requested_from, requested_to), migration_id)
+    else:
+        target_namespace_id, relative_to = engine.descendants.locate(requested_to.lstrip("/"))
+        if target_namespace_id != namespace_id:
+            raise BadRequest("'from' and 'to' are in different namespaces: a mount cannot move to another namespace")
+        with engine.descendants.keep_runtime_open(namespace_id) as child:
+            child_request = replace(request, data={**request.data, "from": relative_from, "to": relative_to})
+            # Otherwise a rule for the caller's own `sys/remount` would extend to every descendant.
+            if not await child.components.authorizers.is_allowed_at(child_request, request.path):
+                request.is_allowed = False
+                raise PolicyDenied
+            child.descendants.require_unlocked()
+            mount, target = _validate_move(child.components, relative_from, relative_to)
+            await child.mount_manager.move(mount, target, migration_id, requester=engine.components.namespace)
+    response = Response(data={"migration_id": migration_id})
+    response.warn(
+        "Mount move has been queued. Progress will be reported in Vault's server log, "
+        "tagged with the returned migration_id"
+    )
+    return response
+
+
+def _validate_move(components: Components, requested_from: str, requested_to: str) -> tuple[Mount, str]:
+    """Return the mount to move, and its normalized new path. Raises BadRequest."""
     if not requested_from or not requested_to:
         raise BadRequest("both 'from' and 'to' path must be specified as a string")
     source, target = (_normalize_remount_path(path) for path in (requested_from, requested_to))
@@ -125,31 +154,11 @@ async def remount(engine: "SystemEngine", request: Request) -> Response:
             raise BadRequest(f'cannot remount "{path}"' if field_name == "from" else f'cannot remount to "{path}"')
     mount = components.mounts.get(source)
     if mount is None:
-        raise BadRequest(f'no matching mount at "{source}"{_explain_remount_in_child(engine, source, target)}')
+        raise BadRequest(f'no matching mount at "{source}"')
     if source.startswith("auth/") != target.startswith("auth/"):
         raise BadRequest("cannot remount between auth methods and secrets engines")
     components.mounts.check_path_available(target)
-    migration_id = random_uuid()
-    await engine.mount_manager.move(mount, target, migration_id)
-    response = Response(data={"migration_id": migration_id})
-    response.warn(
-        "Mount move has been queued. Progress will be reported in Vault's server log, "
-        "tagged with the returned migration_id"
-    )
-    return response
-
-
-def _explain_remount_in_child(engine: "SystemEngine", source: str, target: str) -> str:
-    """Return an error hint if the source is in a descendant namespace. The request must be sent to that namespace."""
-    namespace_id, relative = engine.components.descendants.locate(source)
-    if relative in {source, ""}:
-        return ""
-    prefix = source.removesuffix(relative)
-    target_id, relative_target = engine.components.descendants.locate(target)
-    if target_id != namespace_id:
-        return f': the path is in the namespace "{prefix}", and a mount cannot move to another namespace'
-    option = f"-namespace={engine.components.namespace.path}{prefix}".removesuffix("/")
-    return f': the path is in a child namespace; use {option}, and move "{relative}" to "{relative_target}"'
+    return mount, target
 
 
 def _normalize_remount_path(path: str) -> str:

@@ -230,3 +230,15 @@ async def test_denied_request_evicts_its_token_only_if_a_lookup_shows_that_it_is
     await proxy.call(*REQUESTS["parent"])
     await proxy.get("denied", "parent")
     assert is_hit(await proxy.call(*REQUESTS["parent"])) == is_kept
+
+
+@pytest.mark.parametrize(
+    ("path", "source", "is_evicted"),
+    [("sys/remount", "team/db", True), ("team/sys/remount", "db", True), ("sys/remount", "team/d", False)],
+)
+async def test_remount_evicts_the_leases_of_a_child_namespace(proxy, upstream, path, source, is_evicted):
+    await list_hits(proxy)
+    await proxy.call(*REQUESTS["lease"], **{"X-Vault-Namespace": "team"})
+    upstream.script(path, respond())
+    await proxy.call("PUT", path, {"from": source, "to": f"{source}2"})
+    assert is_hit(await proxy.call(*REQUESTS["lease"], **{"X-Vault-Namespace": "team"})) != is_evicted
