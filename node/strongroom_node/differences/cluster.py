@@ -60,6 +60,15 @@ CEREMONY_TOKEN: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+PGP_ALGORITHMS: Final = Difference(
+    request="A PGP key with ElGamal, Brainpool, secp256k1, RSA or DSA below 2048 bits, or SHA-1 self-signatures",
+    strongroom="Rejected, with the cause and a remedy",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 INIT_SHARES: Final = Difference(
     request="`sys/init` with auto-unseal and `secret_shares`, `secret_threshold` or `pgp_keys`",
     strongroom="Applied to the recovery keys, with a warning. Rejected if those have different values, which Vault's"

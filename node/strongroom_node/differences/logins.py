@@ -205,8 +205,8 @@ CERT_INTERMEDIATE: Final = Difference(
     openbao=NOT_COMPARED,
     takeover=Effect(
         Action.REPORT,
-        "unlike on the source, an intermediate CA that only clients send must have an RSA (2048 bits), P-256, "
-        "P-384 or P-521 key and no URI constraint",
+        "unlike on the source, an intermediate CA that only clients send must not have an RSA key below 2048 bits or "
+        "require an explicit policy, and a CA's permitted URI or email domain needs a leading dot to cover subdomains",
         "login",
         mount_types=("auth/cert",),
     ),
