@@ -87,6 +87,7 @@ def test_plan_has_only_the_reported_omissions_and_tokens_after_a_handback(
 
         assert server.list_omitted("").keys() == {
             *("auth/cert/certs/full", "auth/mounts-after/", "identity/oidc/config"),
+            "sys/policies/acl/tokens-reader/parameters",
             *(f"{role}/templates" for role in ("ssh/roles/hosts", "ssh/roles/users", "pki-certificates/roles/full")),
         }
         terraform.environment["VAULT_TOKEN"] = server.token

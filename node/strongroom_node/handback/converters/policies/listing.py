@@ -13,21 +13,17 @@ from strongroom_node.handback.converters.policies.rules import deny
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.rules import PathRule, Policy
-from strongroom_node.policy.segments import EXACT
 from strongroom_node.sdk.request import Operation
+from strongroom_node.takeover.policy_comparison.decisions import RuleSet
+from strongroom_node.takeover.policy_comparison.examples import bind_templates
+from strongroom_node.takeover.policy_comparison.pairs import list_folders
 
 
 def is_listable(rules: Sequence[PathRule], folder: str, product: str) -> bool:
     """Return whether the target's rules allow a listing. `folder` has no trailing slash."""
-    matches = []
-    for rule, has_slash in combine(rules, (True, False)):
-        if (priority := match_priority(rule.path, folder + "/" * has_slash)) is not None:
-            is_exact = priority == EXACT
-            is_first = has_slash == (is_exact or product == "OpenBao")
-            matches.append(((is_exact, is_first, priority), rule.capabilities))
-    rank = max((rank for rank, _ in matches), default=None)
-    deciding = [bits for other, bits in matches if other == rank]
-    return any(bits & capability.LIST for bits in deciding) and not any(bits & capability.DENY for bits in deciding)
+    rule_set = RuleSet(((rule.path, rule) for rule in rules), product)
+    permission = rule_set.find_their_permission(Operation.LIST, folder)
+    return permission is not None and bool(permission.bits & capability.LIST)
 
 
 def iter_listing_denials(
@@ -41,20 +37,28 @@ def iter_listing_denials(
     restrictions = [rule.path for rule in ours if rule.is_restriction]
     for restriction, granted in combine(restrictions, grants):
         for folder in _iter_common_folders(restriction, granted):
-            grant = PathRule(granted, capability.LIST)
             example = _build_common_example(folder, restriction, granted)
-            if not is_listable([*rules, grant], example, product) or _is_listable_here(ours, grant, example):
+            grant = PathRule(bind_templates(granted, example, granted), capability.LIST)
+            rendered = [*_render(rules, example, restriction), grant]
+            if not is_listable(rendered, example, product):
+                continue
+            if _is_listable_here(_render(ours, example, restriction), grant, example):
                 continue
             narrowest_first = (folder, granted) if folder.endswith("*") else (f"{folder}/", folder, granted)
             for pattern in narrowest_first:
-                if not is_listable([*rules, grant, deny(pattern)], example, product):
+                if not is_listable([*rendered, deny(bind_templates(pattern, example, pattern))], example, product):
                     rules.append(deny(pattern))
                     yield pattern
                     break
 
 
+def _render(rules: Iterable[PathRule], example: str, restriction: str) -> list[PathRule]:
+    """Return the rules of a caller whose template values make a restriction apply to an example."""
+    return [replace(rule, path=bind_templates(rule.path, example, restriction)) for rule in rules]
+
+
 def _iter_common_folders(first: str, second: str) -> Iterable[str]:
-    return filter(None, (intersect(*pair) for pair in combine(_list_folders(first), _list_folders(second))))
+    return filter(None, (intersect(*pair) for pair in combine(list_folders(first), list_folders(second))))
 
 
 def _build_common_example(folder: str, *patterns: str) -> str:
@@ -65,11 +69,6 @@ def _build_common_example(folder: str, *patterns: str) -> str:
         if pattern.endswith("*") and segments[index : index + 1] == ["+"]:
             segments[index] = build_example(pattern.rpartition("/")[2])
     return build_example("/".join(segments))
-
-
-def _list_folders(pattern: str) -> list[str]:
-    """Return the patterns, without a trailing slash, of the folders whose listing a rule can decide."""
-    return [pattern[:-2], pattern] if pattern.endswith(("/*", "/+")) else [pattern.removesuffix("/")]
 
 
 def _is_listable_here(rules: Sequence[PathRule], grant: PathRule, folder: str) -> bool:

@@ -56,7 +56,11 @@ def match_priority(pattern: str, path: str) -> Priority | None:
 
 
 def outranks(pattern: str, other: str, path: str) -> bool:
-    """Return whether both patterns match a path, and the first one decides it."""
+    """Return whether both patterns match a path, and the first one decides it whatever their templates' values are."""
     priority = match_priority(pattern, path)
     other_priority = match_priority(other, path)
-    return priority is not None and other_priority is not None and priority > other_priority
+    if priority is None or other_priority is None:
+        return False
+    if "{{" in pattern + other:  # the last two criteria are the length and the text, which depend on the values
+        return priority[:-2] > other_priority[:-2]
+    return priority > other_priority

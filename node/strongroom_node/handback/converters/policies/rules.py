@@ -6,30 +6,12 @@ A rule is never just removed, because a broader rule would then decide its paths
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Final
 
-from strongroom_node import hcl
 from strongroom_node.handback.converters.policies.patterns import build_example, intersect, outranks
+from strongroom_node.handback.converters.policies.syntax import FOREIGN_CAPABILITIES
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.policy import capability
-from strongroom_node.policy.rules import PathRule
-
-_FOREIGN_KEYS: Final = {
-    "Vault": {"control_group", "mfa_methods", "expiration", "pagination_limit", "list_scan_response_keys_filter_path"},
-    "OpenBao": {"control_group", "mfa_methods", "subscribe_event_types"},
-}
-"""The keys of a rule that each target rejects or does not enforce as we do."""
-_FOREIGN_CAPABILITIES: Final = {"Vault": ("scan",), "OpenBao": ("subscribe", "recover")}
-
-
-def has_foreign_syntax(text: str, product: str) -> bool:
-    """Return whether a policy uses a key or a capability that the target lacks, even without effect."""
-    for block in hcl.blocks(hcl.parse(text), "path"):
-        for item in block.body.items:
-            names = hcl.value_to_plain(item.value) if item.name == "capabilities" else ()
-            if item.name in _FOREIGN_KEYS[product] or any(name in _FOREIGN_CAPABILITIES[product] for name in names):
-                return True
-    return False
+from strongroom_node.policy.rules import ParameterValues, PathRule
 
 
 def deny(path: str) -> PathRule:
@@ -44,14 +26,28 @@ def restrict_rule(rule: PathRule, product: str, policy_expires_at: float) -> tup
         return deny(rule.path), f"{product} cannot enforce control_group or mfa_methods, so such a rule denies"
     if is_vault and (rule.page_limit or rule.list_filter):
         return deny(rule.path), "Vault cannot enforce pagination_limit or a list filter, so such a rule denies"
+    if rule.list_filter and not rule.capabilities & capability.LIST:
+        return deny(rule.path), "OpenBao rejects a list filter without the list capability, so such a rule denies"
     if is_vault and (rule.expires_at or policy_expires_at):
         # Constraints also apply to other policies' grants of the same path, so only a denial can replace them.
         is_plain = rule == PathRule(rule.path, rule.capabilities, expires_at=rule.expires_at)
         bits = rule.capabilities & capability.DENY if is_plain else capability.DENY
         return PathRule(rule.path, bits), "Vault cannot enforce an expiry, so such a rule permanently grants nothing"
-    foreign_bits = sum(capability.BITS_BY_NAME[name] for name in _FOREIGN_CAPABILITIES[product])
+    foreign_bits = sum(capability.BITS_BY_NAME[name] for name in FOREIGN_CAPABILITIES[product])
     event_types = rule.subscribe_event_types if is_vault else ()
-    return replace(rule, capabilities=rule.capabilities & ~foreign_bits, subscribe_event_types=event_types), ""
+    restricted = replace(
+        rule,
+        capabilities=rule.capabilities & ~foreign_bits,
+        subscribe_event_types=event_types,
+        allowed_parameters=_replace_nulls(rule.allowed_parameters),
+        denied_parameters=_replace_nulls(rule.denied_parameters),
+    )
+    return restricted, ""
+
+
+def _replace_nulls(constraint: ParameterValues) -> ParameterValues:
+    """Replace null, which the target cannot parse, with the empty value that it means in a request."""
+    return {name: tuple("" if each is None else each for each in values) for name, values in constraint.items()}
 
 
 def iter_bypasses(binding: str, exempt: Sequence[str], grants: Iterable[str]) -> Iterator[str]:
@@ -60,10 +56,7 @@ def iter_bypasses(binding: str, exempt: Sequence[str], grants: Iterable[str]) ->
     Here a rule's conditions apply whichever policy grants the path, unless a rule of the same policy (`exempt`)
     outranks it. In the target, the most specific rule of all policies wins.
     """
-    literal = binding.partition("+")[0].partition("{{")[0].removesuffix("*")
     for grant in grants:
-        if grant[:1] != literal[:1] and literal and not grant.startswith(("+", "*", "{{")):
-            continue
         overlap = intersect(binding, grant)
         if overlap is None or grant in exempt:
             continue
@@ -101,4 +94,4 @@ def _format_value(value: object) -> str:
         return f"{{ {', '.join(members)} }}"
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(_format_value, value))}]"
-    return json.dumps(value, ensure_ascii=False)
+    return json.dumps(value, ensure_ascii=False).replace("\ue123", r"\ue123")  # HCL reserves this character

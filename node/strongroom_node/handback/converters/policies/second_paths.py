@@ -1,15 +1,15 @@
 """Find the other paths that a policy's restrictions cover here, but would not cover in the target. No I/O."""
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from strongroom_node.handback.converters.policies.patterns import build_example, intersect, outranks
+from strongroom_node.handback.converters.policies.patterns import build_example, intersect
 from strongroom_node.policy import capability
-from strongroom_node.policy.acl import ACL, compile_policies
+from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.query import Query, find_blocking_equivalent, find_permission
-from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.policy.rules import PathRule
+from strongroom_node.policy.table import RuleTable
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
@@ -19,26 +19,6 @@ from strongroom_node.takeover.converters.core.added_routes import build_query, l
 
 _OPENBAO_ENGINES: Final = ("kv", "pki", "ssh", "transit")
 _OPENBAO_SYSTEM_ROUTES: Final = ("generate-root", "rotate")
-_NAMED_PATH: Final = re.compile(
-    r"(auth/[^/]+/[^/]+|identity/(entity|group)/name|sys/policy|sys/policies/[^/]+)/[^/]*[^\W\d_]"
-)
-"""Matches a pattern with a letter where its route may have a name, which we compare in any case."""
-
-
-def list_case_sensitive_rules(rules: Sequence[PathRule]) -> list[PathRule]:
-    """Return the rules that another case of a name may escape: denials, and those that narrow another rule."""
-    return [
-        rule
-        for rule in rules
-        if _NAMED_PATH.match(rule.path)
-        if rule.is_restriction or any(_narrows(rule, other) for other in rules)
-    ]
-
-
-def _narrows(rule: PathRule, other: PathRule) -> bool:
-    if other.is_restriction or not outranks(rule.path, other.path, build_example(rule.path)):
-        return False
-    return bool(other.capabilities & ~rule.capabilities) or rule != PathRule(rule.path, rule.capabilities)
 
 
 def list_openbao_routes(mounts: Iterable[Mount]) -> list[Query]:
@@ -63,7 +43,7 @@ def _list_openbao_declarations(mount: Mount) -> Iterable[Path]:
 
 def iter_restricted_routes(rules: Sequence[PathRule], routes: Sequence[Query]) -> Iterator[str]:
     """Yield the patterns of OpenBao's routes that the rules block only through an equivalent request (ADR 0070)."""
-    acl = compile_policies([Policy("", tuple(rules))])
+    acl = ACL(RuleTable(("", rule.path, rule) for rule in rules))  # a template stays in the path, as its own name
     for route in routes:
         for name in _list_names(rules, route):
             example = build_example(name)

@@ -7,33 +7,43 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_node.handback.context import HandbackNamespace
+from strongroom_node.auth.ldap.engine import CONFIG as LDAP_CONFIG
+from strongroom_node.differences import policies as differences
+from strongroom_node.handback.context import HandbackMount, HandbackNamespace
+from strongroom_node.handback.converters.identity.names import open_identity_store
 from strongroom_node.handback.converters.policies import second_paths
 from strongroom_node.handback.converters.policies.listing import iter_listing_denials
 from strongroom_node.handback.converters.policies.renames import follow_renames, iter_lost_references
 from strongroom_node.handback.converters.policies.rules import (
     deny,
     format_rule,
-    has_foreign_syntax,
     iter_bypasses,
     restrict_rule,
 )
+from strongroom_node.handback.converters.policies.syntax import is_portable
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
+from strongroom_node.identity import keys
 from strongroom_node.policy import capability
-from strongroom_node.policy.builtin import DENY_ALL_TEXT
+from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
+from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.takeover.policy_comparison.index import PatternIndex
+from strongroom_node.takeover.policy_comparison.pairs import PolicyComparison, list_folders
+from strongroom_node.takeover.policy_comparison.routes import RouteIndex
+from strongroom_node.takeover.policy_comparison.single_rules import OWN_ENTITY_RULE, describe_rule_differences
 from strongroom_storage.codec import unpack
 
 _ACL_PREFIX: Final = "sys/policy/acl/"
 _ACL_FIELDS: Final = frozenset({"name", "text", "modified", "version", "expires_at", "cas_required"})
 _HEADER: Final = "# Rewritten by Strongroom's handback, whose report gives the reasons.\n"
 _FORMAT_VERSION: Final = 2
-_NAME_TEMPLATE: Final = re.compile(r"\{\{(?![^}]*\.id\s*\}\})")
-"""Matches a template whose value a user may be able to choose, unlike an ID."""
+_DEFAULT_RULES: Final = list(parse_policy("default", DEFAULT_TEXT).rules)
+_TIME_TEMPLATE: Final = re.compile(r"\{\{\s*time\.")
+"""Matches a template that has a value only in the target."""
 
 
 class _PolicyContext:
@@ -43,10 +53,19 @@ class _PolicyContext:
         self.namespace = namespace
         self.now = namespace.handback.now
         self.product = namespace.handback.product
+        self.converted: dict[str, list[PathRule]] = {}
+        """The rules that each policy has in the target."""
+        self._mounts = {
+            mount.path.removeprefix(namespace.path): mount
+            for other in namespace.handback.namespaces.values()
+            if other.path.startswith(namespace.path)
+            for mount in other.mounts.values()
+            if not (mount.omission or mount.entry.is_external)
+        }
 
     @cached_property
-    def grants(self) -> dict[str, int]:
-        """Return the capabilities that the policies other than `default` grant in this namespace, by pattern."""
+    def grants(self) -> PatternIndex[tuple[str, int]]:
+        """Return the patterns that the policies other than `default` grant in this namespace, with capabilities."""
         grants: dict[str, int] = {}
         own_path = self.namespace.path
         for namespace in self.namespace.handback.namespaces.values():
@@ -61,26 +80,28 @@ class _PolicyContext:
                     if path.startswith(own_path) and not rule.capabilities & capability.DENY:
                         pattern = path.removeprefix(own_path)
                         grants[pattern] = grants.get(pattern, 0) | rule.capabilities
-        return grants
+        return PatternIndex((pattern, (pattern, bits)) for pattern, bits in grants.items())
 
     @cached_property
-    def list_grants(self) -> list[str]:
-        """Return the patterns of `grants` that allow a listing."""
-        return [pattern for pattern, bits in self.grants.items() if bits & capability.LIST]
+    def routes(self) -> RouteIndex:
+        """Return the routes of the namespace and its descendants."""
+        case_sensitive_paths = [path for path, mount in self._mounts.items() if _has_case_sensitive_names(mount)]
+        return RouteIndex(((path, mount.entry) for path, mount in self._mounts.items()), case_sensitive_paths)
 
     @cached_property
-    def routes(self) -> list[Query]:
-        """Return the routes that the target has beyond Vault's, with their equivalent requests."""
-        own = self.namespace
-        if not own.handback.is_openbao:
-            return []
-        mounts = [
-            replace(mount.entry, path=mount.path.removeprefix(own.path))
-            for namespace in own.handback.namespaces.values()
-            for mount in namespace.mounts.values()
-            if namespace.path.startswith(own.path) and not (mount.omission or mount.entry.is_external)
-        ]
-        return second_paths.list_openbao_routes(mounts)
+    def added_routes(self) -> PatternIndex[Query]:
+        """Return the routes that the target has beyond Vault's, with their equivalent requests, by mount."""
+        mounts = self._mounts if self.namespace.handback.is_openbao else {}
+        return PatternIndex(
+            (f"{path}*", route)
+            for path, mount in mounts.items()
+            for route in second_paths.list_openbao_routes([replace(mount.entry, path=path)])
+        )
+
+
+def _has_case_sensitive_names(mount: HandbackMount) -> bool:
+    config = LDAP_CONFIG.get(mount.view) if mount.entry.type == "ldap" else None
+    return config is not None and config.settings.case_sensitive_names
 
 
 def convert_policies(namespace: HandbackNamespace) -> None:
@@ -100,6 +121,38 @@ def convert_policies(namespace: HandbackNamespace) -> None:
                 item.report_change("the policy is omitted, so it denies all access")
             if item.omission:
                 namespace.report_change(item.path, "the policy is missing, so its deny rules restrict no other policy")
+    _report_differences(context)
+    _report_unusable_entity_names(context)
+
+
+def _report_differences(context: _PolicyContext) -> None:
+    """Report the requests that the converted policies decide differently in the target, alone or together."""
+    namespace = context.namespace
+    if context.converted == {"default": _DEFAULT_RULES}:
+        return  # indexing the routes would take most of the time of an unused namespace
+    comparison = PolicyComparison(context.converted, context.routes, context.product, context.added_routes.find("*"))
+    for name, rules in context.converted.items():
+        findings = describe_rule_differences(rules, context.routes) | comparison.describe_differences(name)
+        with namespace.item(f"sys/policies/acl/{name}") as item:
+            for difference, description in findings.items():
+                namespace.handback.report_difference(difference, item, rules=description)
+    if comparison.depends_on_request_spelling:
+        with namespace.item("sys/policies/acl/") as item:
+            namespace.handback.report_difference(differences.REQUEST_SPELLING, item)
+
+
+def _report_unusable_entity_names(context: _PolicyContext) -> None:
+    """Name the entities that the template in `default` locks out. Logins never create such a name."""
+    namespace = context.namespace
+    has_template = any(OWN_ENTITY_RULE in rules for rules in context.converted.values())
+    if not (has_template and differences.TEMPLATE_LOCKOUT.applies_to(context.product)):
+        return
+    identities = open_identity_store(namespace)
+    for record in namespace.scan(f"identity/{keys.ENTITY}", include_processed=True):
+        entity = identities.read_entity_uncached(record.name)
+        if entity is not None and any(character in entity.name for character in PATH_METACHARACTERS):
+            with namespace.item(f"identity/entity/name/{entity.name}") as item:
+                namespace.handback.report_difference(differences.TEMPLATE_LOCKOUT, item, rules=OWN_ENTITY_RULE.path)
 
 
 def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, stored: dict[str, Any]) -> dict[str, Any]:
@@ -120,20 +173,13 @@ def _encode_policy(context: _PolicyContext, item: HandbackItem, name: str, store
         }
     if stored.get("cas_required"):
         item.report_change("Vault has no check-and-set for policies")
-    if any(map(_has_name_template, policy.rules)):
-        reason = "in Vault, a template's value with / widens a grant, and one with /, + or * escapes a deny rule"
-        item.omit_restriction("templates", reason)
     return fields
 
 
-def _has_name_template(rule: PathRule) -> bool:
-    """Return whether a caller may be able to choose a template's value. Vault's own `default` has one such rule."""
-    is_own_entity = rule == PathRule("identity/entity/name/{{identity.entity.name}}", capability.READ)
-    return _NAME_TEMPLATE.search(rule.path) is not None and not is_own_entity
-
-
 def _rename_unexpired_rules(context: _PolicyContext, item: HandbackItem, policy: Policy) -> list[PathRule]:
-    rules = [rule for rule in policy.rules if not 0 < rule.expires_at <= context.now]
+    rules = [
+        rule for rule in policy.rules if not (0 < rule.expires_at <= context.now or _TIME_TEMPLATE.search(rule.path))
+    ]
     for name, reason in iter_lost_references(context.namespace, rules):
         item.omit_restriction(name, reason)
     renamed = follow_renames(context.namespace, rules)
@@ -157,20 +203,24 @@ def _rewrite_policy(context: _PolicyContext, item: HandbackItem, policy: Policy,
         if pattern not in denied:
             denied.add(pattern)
             rules.append(deny(pattern))
-    if named := second_paths.list_case_sensitive_rules(ours):
-        item.omit_restriction("case", f"a name in another case may escape the rule for {named[0].path}")
-    folders = list(iter_listing_denials(ours, rules, context.list_grants, context.product))
-    if tuple(rules) == policy.rules and not has_foreign_syntax(policy.text, context.product):
-        if folders:  # Terraform would undo a rewrite of the text
-            reason = f"{context.product} lists folders that it denies, unless it also denies {', '.join(folders)}"
-            item.omit_restriction("listing", reason)
+    new_denials = [rule.path for rule in current if rule.path in denied and rule != deny(rule.path)]
+    if folders := list(iter_listing_denials(ours, rules, _find_list_grants(context, new_denials), context.product)):
+        item.report_change("it also denies the patterns with which other policies would list what it restricts")
+        rules += map(deny, folders)
+    context.converted[policy.name] = rules
+    if tuple(rules) == policy.rules and is_portable(policy.text, context.product):
         return policy.text
-    rules += map(deny, folders)
-    item.report_change("its text is rewritten for the target")
+    context.namespace.handback.report_difference(differences.POLICY_SYNTAX, item)
     text = _HEADER + "".join(map(format_rule, rules))
     if parse_policy(policy.name, text).rules != tuple(rules):
         raise Omitted("its rules cannot be written as HCL")
     return text
+
+
+def _find_list_grants(context: _PolicyContext, patterns: list[str]) -> list[str]:
+    """Return the patterns with which any policy may list the folders of these patterns."""
+    folders = [folder + slash for pattern in patterns for folder in list_folders(pattern) for slash in ("", "/")]
+    return [grant for grant, bits in context.grants.find(*folders) if bits & capability.LIST] if folders else []
 
 
 def _iter_added_denials(
@@ -182,18 +232,16 @@ def _iter_added_denials(
     for rule in current:
         if rule.has_conditions or policy.text == DENY_ALL_TEXT:
             own = [pattern for pattern in exempt if pattern != rule.path]
-            for pattern in iter_bypasses(rule.path, own, context.grants):
+            for pattern in iter_bypasses(rule.path, own, (grant for grant, _ in context.grants.find(rule.path))):
                 yield pattern, "it also denies what other policies grant more specifically; later grants override it"
-    for rule in second_paths.list_case_sensitive_rules(rules):
-        if rule.is_restriction and not rule.is_templated and (pattern := _lower_name(rule.path)) != rule.path:
-            yield pattern, "it also denies its names in lower case"
-    for pattern in second_paths.iter_restricted_routes(rules, context.routes) if context.routes else ():
+    for rule in rules:
+        if rule.is_restriction and not rule.is_templated and not rule.path.islower():
+            for route in context.routes.find_named_routes(rule.path):
+                if route.canonicalizer.fold and (pattern := route.canonicalizer.canonicalize(rule.path)) != rule.path:
+                    yield pattern, "it also denies its names in lower case"
+    added_routes = context.added_routes.find(*(rule.path for rule in rules))
+    for pattern in second_paths.iter_restricted_routes(rules, added_routes) if added_routes else ():
         yield pattern, "it also denies OpenBao's other paths to what it restricts"
-
-
-def _lower_name(pattern: str) -> str:
-    segments = pattern.split("/", 2)  # an auth method's path keeps its case
-    return "/".join([*segments[:-1], segments[-1].lower()])
 
 
 def convert_password_policies(namespace: HandbackNamespace) -> None:

@@ -3,13 +3,16 @@
 from strongroom_node.policy.acl import PolicySet
 from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABLE_POLICIES
 from strongroom_node.policy.parse import parse_policy
-from strongroom_node.policy.rules import Policy, PolicySettings
+from strongroom_node.policy.rules import PathRule, Policy, PolicySettings
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.policy_comparison.pairs import PolicyComparison
+from strongroom_node.takeover.policy_comparison.routes import RouteIndex
+from strongroom_node.takeover.policy_comparison.single_rules import describe_rule_differences
 
 
 def convert_policies(namespace: SourceNamespace) -> None:
@@ -19,6 +22,7 @@ def convert_policies(namespace: SourceNamespace) -> None:
     namespace.discard(*(f"sys/policy/{name}" for name in IMMUTABLE_POLICIES))
     with namespace.item("sys/policies/acl/default") as item:
         policies.put_in_transaction(item.tx, "default", DEFAULT_TEXT)
+    rules_by_policy = {}
     for record in namespace.scan("sys/policy/"):
         path = f"sys/policies/acl/{record.name}"
         with namespace.item(path, "policies") as item:
@@ -28,10 +32,23 @@ def convert_policies(namespace: SourceNamespace) -> None:
             policy = _read_policy(namespace, item, record.name, fields)
             _report_changed_rules(item, policy, policies.bytes_max, added_routes)
             policies.put_in_transaction(item.tx, record.name, policy.text, settings, version)
+            rules_by_policy[record.name] = policy.rules
         if not item.is_converted:
             with namespace.item(path, is_essential=True) as item:  # a failure stops the takeover
                 policies.put_in_transaction(item.tx, record.name, DENY_ALL_TEXT)
                 item.report_change("the policy is omitted, so tokens that have it are denied all access")
+    _report_differences(namespace, rules_by_policy)
+
+
+def _report_differences(namespace: SourceNamespace, rules_by_policy: dict[str, tuple[PathRule, ...]]) -> None:
+    """Report the requests that the policies decided differently in the source, alone or together."""
+    routes = RouteIndex((mount.path, mount) for mount in namespace.components.mounts.all().values())
+    comparison = PolicyComparison(rules_by_policy, routes, namespace.conversion.source.product)
+    for name, rules in rules_by_policy.items():
+        if findings := describe_rule_differences(rules, routes) | comparison.describe_differences(name):
+            with namespace.item(f"sys/policies/acl/{name}") as item:
+                for difference, description in findings.items():
+                    namespace.conversion.report_difference(difference, item, rules=description)
 
 
 def _read_policy(namespace: SourceNamespace, item: Item, name: str, fields: JSONFields) -> Policy:

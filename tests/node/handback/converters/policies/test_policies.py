@@ -67,6 +67,7 @@ async def convert(node, tmp_path, target, **texts):
 
 async def test_rules_that_vault_cannot_enforce_grant_nothing(node, tmp_path):
     await node.request("update", "sys/policies/acl/expiring", policy='path "e" { capabilities = ["read"] }', ttl="1h")
+    await node.request("update", "sys/auth/Users", type="userpass")
     filtered = 'list_scan_response_keys_filter_path = "f/{{key}}"'.replace("key}", " .key }")
     returned, rules = await convert(
         node,
@@ -156,6 +157,7 @@ def test_no_folder_becomes_listable_in_the_target(restricted, granted, has_condi
 
 
 async def test_restriction_that_a_policys_text_loses_in_vault_needs_consent(node, tmp_path):
+    await node.request("update", "sys/auth/userpass", type="userpass")
     texts = {
         "folder": 'path "kv/*" { capabilities = ["list"] }\npath "kv/team/*" { capabilities = ["deny"] }',
         "denied": 'path "auth/userpass/users/admin" { capabilities = ["deny"] }',

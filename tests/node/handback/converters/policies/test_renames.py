@@ -57,7 +57,7 @@ async def test_rules_and_quotas_cover_each_kind_of_id_with_its_suffix(node, tmp_
     rule = read_rules(returned, "values")["identity/group"]
     assert rule.allowed_parameters == rule.denied_parameters == {"id": (ids["group"], "x", ids["group"] + suffix)}
     assert find_record(returned, "rate-limit/q")["path_suffix"] == f"entity/id/{ids['entity']}{suffix}"
-    assert returned.omitted == {}
+    assert list(returned.omitted) == ["team/sys/policies/acl/values/parameters"]
 
 
 async def test_templates_select_groups_by_name_and_changed_folders_need_consent(node, tmp_path):

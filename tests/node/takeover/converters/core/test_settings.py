@@ -115,6 +115,14 @@ def test_policy_whose_wildcard_gains_a_route_is_reported_as_changed(tmp_path):
     assert not {"sys/import", "sys/undo"} & gained["writer"]
 
 
+def test_policies_that_list_differently_together_are_reported_as_changed(tmp_path):
+    storage = SourceStorage()
+    storage.put("sys/policy/base", {"Raw": 'path "kv/*" { capabilities = ["deny"] }'})
+    storage.put("sys/policy/shop", {"Raw": 'path "kv/shop/*" { capabilities = ["list"] }'})
+    reason = list_reasons(plan(storage, tmp_path), "changed")["sys/policies/acl/base"]
+    assert reason.endswith("can be listed with these rules: kv/* with kv/shop/* of shop")
+
+
 async def test_policy_keeps_its_expiry_and_its_check_and_set_settings(tmp_path):
     storage = SourceStorage()
     fields = {"Raw": 'path "a" {}', "CASRequired": True, "DataVersion": 7}

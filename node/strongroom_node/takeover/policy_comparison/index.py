@@ -1,0 +1,70 @@
+"""An index that finds the path patterns that overlap another, without comparing all pairs. No I/O."""
+
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Generic, TypeVar
+
+from strongroom_node.sdk.names.canonical import fold_name
+from strongroom_node.takeover.policy_comparison.examples import TEMPLATE
+
+T = TypeVar("T")
+
+
+class _Node:
+    """A trie node. A child's key is a literal segment, or the text before a wildcard or a template."""
+
+    __slots__ = ("_keys", "children", "numbers")
+
+    def __init__(self) -> None:
+        self.children: dict[tuple[str, str], _Node] = defaultdict(_Node)
+        self.numbers: list[int] = []
+        self._keys: list[tuple[str, str]] = []
+
+    def iter_matching_keys(self, text: str, wildcard: str) -> Iterator[tuple[str, str]]:
+        """Yield the keys of the children that share a value with a segment."""
+        if not self._keys:
+            self._keys = sorted(self.children)
+        for length in range(len(text) if self.children else 0):
+            yield from (key for kind in "+*" if (key := (text[:length], kind)) in self.children)
+        for index in range(bisect_left(self._keys, (text, "")), len(self._keys)):
+            key = self._keys[index]
+            if not (key[0].startswith(text) if wildcard else key[0] == text):
+                return
+            yield key
+
+
+def _split_pattern(pattern: str) -> list[tuple[str, str]]:
+    """Return each segment's literal prefix, and the wildcard after it: none, `+` or the final `*`."""
+    segments = fold_name(TEMPLATE.sub("{{}}", pattern)).removesuffix("*").split("/")
+    keys = [("", "+") if each == "+" else (each.partition("{{")[0], "+" * ("{{" in each)) for each in segments]
+    return [*keys[:-1], (keys[-1][0], "*")] if pattern.endswith("*") else keys
+
+
+class PatternIndex(Generic[T]):
+    """Values by pattern. Case and the text after a template are ignored, so a search may find too many."""
+
+    def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
+        self._root = _Node()
+        self._values: list[T] = []
+        for pattern, value in entries:
+            node = self._root
+            for key in _split_pattern(pattern):
+                node = node.children[key]
+            node.numbers.append(len(self._values))
+            self._values.append(value)
+
+    def find(self, *patterns: str) -> list[T]:
+        """Return, in their original order, the values whose pattern shares a path with one of these."""
+        numbers = {number for pattern in set(patterns) for node in self._iter_nodes(pattern) for number in node.numbers}
+        return [self._values[number] for number in sorted(numbers)]
+
+    def _iter_nodes(self, pattern: str) -> Iterator[_Node]:
+        nodes = [self._root]
+        for segment in _split_pattern(pattern):
+            matches = [(key[1], node.children[key]) for node in nodes for key in node.iter_matching_keys(*segment)]
+            yield from (child for wildcard, child in matches if wildcard == "*")
+            nodes = [child for wildcard, child in matches if wildcard != "*"]
+        while nodes:
+            yield from nodes
+            nodes = [child for node in nodes for child in node.children.values()] if pattern.endswith("*") else []

@@ -1,0 +1,169 @@
+"""The routes on which another server may select a different rule, and the requests that would show it. No I/O."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from strongroom_node.auth.registry import load_auth_method
+from strongroom_node.differences import policies as differences
+from strongroom_node.differences.row import Difference
+from strongroom_node.policy.query import Query
+from strongroom_node.sdk.internal.named_paths import index_named_paths
+from strongroom_node.sdk.mount import Mount
+from strongroom_node.sdk.names.canonical import PathCanonicalizer
+from strongroom_node.sdk.path import Path
+from strongroom_node.sdk.request import LISTS, Operation
+from strongroom_node.takeover.converters.core.added_routes import list_declarations
+from strongroom_node.takeover.policy_comparison.examples import ANY_NAME, build_common_path
+from strongroom_node.takeover.policy_comparison.index import PatternIndex
+from strongroom_node.tokens import engine as tokens
+
+_REMAINDER: Final = re.compile(r"\{\w+[+*]\}.*")
+_PLACEHOLDER: Final = re.compile(r"\{\w+\}")
+_POLICY_ROUTES: Final = ("policies/acl/{name+}", "policy/{name+}")
+_MOUNT_ROUTES: Final = ("mounts/{path+}", "auth/{path+}")
+
+
+class TrialRequest(NamedTuple):
+    """A request to decide on both servers: `query` here, and `sent_path` on the other one.
+
+    `gain` is the difference if only the other server allows it, and `loss` if only we do.
+    """
+
+    query: Query
+    sent_path: str
+    gain: Difference
+    loss: Difference | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class NamedRoute:
+    """A route with a name that has several spellings. `pattern` is a policy's pattern for all its paths."""
+
+    pattern: str
+    declaration: Path
+    canonicalizer: PathCanonicalizer
+
+    def fold(self, pattern: str) -> str:
+        """Return a pattern with its name in the usual spelling: in lower case, and without a trailing slash."""
+        return self.canonicalizer.canonicalize(pattern).removesuffix("/")
+
+    def iter_requests(self, first: str, second: str) -> Iterator[TrialRequest]:
+        """Yield the spellings of a request that two patterns match here."""
+        routes = [self.pattern]
+        if self.declaration.pattern in _MOUNT_ROUTES:
+            routes.append(self.pattern.replace("*", "+/tune"))
+        paths = (
+            build_common_path(route, one, other)
+            for route in routes
+            for one in self._list_folded(first)
+            for other in self._list_folded(second)
+        )
+        for path in dict.fromkeys(filter(None, paths)):
+            if self.declaration.pattern in _MOUNT_ROUTES and path.endswith("/tune"):
+                query = Query((Operation.READ, Operation.UPDATE), path, needs_sudo=self.declaration.sudo)
+                yield TrialRequest(query, f"{path.removesuffix('tune')}{ANY_NAME}/tune", differences.INNER_TUNE_PATH)
+            else:
+                yield from self._iter_spellings(path, first, second)
+
+    def _list_folded(self, pattern: str) -> list[str]:
+        folded = self.fold(pattern)
+        return [folded, folded[:-2]] if self.canonicalizer.has_slash and folded.endswith(("/*", "/+")) else [folded]
+
+    def _iter_spellings(self, path: str, *patterns: str) -> Iterator[TrialRequest]:
+        declaration = self.declaration
+        operations = [each for each in declaration.handlers if each is not Operation.CREATE or declaration.exists]
+        query = Query(tuple(operations), path, needs_sudo=declaration.sudo, canonicalizer=self.canonicalizer)
+        gain = differences.TRAILING_SLASH if self.canonicalizer.has_slash else differences.NAME_CASE
+        yield TrialRequest(query, path, gain, differences.GRANT_SPELLING)
+        spellings = [f"{path}/"] if self.canonicalizer.has_slash else self._list_cases(path, patterns)
+        for spelling in dict.fromkeys(spellings):
+            if spelling != path:
+                yield TrialRequest(query, spelling, gain, differences.REQUEST_SPELLING)
+        if declaration.pattern in _POLICY_ROUTES:  # these are other names here
+            yield TrialRequest(query, self.canonicalizer._replace(fold=" {}".format).canonicalize(path), gain)
+
+    def _list_cases(self, path: str, patterns: Sequence[str]) -> list[str]:
+        """Spell a path as each pattern does, and in a mixed case that no operator would think of denying."""
+        spellings = [self.canonicalizer._replace(fold=fold).canonicalize(path) for fold in (str.upper, _mix_case)]
+        for pattern in patterns:
+            segments = path.split("/")
+            for index, part in enumerate(pattern.removesuffix("*").split("/")[: len(segments)]):
+                if segments[index].startswith(part.lower()):
+                    segments[index] = part + segments[index][len(part) :]
+            spellings.append("/".join(segments))
+        return spellings
+
+
+def _mix_case(name: str) -> str:
+    return name.capitalize().swapcase()
+
+
+class RouteIndex:
+    """The routes of the mounts that a namespace's policies reach, by pattern."""
+
+    def __init__(self, mounts: Iterable[tuple[str, Mount]], case_sensitive_paths: Sequence[str] = ()) -> None:
+        """Index mounts, each with its path relative to the namespace. A plugin's routes are unknown."""
+        declared = {path: tuple(_list_routes(mount)) for path, mount in mounts if not mount.is_external}
+        routes = [(path, each) for path, declarations in declared.items() for each in declarations if each.needs_policy]
+        self._mounts = PatternIndex((f"{path}*", path) for path in declared)
+        self._listings = PatternIndex(
+            (pattern, each)
+            for path, each in routes
+            if each.list or each.scan
+            for pattern in _list_folder_patterns(path, each)
+        )
+        self._overridden_fields = PatternIndex(
+            (_build_pattern(path, each), name)
+            for path, each in routes
+            for field in each.fields.values()
+            for name in field.alias_of
+        )
+        named_routes = (
+            NamedRoute(_build_pattern(path, each), each, named.spelling.with_mount(path))
+            for path, each in routes
+            if each.reaches is None and path not in case_sensitive_paths
+            for named in index_named_paths([each]).values()
+        )
+        self._named_routes = PatternIndex((route.pattern, route) for route in named_routes)
+
+    def find_named_routes(self, pattern: str) -> list[NamedRoute]:
+        """Return the routes on which a pattern may match only some spellings of a name."""
+        depth = pattern.removesuffix("/*").count("/")
+        routes = self._named_routes.find(pattern.removesuffix("/"))
+        return [route for route in routes if depth >= route.canonicalizer.first]
+
+    def find_overridden_fields(self, pattern: str) -> list[str]:
+        """Return the parameters that another field sets or overrides, on the routes that a pattern matches."""
+        return self._overridden_fields.find(pattern)
+
+    def list_listing_requests(self, folder: str) -> list[TrialRequest]:
+        """Return the listings of a folder, given without its slash. Unless a built-in mount has it, assume one."""
+        pattern = folder.replace(ANY_NAME, "{{}}")
+        needs_sudo = {declaration.sudo for declaration in self._listings.find(pattern)}
+        if not self._mounts.find(f"{folder}/"):
+            needs_sudo = {False}
+        queries = (Query(tuple(LISTS), folder, needs_sudo=each) for each in needs_sudo)
+        return [
+            TrialRequest(query, folder, differences.WITHHELD_LISTING, differences.GRANTED_LISTING) for query in queries
+        ]
+
+
+def _list_routes(mount: Mount) -> Iterable[Path]:
+    if mount.path == "auth/token/":
+        return tokens.PATHS
+    if mount.path == "cubbyhole/":  # a token reaches only what it has written itself
+        return ()
+    if mount.type == "kv" and (mount.options or {}).get("version") == "2":  # its catch-all route only returns a warning
+        return (each for each in list_declarations(mount) if not each.pattern.startswith("{"))
+    return load_auth_method(mount.type).paths if mount.is_auth else list_declarations(mount)
+
+
+def _build_pattern(mount_path: str, declaration: Path) -> str:
+    return mount_path + _PLACEHOLDER.sub("+", _REMAINDER.sub("*", declaration.pattern))
+
+
+def _list_folder_patterns(mount_path: str, declaration: Path) -> list[str]:
+    pattern = _build_pattern(mount_path, declaration).removesuffix("/")
+    return [pattern, pattern.removesuffix("/*")] if declaration.pattern.endswith("*}") else [pattern]
