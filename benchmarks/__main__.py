@@ -15,6 +15,7 @@ PROGRAMS = {
     "events": "benchmarks.macro.events",
     "expiry": "benchmarks.macro.expiry",
     "failover": "benchmarks.macro.failover",
+    "handback": "benchmarks.macro.handback",
     "import": "benchmarks.macro.vault_import",
     "instructions": "benchmarks.macro.instructions",
     "micro": "benchmarks.micro.run",
