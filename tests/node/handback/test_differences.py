@@ -38,7 +38,8 @@ def test_rows_are_marked_as_tested_only_if_they_have_a_probe():
 
 @pytest.mark.parametrize("conversion", ["takeover", "handback"])
 def test_every_effect_reaches_the_plan(conversion):
-    modules = (Path(strongroom_node.__file__).parent / conversion).rglob("*.py")
+    packages = (conversion, "takeover/policy_comparison")  # both conversions report what the second one finds
+    modules = (each for name in packages for each in (Path(strongroom_node.__file__).parent / name).rglob("*.py"))
     constants = {name for module in modules for name in re.findall(r"[A-Z_]{4,}", module.read_text())}
     for name, row in ROWS.items():
         effect = getattr(row, conversion)
