@@ -60,6 +60,7 @@ class LogCompactor:
         self._snapshot_applied_bytes: int | None = None  # the local copy's `applied_bytes` at the latest snapshot
         self._wakeup = asyncio.Event()
         self._is_stopping = False
+        self._is_postponed = False
 
     @property
     def log_bytes(self) -> int:
@@ -103,7 +104,12 @@ class LogCompactor:
         if not is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min):
             return
         if self._local_copy.quarantine.is_active or self._local_copy.quarantine.is_suspect():
-            return  # the snapshot would replace the entries from which the copy can be repaired
+            # The snapshot would replace the entries from which the copy can be repaired.
+            if not self._is_postponed:
+                _log.warning("log compaction waits for a check of this node's store", log_bytes=self.log_bytes)
+            self._is_postponed = True
+            return
+        self._is_postponed = False
         position, applied_bytes = self._local_copy.position, self._local_copy.applied_bytes
         read_view = self._local_copy.backend.open_read_view()
         try:

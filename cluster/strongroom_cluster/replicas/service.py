@@ -184,6 +184,11 @@ class ReplicaChecks:
                 return False  # its start has verified the files
         return self.agent.checked_index <= self._needed_after_index
 
+    def _needs_check_without_peers(self) -> bool:
+        """Return whether no comparison will resolve a suspicion, which would hold up compaction and joins."""
+        quarantine = self.replica.quarantine
+        return not (self.is_supported or quarantine.is_active) and (self._has_mismatch or quarantine.is_suspect())
+
     async def _request_until_checked(self) -> None:
         replica = self.replica
         delay = RETRY_SECONDS_MIN
@@ -201,6 +206,11 @@ class ReplicaChecks:
             elif replica.quarantine.is_active and time.monotonic() - leader_seen_at >= LEADERLESS_SECONDS:
                 await self.agent.reload_from_database()
                 leader_seen_at = time.monotonic()
+            elif self._needs_check_without_peers():
+                if await self.agent.check_without_peers():
+                    self._has_mismatch = False
+                else:
+                    delay_max = RETRY_SECONDS_MAX
             delay = min(delay, delay_max)
             delay = RETRY_SECONDS_MIN if await _wait_and_clear(self._need_changed, delay) else 2 * delay
 

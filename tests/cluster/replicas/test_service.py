@@ -3,6 +3,7 @@
 import asyncio
 import random
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -248,6 +249,42 @@ async def test_record_that_is_corrupt_everywhere_takes_no_node_out(replicas):
     assert "logical/secret" in replicas["a"].barrier.unreadable.find_copy_blocker()
     await replicas.write("secret")
     assert not replicas["a"].barrier.unreadable.find_copy_blocker()
+
+
+@pytest.mark.parametrize(
+    ("storage", "corrupt", "repaired", "is_suspect"),
+    [
+        ("database", "c", "c", False),
+        ("database", "abc", "", False),
+        ("raft", "abc", "", False),
+        ("raft", "c", "", True),
+    ],
+)
+async def test_suspicion_is_resolved_without_peers_below_format_6(replicas, storage, corrupt, repaired, is_suspect):
+    checks = []
+
+    async def load_from_database(directory, _index):
+        checks.append(storage)
+        with closing(LMDBBackend(directory, has_digest=True)) as copy:
+            copy.append(list(replicas.dump("a").items()))
+
+    async def check_alone():
+        checks.append(storage)
+        return "the files cannot be repaired" if is_suspect else ""
+
+    replicas.members = Members(replicas.members.voters, format=5)
+    source = {"check_alone": check_alone} if storage == "raft" else {"load_from_database": load_from_database}
+    replicas.nodes["c"] = ReplicaChecks(replace(replicas["c"], **source), pytest.fail, lambda: "abc", float)
+    replicas.corrupt(corrupt)
+    with pytest.raises(FrameInvalid):
+        replicas["c"].barrier.read(KEY)
+    task = asyncio.create_task(replicas.nodes["c"].run_member())
+    try:
+        await wait_until(lambda: checks and replicas["c"].quarantine.is_suspect() == is_suspect)
+        assert (replicas.repaired, replicas.quarantined) == (repaired, "")
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
 
 
 async def test_record_that_a_corrupt_branch_page_hides_from_lookups_is_found(replicas):
