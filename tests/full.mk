@@ -217,4 +217,4 @@ full-catch-up: $(READY) ## Compare catch-ups with takeovers, kill the leader in 
 
 .PHONY: full-replicas
 full-replicas: $(READY) ## Repair corrupt stores with workers, PostgreSQL and MariaDB, and compare upgraded clusters
-	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/node/ha/test_replica_checks.py tests/cluster/replicas
+	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/node/ha/test_replica_checks.py tests/cluster/replicas tests/node/ha/test_upgrade.py

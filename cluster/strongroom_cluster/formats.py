@@ -5,7 +5,7 @@ handshake, so that the other sends nothing newer. The log and the store use `Mem
 members can read. DESIGN.md explains how to extend a format.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import msgspec
@@ -15,6 +15,10 @@ OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
 LATEST_FORMAT: Final = 6
+# The lowest value of `max_storage_format`: the format of the last release without that setting.
+FORMAT_LIMIT_MIN: Final = 5
+# The first release that reads each earlier format.
+RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0"}
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):
@@ -32,6 +36,11 @@ class _Head(msgspec.Struct, array_like=True):
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_head: Final = msgspec.msgpack.Decoder(_Head).decode
+
+
+def find_latest_format(is_readable: Callable[[int], bool]) -> int:
+    """Return the latest format that passes a check."""
+    return max(filter(is_readable, range(OLDEST_FORMAT, LATEST_FORMAT + 1)), default=OLDEST_FORMAT)
 
 
 def build_alpn_protocols(name: str) -> dict[str, int]:

@@ -163,6 +163,15 @@ class NodeStore(Protocol):
         ...
 
     @property
+    def format_limit(self) -> int:
+        """Return the latest storage format that this node lets its cluster use."""
+        ...
+
+    def set_format_limit(self, limit: int) -> None:
+        """Change `format_limit`. A format that is already higher stays. Raises OSError."""
+        ...
+
+    @property
     def local_repair_count(self) -> int:
         """Return how many corrupt files this process has replaced without other nodes."""
         ...

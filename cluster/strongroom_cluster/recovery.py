@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_cluster.checkpoint import list_checkpoints
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StoreCorrupt, StoreLocked
@@ -26,6 +27,8 @@ IMPORTED_FORMAT: Final = 2
 
 The imported state may be on hold: it must change no external system until it is activated. Releases that read only
 format 1 would ignore the hold, and revoke and rotate credentials.
+
+Above `FORMAT_LIMIT_MIN`, the number is the storage format of a standalone node, which has no configuration to hold it.
 """
 
 IMPORT_DIRECTORY: Final = "unfinished-import"
@@ -147,9 +150,9 @@ class StoreDirectory:
             return None
         except (OSError, ValueError, KeyError, TypeError):
             return StateMarker("", is_clean=False)
-        if marker.format > IMPORTED_FORMAT:
+        if marker.format > LATEST_FORMAT:
             raise StoreCorrupt(
-                f"{self.path} has format {marker.format}; this version supports {IMPORTED_FORMAT}: use a newer version"
+                f"{self.path} has format {marker.format}; this version supports {LATEST_FORMAT}: use a newer version"
             )
         self.format = marker.format
         self.has_digests = marker.has_digests
@@ -159,6 +162,16 @@ class StoreDirectory:
         """Durably record whether the live store is synced and closed."""
         marker = StateMarker(read_boot_id(), is_clean, self.format, self.has_digests)
         replace_file(self.path / "state", json.dumps(asdict(marker)).encode())
+
+    def raise_format(self, number: int) -> None:
+        """Durably record the new storage format of an open standalone store. Raises OSError."""
+        previous = self.format
+        self.format = number
+        try:
+            self.write_state_marker(is_clean=False)
+        except OSError:
+            self.format = previous
+            raise
 
     def replace_live_store(self, file: Path) -> None:
         """Atomically replace the closed live store with a synced file."""

@@ -11,6 +11,7 @@ import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
 from strongroom_cluster.errors import JournalCorrupt
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory
@@ -109,11 +110,30 @@ class LocalStore:
         self.disk_watch = log.disk_watch
         self.history = history
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: _DISK_FULL_MESSAGE)
-        self.barrier = Barrier(backend, self.group_commit, clock)
+        self.format_limit = LATEST_FORMAT
+        self.format = max(FORMAT_LIMIT_MIN, files.store_directory.format if files else 0)
+        self.barrier = Barrier(backend, self.group_commit, clock, lambda required: required <= self.format)
+        self.barrier.add_format_blockers(
+            lambda required: ["max_storage_format on this node"] if required > self.format else []
+        )
         self._files = files
         self._is_closed = False
         self.on_replaced: list[Callable[[], None]] = []
         self.checker = files.create_checker(_apply_entry, self.group_commit, self._on_repaired) if files else None
+
+    def set_format_limit(self, limit: int) -> None:
+        """Set the format that the store adopts, at once if it has started. Raises OSError."""
+        if self.log.is_active:
+            self._raise_format(limit)
+        self.format_limit = limit
+
+    def _raise_format(self, number: int) -> None:
+        """Mark the directory first, so that a release that would misread the new records cannot open it."""
+        if number <= self.format:
+            return
+        if self._files is not None:
+            self._files.store_directory.raise_format(number)
+        self.format = number
 
     def _on_repaired(self) -> None:
         self.log.on_repaired()
@@ -144,6 +164,7 @@ class LocalStore:
         """Replay the journal and accept writes. Raises StoreCorrupt if the journal is corrupt."""
         try:
             await self.log.start()
+            self._raise_format(self.format_limit)
             if self._files is not None:
                 self._files.start_trimming_memory_map()
             if self.checker is not None:

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from strongroom_cluster.archive.layout import is_archived
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.recovery import IMPORT_DIRECTORY, IMPORTED_FORMAT, StoreDirectory, has_unfinished_import
 from strongroom_cluster.snapshots.stream import ReadView
@@ -41,6 +42,8 @@ class ExportedState(NamedTuple):
     view: ReadView
     log_index: int
     term: int
+    format: int = LATEST_FORMAT
+    """The storage format that the records need, and that the destination starts with."""
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
         """Iterate in key order over the records that are independent of the storage type and of its nodes."""
@@ -48,12 +51,12 @@ class ExportedState(NamedTuple):
 
 
 @contextmanager
-def open_state(backend: LMDBBackend) -> Iterator[ExportedState]:
+def open_state(backend: LMDBBackend, storage_format: int = LATEST_FORMAT) -> Iterator[ExportedState]:
     """Yield a point-in-time view of a store, valid until the block exits."""
     index, term = _APPLIED_POSITION.unpack(backend.get(APPLIED_KEY) or bytes(_APPLIED_POSITION.size))
     read_view = backend.open_read_view()
     try:
-        yield ExportedState(read_view, index, term)
+        yield ExportedState(read_view, index, term, max(storage_format, FORMAT_LIMIT_MIN))
     finally:
         read_view.close()
 
@@ -73,7 +76,7 @@ def import_state_into_directory(path: Path, state: ExportedState, local_records:
         try:
             _delete_unfinished_import(path)
             _write_files(path, state, local_records)
-            directory.format = IMPORTED_FORMAT
+            directory.format = state.format if state.format > FORMAT_LIMIT_MIN else IMPORTED_FORMAT
             directory.has_digests = True
             directory.write_state_marker(is_clean=True)
         except BaseException:

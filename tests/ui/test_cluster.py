@@ -40,6 +40,8 @@ def watch_failover(open_tab, cluster, summary, **options):
 def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(open_tab, cluster):
     watcher, node = watch_failover(open_tab, cluster, "Healthy: 1 of 3 nodes can fail", bypass_csp=True)
     watcher.expect_text("2 of 3 nodes healthy, no node can fail")
+    watcher.expect_text(f"Safe to stop now, one at a time: {node.name}")
+    watcher.expect_text("Rollback: not possible")
     watcher.check_accessibility()
     cluster.start(node)
     tabs = [open_tab(node.address, bypass_csp=not number) for number in range(3)]

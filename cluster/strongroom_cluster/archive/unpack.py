@@ -125,7 +125,10 @@ def unpack_archive(
     with file.open("rb") as stream:
         contents = read_archive_records(stream, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:
-        raise ArchiveInvalid("some nodes run a version that is too old for this snapshot: upgrade all of them first")
+        raise ArchiveInvalid(
+            f"the cluster's storage format {context.format} is too old for this snapshot, which has format"
+            f" {contents.format}: remove the nodes' max_storage_format and upgrade all of them first"
+        )
     keyring = _decrypt_keyring(draft.store.get, context.root_key)
     if not is_forced:
         is_rekeyed = keyring is None

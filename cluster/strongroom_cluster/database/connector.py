@@ -108,7 +108,7 @@ class DatabaseConnector:
             await asyncio.sleep(delay)
             delay = min(delay * _BACKOFF_FACTOR, BACKOFF_SECONDS_MAX)
 
-    async def create_tables(self, retries_max: int, *, must_exist: bool) -> None:
+    async def create_tables(self, retries_max: int, initial_format: int, *, must_exist: bool) -> None:
         """Find the tables, or create them unless they `must_exist`. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._connect_with_retries(retries_max)
         try:
@@ -116,7 +116,7 @@ class DatabaseConnector:
                 raise DatabaseRejected(
                     "no Strongroom tables found: check the database name and `table`. Vault's table is not supported"
                 )
-            await session.create_tables()
+            await session.create_tables(initial_format)
         finally:
             session.terminate()
 
@@ -134,18 +134,16 @@ class DatabaseConnector:
         finally:
             session.terminate()
 
-    async def upgrade_format(self, term: int, node_ids: Collection[str]) -> None:
-        """Upgrade to the latest storage format if all `node_ids` are connected and all nodes support that format.
+    async def upgrade_format(self, term: int, node_ids: Collection[str], number: int) -> None:
+        """Upgrade to storage format `number` if all `node_ids` are connected and all nodes support that format.
 
         `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
         """
         session = await self.open()
         try:
-            if await session.upgrade_format(term, LATEST_FORMAT, node_ids):
-                self.record_format(LATEST_FORMAT)
-                _log.info(
-                    "storage format upgraded; older versions can no longer use this database", format=LATEST_FORMAT
-                )
+            if await session.upgrade_format(term, number, node_ids):
+                self.record_format(number)
+                _log.info("storage format upgraded; older versions can no longer use this database", format=number)
         finally:
             session.terminate()
 

@@ -97,7 +97,7 @@ class DatabaseSession(Protocol):
     async def has_vault_data(self, table: str) -> bool:
         """Return whether `table` is readable, is in Vault's format and has a keyring."""
 
-    async def create_tables(self) -> None:
+    async def create_tables(self, initial_format: int) -> None:
         """Find the tables, or create them. Several nodes may do so at the same time."""
 
     async def register(self, index: int, node_format: int) -> LogExtent:

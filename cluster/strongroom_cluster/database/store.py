@@ -19,6 +19,7 @@ from strongroom_cluster.database.restore import DatabaseRestorer
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory
@@ -78,6 +79,7 @@ class DatabaseStore:
         snapshots: DatabaseSnapshots,
     ) -> None:
         self.settings = settings
+        self.format_limit = LATEST_FORMAT
         self.backend = files.backend
         self.log = log
         self.disk_watch = DiskWatch(lambda: bool(log.peer_addresses))
@@ -116,6 +118,10 @@ class DatabaseStore:
             on_repaired=copy.announce_replacement,
             load_from_database=partial(rebuild_state, database, snapshots),
         )
+
+    def set_format_limit(self, limit: int) -> None:
+        """Set the latest storage format that this node lets its cluster use, which new tables start with."""
+        self.format_limit = limit
 
     def _connect_to_leader(self, leader: str | None) -> None:
         self.peer_connections.report_leader_change()
@@ -169,7 +175,7 @@ class DatabaseStore:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
             await self._database.create_tables(
-                self.settings.connect_retries_max, must_exist=self.settings.tables_must_exist
+                self.settings.connect_retries_max, self.format_limit, must_exist=self.settings.tables_must_exist
             )
             await self._database.claim_node_id(self.settings.address)
             await self.log.start()

@@ -10,7 +10,7 @@ from typing import Final
 
 from strongroom_cluster.database.decision import LEASE_SECONDS
 from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
@@ -25,19 +25,19 @@ async def import_state_into_database(settings: DatabaseSettings, state: Exported
     async with hold_leadership(settings) as store:
         if not store.is_empty or state.log_index <= store.applied_index:
             raise TransferRejected(_IN_USE_MESSAGE)
-        await _upgrade_format(store, settings.node_id)  # an older version may misread the state
+        await _upgrade_format(store, settings.node_id, state.format)  # an older version may misread the state
         await store.import_state(state.records(), state.log_index, state.term)
 
 
-async def _upgrade_format(store: DatabaseStore, node_id: str) -> None:
+async def _upgrade_format(store: DatabaseStore, node_id: str, number: int) -> None:
     """Raise the tables' format. Raises TransferRejected.
 
     The upgrade is retried, because the database may still list a session that has just closed.
     """
     deadline = asyncio.get_running_loop().time() + LEADERSHIP_TIMEOUT_SECONDS
     while True:
-        await store.log.upgrade_format([node_id])
-        if store.barrier.is_format_readable(LATEST_FORMAT):
+        await store.log.upgrade_format([node_id], number)
+        if store.barrier.is_format_readable(number):
             return
         if asyncio.get_running_loop().time() > deadline:
             raise TransferRejected("a node of an older version is connected to this database: stop it first")
@@ -55,7 +55,7 @@ async def require_empty_database(settings: DatabaseSettings) -> None:
 async def open_database_state(settings: DatabaseSettings) -> AsyncIterator[ExportedState]:
     """Yield the state in the tables, while holding leadership so that no node can write. Raises StorageError."""
     async with hold_leadership(replace(settings, tables_must_exist=True)) as store:
-        with open_state(store.backend) as state:
+        with open_state(store.backend, store.log.members.format) as state:
             yield state
 
 
@@ -64,6 +64,7 @@ async def hold_leadership(settings: DatabaseSettings) -> AsyncIterator[DatabaseS
     """Yield a store that holds leadership, with a temporary local copy. Raises StorageError."""
     with TemporaryDirectory(prefix="strongroom-") as directory:
         store = open_database_store(Path(directory), settings)
+        store.set_format_limit(FORMAT_LIMIT_MIN)  # for new tables; an import raises it to the format of its state
         try:
             await store.start()
             store.log.start_campaigning()

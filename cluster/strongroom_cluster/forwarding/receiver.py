@@ -65,6 +65,10 @@ class ForwardReceiver:
         """Create the receiving end of a connection that the cluster listener has authenticated."""
         return _ReceiverLink(self)
 
+    def has_connection_from(self, peer: str) -> bool:
+        """Return whether a node is connected."""
+        return any(link.peer == peer for link in self._links)
+
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
         for link in list(self._links):

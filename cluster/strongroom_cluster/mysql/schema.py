@@ -13,7 +13,6 @@ from typing import Final
 from pymysql.converters import escape_string
 
 from strongroom_cluster.database.port import TablePrefixInvalid
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.mysql.address import MySQLSettingInvalid
 
 NAME_LENGTH_MAX: Final = 64
@@ -74,7 +73,7 @@ class Tables:
         """Return the quoted name of any table in the cluster's database."""
         return f"{quote_identifier(self._database)}.{quote_identifier(table)}"
 
-    def build_create_statements(self, history_id: str) -> list[str]:
+    def build_create_statements(self, history_id: str, initial_format: int) -> list[str]:
         """Build the statements that create whatever is missing. `history_id` is a random ID for a new log.
 
         DDL is not transactional, so the leader row comes last and shows that the schema is complete. A missing leader
@@ -86,7 +85,7 @@ class Tables:
             *(f"CREATE TABLE IF NOT EXISTS {self._qualify(name)} ({sql}) {options}" for name, sql in _COLUMNS.items()),
             (
                 f"INSERT IGNORE INTO {self.leader} SELECT 1, 0, '', '', UTC_TIMESTAMP(6), {quote_text(history_id)},"
-                f" {LATEST_FORMAT} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
+                f" {initial_format} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM {self.log})"
                 f" AND NOT EXISTS (SELECT 1 FROM {self.snapshots})"
             ),
         ]

@@ -105,10 +105,10 @@ class MySQLSession:
                 raise
             return False
 
-    async def create_tables(self) -> None:
+    async def create_tables(self, initial_format: int) -> None:
         """Create the database and the tables unless the leader row exists, and check their storage engine."""
         if not await self.has_tables():
-            for statement in self._tables.build_create_statements(random_bytes(16).hex()):
+            for statement in self._tables.build_create_statements(random_bytes(16).hex(), initial_format):
                 await self._execute(statement, timeout_seconds=CREATE_TABLES_TIMEOUT_SECONDS)
             _log.info("tables created", server=self._connection.server)
         if rows := await self._query(self._tables.build_engine_query()):

@@ -148,6 +148,10 @@ class PeerConnections:
         if self._not_isolated.is_set():
             self._participant.on_peer_stalled(peer, term)
 
+    def has_connection_from(self, peer: str) -> bool:
+        """Return whether a node has a forwarding connection to this one, as a running standby has to its leader."""
+        return self._incoming is not None and self._incoming.has_connection_from(peer)
+
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
         if self._incoming is not None:

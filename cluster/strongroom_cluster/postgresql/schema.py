@@ -120,7 +120,7 @@ _NEXT_TERM: Final = f"term + 1 + floor(random() * {TERM_STEP_MAX})::bigint"
 
 
 _TEMPLATES: Final = Statements(
-    create=_TABLES.replace("{format}", str(LATEST_FORMAT)),
+    create=_TABLES,
     find_schema=(
         "SELECT schemaname::text FROM pg_tables WHERE tablename = {name} AND schemaname = ANY ($1::text[])"
         " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
@@ -204,14 +204,16 @@ _TEMPLATES: Final = Statements(
 )
 
 
-def build_statements(prefix: str, schema: str = "") -> Statements:
+def build_statements(prefix: str, schema: str = "", initial_format: int = LATEST_FORMAT) -> Statements:
     """Build the statements for the tables in `schema` whose names begin with `prefix`. Raises TablePrefixInvalid."""
     if not prefix.isprintable() or not 0 < len(prefix.encode()) <= NAME_BYTES_MAX:
         raise TablePrefixInvalid(f"table must be 1 to {NAME_BYTES_MAX} bytes of printable characters")
     qualifier = f"{quote_identifier(schema)}." if schema else ""
     names = {name: qualifier + quote_identifier(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
     statements = {
-        field.name: getattr(_TEMPLATES, field.name).format(name=quote_literal(f"{prefix}_lead"), **names)
+        field.name: getattr(_TEMPLATES, field.name).format(
+            name=quote_literal(f"{prefix}_lead"), format=initial_format, **names
+        )
         for field in fields(Statements)
     }
     return Statements(**statements)

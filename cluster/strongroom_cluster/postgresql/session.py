@@ -73,7 +73,7 @@ class PostgresqlSession:
                 return True
         return False
 
-    async def create_tables(self) -> None:
+    async def create_tables(self, initial_format: int) -> None:
         """Find the tables on the role's search path, or create them in its first schema."""
         find_schema, schemas, context = self._sql.find_schema, self._connection.schemas, self._context
         if not (rows := await self._query(find_schema, schemas)):
@@ -81,7 +81,7 @@ class PostgresqlSession:
                 raise DatabaseRejected("the tables do not exist, and skip_create_table prevents creating them")
             if not schemas:
                 raise DatabaseRejected("the search_path has no schema that this role may use for the tables")
-            script = build_statements(context.table, schemas[0]).create
+            script = build_statements(context.table, schemas[0], initial_format).create
             await self._connection.create_if_missing(_CREATE_LOCK_KEY, script, find_schema, schemas)
             _log.info("tables created", server=self._connection.server)
             rows = await self._query(find_schema, schemas)

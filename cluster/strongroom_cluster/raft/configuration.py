@@ -32,6 +32,8 @@ class ClusterConfiguration:
         self.members = Members()
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
+        self.format_limit = LATEST_FORMAT  # the latest format that this node's settings allow
+        self.peer_format_limit = LATEST_FORMAT  # the same for all other members
         self.cluster_disks = ClusterDiskStatus()
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
@@ -145,9 +147,12 @@ class ClusterConfiguration:
 
     def find_members_to_propose(self) -> Members | None:
         """Return the configuration that the leader should append after a recovery or a format upgrade, if any."""
-        if self.members.format >= LATEST_FORMAT and self.quorum_recovery is None:
+        if self.members.format >= self.format_limit and self.quorum_recovery is None:
             return None
-        common_format = find_common_format(self.members, self._context.name, self.connected)
+        limit = min(self.format_limit, self.peer_format_limit) if self.progress else self.format_limit
+        common_format = self.members.format
+        if limit > common_format:
+            common_format = min(limit, find_common_format(self.members, self._context.name, self.connected))
         is_committed = self._context.journal.configuration_index <= self._raft.commit_index
         if is_committed and (self.is_recovering_quorum or common_format > self.members.format):
             return replace(self.members, format=common_format)

@@ -15,7 +15,6 @@ import structlog
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.errors import DiskTimedOut, JournalCorrupt, JournalFull
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import (
     ForwardedResponse,
     ForwardHandler,
@@ -198,9 +197,22 @@ class RaftStore:
         """Return the index of the last applied entry."""
         return self.log.applied_index
 
+    @property
+    def format_limit(self) -> int:
+        """Return the latest storage format that this node lets its cluster use."""
+        return self.log.core.configuration.format_limit
+
+    def set_format_limit(self, limit: int) -> None:
+        """Limit the format of a new cluster, and the upgrades that this node proposes."""
+        self.log.core.configuration.format_limit = limit
+
+    def set_peer_format_limit(self, limit: int) -> None:
+        """Record the latest format that the settings of all other members allow."""
+        self.log.core.configuration.peer_format_limit = limit
+
     def bootstrap(self) -> None:
         """Bootstrap a single-node cluster. Raises ProposalRejected unless the store is new."""
-        self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=LATEST_FORMAT))
+        self.log.core.bootstrap(Members({self.settings.node_id: self.settings.address}, format=self.format_limit))
 
     def expect_cluster(self, members: Members) -> None:
         """Prepare to receive the log of the cluster that has admitted this node. Call before `start_raft`."""

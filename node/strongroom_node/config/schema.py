@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import values
 from strongroom_node.config.addresses import split_address
@@ -38,6 +39,13 @@ def _parse_log_format(name: str, value: Value) -> str:
     if format_name not in ("", "standard", "json"):
         raise HCLError(value.position, f"{name} must be standard or json")
     return format_name or "standard"
+
+
+def _parse_format_limit(name: str, value: Value) -> int:
+    limit = values.read_integer(name, value)
+    if not FORMAT_LIMIT_MIN <= limit <= LATEST_FORMAT:  # a mistyped value must not allow an irreversible upgrade
+        raise HCLError(value.position, f"{name} must be between {FORMAT_LIMIT_MIN} and {LATEST_FORMAT}")
+    return limit
 
 
 def _parse_libraries(name: str, value: Value) -> Mapping[str, str]:
@@ -109,6 +117,9 @@ class ServerConfig:
     disable_printable_check: bool = setting(values.read_boolean, default=False)
     enable_multiseal: bool = setting(values.read_boolean, default=False)
     """Allow up to five enabled seals, of which any one unseals."""
+    max_storage_format: int | None = setting(_parse_format_limit, None)
+    """Do not raise the cluster's storage format above this number. With 5, nodes can be rolled back to 0.5.0. SIGHUP
+    reloads it."""
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
     disable_performance_standby: bool = setting(values.read_boolean, default=False)
@@ -188,6 +199,11 @@ class ServerConfig:
     workers: int = setting(_parse_workers, -1)
     """The number of additional processes that serve reads. `auto` starts them on demand: at most one for each core
     after the first, up to seven, and none on two cores."""
+
+    @property
+    def format_limit(self) -> int:
+        """Return the latest storage format that this node may use."""
+        return self.max_storage_format or LATEST_FORMAT
 
 
 SCALARS: Final[Mapping[str, tuple[str, Callable[[str, Value], Any]]]] = build_dataclass_readers(ServerConfig)

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 import structlog
 from msgspec.structs import replace
 
-from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.write_tracker import record_side_effect
@@ -111,6 +111,8 @@ class RaftCluster(ClusterComponents):
             store, RaftRestoreTarget(store), self.membership, seal_info, self.find_redirect_address
         )
         self._removal_timer: asyncio.TimerHandle | None = None
+        store.set_peer_format_limit(FORMAT_LIMIT_MIN)
+        store.log.watch_leader(lambda _leader: store.set_peer_format_limit(FORMAT_LIMIT_MIN))
         store.log.after_apply(self._after_apply)
         store.on_replaced.append(self._on_state_replaced)
 
@@ -319,6 +321,7 @@ class RaftCluster(ClusterComponents):
     def list_nodes(self) -> list[dict[str, Any]]:
         """Return the members for `sys/ha-status`. Only the active node knows the time of each one's last echo."""
         node_entries = []
+        available = self._find_available_voters()
         for node_id, address in sorted(self.log.members.addresses.items()):
             record = self.node_records.find(node_id)
             record = replace(record, cluster_address=record.cluster_address or f"https://{address}")
@@ -328,8 +331,25 @@ class RaftCluster(ClusterComponents):
             last_echo_at = None if echo_age_seconds is None else self._now() - echo_age_seconds
             node = format_node(record, last_echo_at, is_active=node_id == self.log.leader)
             node |= self.replica_checks.describe_node(node_id)
+            node |= self._describe_upgrade(node_id, available, len(self.log.members.voters) // 2 + 1)
             node_entries.append({**node, "node_id": node_id, **self.describe_status(node_id)})
         return node_entries
+
+    def _find_available_voters(self) -> set[str]:
+        """Return the voters that can commit now. Autopilot alone calls a stopped node healthy for ten seconds."""
+        servers = self.autopilot.state()["servers"]
+        return {
+            peer.node_id
+            for peer in self.log.list_peers()
+            if peer.is_voter
+            and (peer.is_leader or peer.node_id in self.log.core.configuration.connected)
+            and peer.seconds_since_contact <= ECHO_INTERVAL_SECONDS
+            and servers.get(peer.node_id, {}).get("healthy")
+            and self._has_usable_store(peer.node_id)
+        }
+
+    async def _raise_format(self, limit: int) -> None:
+        self.store.set_peer_format_limit(limit)
 
     def describe_status(self, node_id: str) -> dict[str, Any]:
         """Return a member's disk status and replication lag. Call this on the active node."""
@@ -344,6 +364,7 @@ class RaftCluster(ClusterComponents):
             applied_index=self.log.applied_index,
             disk_status=DISK_STATUSES[self.log.core.space.disk_status],
             disk_free_bytes=measure_free_bytes(self.store.directory),
+            format_limit=self.store.format_limit,
         )
 
     async def transfer_leadership(self) -> bool:

@@ -7,9 +7,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.port import ClusterLog, ClusterStore
+from strongroom_cluster.replicas.decision import ReplicaState
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_cluster.traces import RequestTraces
@@ -32,9 +34,13 @@ from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
+from strongroom_node.ha.upgrade import FormatAgreement, is_safe_to_stop
 from strongroom_node.ha.wire import ForwardFunction
 from strongroom_node.sdk.errors import NoActiveNode
 from strongroom_node.sdk.request import Request
+from strongroom_storage.aligned_timers import sleep_aligned
+
+_FORMAT_POLL_SECONDS: Final = 1.0
 
 _SILENCE_SECONDS_MAX: Final = 10.0
 """How long after its last echo a node is called unreachable: five echoes."""
@@ -76,6 +82,9 @@ class _MemberStore(ClusterStore, Protocol):
     def directory(self) -> Path: ...
 
     @property
+    def format_limit(self) -> int: ...
+
+    @property
     def traces(self) -> RequestTraces: ...
 
     @property
@@ -103,6 +112,8 @@ class ClusterComponents(ABC):
         now = hooks.now
         self.node_id = node_info.node_id
         self._member_log = store.log
+        self._member_store = store
+        self._monotonic = monotonic
         self.ca_store = ClusterCAStore(store.barrier, now)
         self.node_records = NodeRecordStore(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
@@ -149,18 +160,44 @@ class ClusterComponents(ABC):
         store.log.watch_leader(self.replica_checks.on_leader_change)
 
     def _list_older_nodes(self, number: int) -> list[str]:
-        """Name the nodes that may lack a format: those of another version, and those that send no echoes."""
+        """Name the nodes that may lack a format: those with a limit or another version, and those without echoes."""
         if self._member_log.members.format >= number:
             return []
         records = self.node_records.all()
-        names = []
+        names = [f"max_storage_format on {self.node_id}"] if self._member_store.format_limit < number else []
         for node_id in sorted({*records, *self._member_log.members.addresses} - {self.node_id}):
             echo_age_seconds = self.node_records.measure_echo_age(node_id)
+            status = self.statuses.find_recent_status(node_id)
             if self._member_log.is_active and (echo_age_seconds is None or echo_age_seconds > _SILENCE_SECONDS_MAX):
                 names.append(f"the unreachable node {node_id}")
+            elif status is not None and status.format_limit is not None:
+                if status.format_limit < number:
+                    names.append(f"max_storage_format on {node_id}")
             elif node_id not in records or records[node_id].version != self._own_record.version:
                 names.append(f"the node {node_id}")
         return names
+
+    async def run_format_upgrade(self) -> None:
+        """Raise the storage format as far as all nodes allow. Run this on the active node."""
+        agreement = FormatAgreement(self.statuses, self._monotonic)
+        while self._member_log.members.format < LATEST_FORMAT:
+            peers = self._list_replicas().keys() - {self.node_id}
+            await self._raise_format(agreement.confirm_limit(self._member_store.format_limit, peers))
+            await sleep_aligned(_FORMAT_POLL_SECONDS)
+
+    def _describe_upgrade(self, node_id: str, available: set[str], required_count: int) -> dict[str, Any]:
+        """Return a node's fields for `sys/ha-status`. The cluster needs `required_count` of the `available` nodes."""
+        status = self._read_status() if node_id == self.node_id else self.statuses.find_recent_status(node_id)
+        return {
+            "max_storage_format": status and status.format_limit,
+            "safe_to_stop": is_safe_to_stop(node_id, available, required_count),
+        }
+
+    def _has_usable_store(self, node_id: str) -> bool:
+        return (
+            self.statuses.describe(node_id)["disk_status"] != "full"
+            and self.replica_checks.describe_node(node_id)["replica_state"] != ReplicaState.CORRUPT
+        )
 
     def close(self) -> None:
         """Stop the snapshot and restore threads when the node shuts down."""
@@ -193,6 +230,10 @@ class ClusterComponents(ABC):
     @abstractmethod
     def _list_replicas(self) -> Mapping[str, str]:
         """Return the cluster addresses of the nodes that a check compares, by node ID."""
+
+    @abstractmethod
+    async def _raise_format(self, limit: int) -> None:
+        """Try to raise the format to `limit`. That fails unless all nodes are connected and can read it."""
 
     @abstractmethod
     def _read_status(self) -> NodeStatus:

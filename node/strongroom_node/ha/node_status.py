@@ -40,6 +40,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     disk_free_bytes: int | None = None
     disk_latency_seconds: float | None = None  # only with a database storage; Raft has its own message
     is_disk_hung: bool | None = None
+    format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
 
 
 class _Report(NamedTuple):
@@ -86,6 +87,11 @@ class StatusTracker:
         except DecodeError:
             status = NodeStatus()
         self._reports[node_id] = _Report(status, self._monotonic(), self.read_status().applied_index or 0)
+
+    def find_recent_status(self, node_id: str, age_seconds_max: float = STATUS_AGE_SECONDS_MAX) -> NodeStatus | None:
+        """Return the status in another node's latest echo, unless that is too old."""
+        report = self._reports.get(node_id)
+        return report.status if report and self._monotonic() - report.time < age_seconds_max else None
 
     def list_peer_disks(self) -> dict[str, PeerDisk]:
         """Return the disk health in the latest echo of each other node."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.journal import SEGMENT_BYTES
 from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
@@ -60,10 +61,18 @@ class Destination:
         """Return the space that the store, its checkpoint and the journal will need."""
         return DiskSpace(self._directory, 2 * state.backend.size_bytes() + SEGMENT_BYTES, self._free_bytes)
 
-    async def write(self, state: ScratchStore, on_progress: ProgressCallback, *, log_index: int, term: int) -> None:
+    async def write(
+        self,
+        state: ScratchStore,
+        on_progress: ProgressCallback,
+        *,
+        log_index: int,
+        term: int,
+        storage_format: int = LATEST_FORMAT,
+    ) -> None:
         """Write a state whose records have no index above `log_index`. After an error, the storage is still empty."""
         on_progress("Writing", 0, state.record_count)
-        exported = ExportedState(_StateView(state, on_progress), max(log_index, _LOG_INDEX_MIN), term)
+        exported = ExportedState(_StateView(state, on_progress), max(log_index, _LOG_INDEX_MIN), term, storage_format)
         await self._transfer.import_state(self.config, exported)
 
 

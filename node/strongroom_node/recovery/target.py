@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, NoReturn
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import list_generation_classes
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.core.config import CoreConfig
@@ -63,13 +64,19 @@ class TargetStore:
     """The new cluster's state. No background task runs on it, and each transaction is applied immediately."""
 
     def __init__(
-        self, store: BufferedStore, config: CoreConfig, now: Callable[[], float], runner: asyncio.Runner, index: int = 0
+        self,
+        store: BufferedStore,
+        config: CoreConfig,
+        now: Callable[[], float],
+        runner: asyncio.Runner,
+        index: int = 0,
+        storage_format: int = LATEST_FORMAT,
     ) -> None:
         """Open a store whose records have no index above `index`."""
         self.store = store
         self.runner = runner
         self._log = _ImmediateLog(store, index)
-        self.barrier = barrier = Barrier(store, self._log, now)
+        self.barrier = barrier = Barrier(store, self._log, now, lambda required: required <= storage_format)
         barrier.record_cache = RecordCache(_CACHE_BYTES_MAX)
         host = HostServices()
         audit = AuditManager(

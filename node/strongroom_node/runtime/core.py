@@ -27,6 +27,7 @@ from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
+from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
@@ -241,6 +242,7 @@ class Core:
         self.namespaces.reopen()
         self.replication.on_unsealed()
         await self.cluster.on_unsealed()
+        warn_if_limit_is_exceeded(self.store)
         for name, loop in self.cluster.get_loops_while_unsealed().items():
             self.background.start(name, loop)
         await self.replication.query_other_sites()

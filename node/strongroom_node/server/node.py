@@ -15,9 +15,11 @@ from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.reload import plan_reload
 from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import register_development_plugins, set_up_development
+from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.server.listener import Listener
@@ -168,9 +170,11 @@ class ServerNode:
 
     def _open_storage(self) -> OpenedStorage:
         storage_type = "inmem" if self.config.storage is None else self.config.storage.type
-        return find_storage(storage_type).open(
+        storage = find_storage(storage_type).open(
             StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
         )
+        storage.store.set_format_limit(self.config.format_limit)
+        return storage
 
     def _compute_connections_max(self) -> int:
         """Raise the open file limit, and return each listener's connection limit."""
@@ -404,6 +408,7 @@ class ServerNode:
             _log.warning(str(notice))
         reload_plan = plan_reload(self.config, self.select_config_to_reload(plan.config))
         self.config = reload_plan.config
+        self.core.config.sanitized.update(sanitize_config(self.config))
         if "log_level" in reload_plan.changed:
             self._log.configure_level(reload_plan.config.log_level)
         self.core.components.lockout.configure(reload_plan.config.user_lockout)
@@ -412,7 +417,9 @@ class ServerNode:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))
         self.core.declared_plugins.reload(select_plugins_to_register(self.config))
-        is_success = all((self._seal_reloader.reload(self.config.seals), self._reload_listeners()))
+        is_success = all(
+            (self._seal_reloader.reload(self.config.seals), self._reload_listeners(), self._reload_format_limit())
+        )
         self._certificate_renewer.wake()
         if is_success:
             _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
@@ -423,6 +430,15 @@ class ServerNode:
     def select_config_to_reload(self, config: ServerConfig) -> ServerConfig:
         """Return the configuration to reload. `-dev-tls` keeps the running one, as its certificates are generated."""
         return config if not self.options.dev_tls else self.config
+
+    def _reload_format_limit(self) -> bool:
+        try:
+            self.core.store.set_format_limit(self.config.format_limit)
+        except OSError as error:
+            _log.error("storage format was not raised; reload again", reason=str(error))
+            return False
+        warn_if_limit_is_exceeded(self.core.store)
+        return True
 
     def _reload_listeners(self) -> bool:
         is_success = True

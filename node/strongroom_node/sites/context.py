@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from strongroom_cluster.errors import LogTruncated
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, find_latest_format
 from strongroom_cluster.history import ENTRY_OVERHEAD_BYTES
 from strongroom_cluster.port import NodeStore
 from strongroom_cluster.shipping.envelope import LinkKeys
@@ -109,9 +109,7 @@ class SiteContext:
     @property
     def cluster_format(self) -> int:
         """Return the latest log and storage format that all nodes of this site can read."""
-        return next(
-            (number for number in range(LATEST_FORMAT, 1, -1) if self.barrier.cluster_supports_format(number)), 1
-        )
+        return find_latest_format(self.barrier.cluster_supports_format)
 
     def get_link_status(self, link_id: str) -> LinkStatus:
         """Return the status of communication with a linked site."""
@@ -180,7 +178,12 @@ class SiteContext:
         return status.encryptions - reported_count if term == status.term else 0
 
     def _list_older_sites(self, number: int) -> list[str]:
-        return [f'the linked site "{link.id}"' for link in self.store.state.active_links if link.peer_format < number]
+        return [
+            f'the linked site "{link.id}"'
+            + (" or its max_storage_format" if link.peer_format >= FORMAT_LIMIT_MIN else "")
+            for link in self.store.state.active_links
+            if link.peer_format < number
+        ]
 
     def _is_restoring(self) -> bool:
         snapshot_services = self.cluster.snapshot_services

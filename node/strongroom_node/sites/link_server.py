@@ -182,7 +182,10 @@ class LinkServer:
         if site_status.site == context.site_id:
             raise BadRequest("both clusters have the same cluster ID; a secondary needs a cluster of its own")
         if site_status.format < context.cluster_format:
-            raise BadRequest("the secondary runs an older version than the primary; upgrade it first")
+            raise BadRequest(
+                "the secondary runs an older version than the primary; upgrade it first, and remove its"
+                " max_storage_format"
+            )
         activated_link = replace(
             link,
             peer_keys=sender,

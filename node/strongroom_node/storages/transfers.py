@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from strongroom_cluster.database.store import DatabaseSettings
 from strongroom_cluster.database.transfer import import_state_into_database, open_database_state, require_empty_database
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.replicas.quarantine import MARKER_FILE
@@ -54,10 +53,11 @@ def _require_source_directory(config: ServerConfig) -> Path:
 @asynccontextmanager
 async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
     store = open_store(_require_source_directory(config))
+    store.set_format_limit(store.format)  # the source must remain usable by its own release
     try:
         await store.start()
         if store.shared_backend is not None:
-            with open_state(store.shared_backend) as state:
+            with open_state(store.shared_backend, store.format) as state:
                 yield state
     finally:
         await store.close()
@@ -80,6 +80,7 @@ def _require_raft_settings(config: ServerConfig) -> RaftSettings:
 @asynccontextmanager
 async def _open_raft_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
     store = open_raft_store(_require_source_directory(config), _require_raft_settings(config))
+    store.set_format_limit(store.log.members.format)  # the source must remain usable by its own release
     try:
         if store.quarantine.is_active:  # the destination would have no replica to reveal the corruption
             raise TransferRejected(
@@ -88,7 +89,7 @@ async def _open_raft_state(config: ServerConfig) -> AsyncIterator[ExportedState]
             )
         if store.log.last_index > store.applied_index:
             await _apply_remaining_entries(store)
-        with open_state(store.backend) as state:
+        with open_state(store.backend, store.log.members.format) as state:
             yield state
     finally:
         await store.close()
@@ -112,7 +113,7 @@ async def _apply_remaining_entries(store: RaftStore) -> None:
 async def _import_into_raft(config: ServerConfig, state: ExportedState) -> None:
     """Create a single-node cluster from the state. Other nodes join it with empty data directories."""
     settings = _require_raft_settings(config)
-    members = Members({settings.node_id: settings.address}, format=LATEST_FORMAT)
+    members = Members({settings.node_id: settings.address}, format=state.format)
     import_state_into_directory(_require_directory(config), state, [(MEMBERS_KEY, encode_members(members))])
 
 

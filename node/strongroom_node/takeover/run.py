@@ -124,7 +124,9 @@ def _run_steps(
     )
     store.on_progress = lambda count: options.on_progress("Converting", count, len(store.outcomes))
     core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
-    with closing(TargetStore(scratch.create_store(), core_config, options.now, runner)) as target:
+    with closing(
+        TargetStore(scratch.create_store(), core_config, options.now, runner, 0, config.format_limit)
+    ) as target:
         root_key = runner.run(initialize_target(RootKeyStore(target.barrier, seal), keys))
         conversion = Conversion(
             source=source,
@@ -161,7 +163,11 @@ def _run_steps(
             shares=keys.share_config,
         )
         if options.write_target and not unaccepted_omissions:
-            runner.run(destination.write(state, options.on_progress, log_index=target.index, term=1))
+            runner.run(
+                destination.write(
+                    state, options.on_progress, log_index=target.index, term=1, storage_format=config.format_limit
+                )
+            )
     return result
 
 

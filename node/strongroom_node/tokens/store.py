@@ -11,6 +11,7 @@ A token's `key` is its salted ID. Its `due` is the time at which the expiration 
 import hmac
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from hashlib import sha256
 from typing import Final
 
 from msgspec.structs import replace
@@ -218,9 +219,20 @@ class TokenStore:
             return None
         return entry
 
+    def retain_batch_token(self, tx: Transaction, packed_entry: bytes) -> None:
+        """Accept one batch token of a former key until the current key is replaced.
+
+        The record names that key, because a rekey by version 0.5 does not delete the record.
+        """
+        tx.put(RETAINED_BATCH_PATH, sha256(tx.get("batch-key") or b"").digest() + packed_entry)
+
     def _get_retained(self, token_key: str) -> TokenEntry | None:
-        entry = self._view.get_cached(RETAINED_BATCH_PATH, decode_entry)
-        return entry if entry is not None and hmac.compare_digest(entry.key, token_key) else None
+        record = self._view.get(RETAINED_BATCH_PATH)
+        if record is None:
+            return None
+        fingerprint = sha256(self._view.get("batch-key") or b"").digest()
+        entry = decode_entry(record[len(fingerprint) :])
+        return entry if record.startswith(fingerprint) and hmac.compare_digest(entry.key, token_key) else None
 
     def _lookup_signed(self, stored_token: str) -> TokenEntry | None:
         """Look up the ID embedded in a signed `hvs.` token, but only if Vault issued that token in signed form.

@@ -92,16 +92,19 @@ class Barrier:
         """Add a function that names the nodes or sites that may be unable to read a record format."""
         self._format_blocker_sources.append(list_blockers)
 
+    def list_format_blockers(self, number: int) -> list[str]:
+        """Name the nodes, sites and settings that a record format waits for."""
+        return [name for list_blockers in self._format_blocker_sources for name in list_blockers(number)]
+
     def explain_format_wait(self, feature: str, number: int, *, with_names: bool = True) -> str:
         """Return the error message for a feature that needs a format that is not readable yet.
 
         Set `with_names` to false for a caller that has not authenticated.
         """
-        sources = self._format_blocker_sources if with_names else ()
-        blockers = ", ".join(name for list_blockers in sources for name in list_blockers(number))
+        blockers = ", ".join(self.list_format_blockers(number)) if with_names else ""
         return (
             f"{feature} requires storage format {number}, which waits until these are upgraded or removed: "
-            f"{blockers or 'the older nodes of all sites, including those that are down'}"
+            f"{blockers or 'the older nodes of all sites, including those that are down, and max_storage_format'}"
         )
 
     def add_tenant_write_hook(self, hook: Callable[[Transaction], None]) -> None:

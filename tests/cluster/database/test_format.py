@@ -29,7 +29,7 @@ async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     leader = await harness.leader()
     async with asyncio.timeout(20):
         while not leader.barrier.is_format_readable(LATEST_FORMAT + 1):
-            await leader.log.upgrade_format(node_ids)
+            await leader.log.upgrade_format(node_ids, LATEST_FORMAT + 1)
 
 
 async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):
@@ -40,10 +40,10 @@ async def test_format_is_raised_once_every_node_supports_it(isolated_harness: Da
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
     new = await harness.start("new")
     await harness.leader()
-    await new.log.upgrade_format(["new"])
+    await new.log.upgrade_format(["new"], LATEST_FORMAT + 1)
     assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "an older node follows, though it was never unsealed"
     await harness.stop("old")
-    await new.log.upgrade_format(["new", "old"])
+    await new.log.upgrade_format(["new", "old"], LATEST_FORMAT + 1)
     assert not new.barrier.is_format_readable(LATEST_FORMAT + 1), "a stopped node may return as the older version"
     upgraded = await harness.start("old", campaigns=False)
     await upgrade_format(harness, ["new", "old"])
@@ -70,7 +70,15 @@ async def test_import_raises_the_format_of_tables_that_an_older_version_created(
 async def test_import_is_rejected_while_an_older_node_is_connected(isolated_harness: DatabaseHarness, monkeypatch):
     await isolated_harness.start("old", campaigns=False)
     monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
-    monkeypatch.setattr(transfer, "LATEST_FORMAT", LATEST_FORMAT + 1)
     settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
     with pytest.raises(TransferRejected, match="older version is connected"):
-        await import_state_into_database(settings, ExportedState(SimpleNamespace(items=tuple), 1000, 1))
+        await import_state_into_database(
+            settings, ExportedState(SimpleNamespace(items=tuple), 1000, 1, LATEST_FORMAT + 1)
+        )
+
+
+async def test_new_tables_get_the_format_of_the_imported_state(isolated_harness: DatabaseHarness):
+    settings = DatabaseSettings("import", "127.0.0.1", 0, "127.0.0.1:1", isolated_harness.build_dialect())
+    await import_state_into_database(settings, ExportedState(SimpleNamespace(items=tuple), 1000, 1, 5))
+    async with transfer.open_database_state(settings) as state:
+        assert state.format == 5

@@ -119,6 +119,7 @@ def test_rollback_to_the_previous_release_causes_no_false_alarm(tmp_path, storag
         else:
             cluster.start(node)
             cluster.initialise(node)
+        cluster.extra += "" if is_raft else "max_storage_format = 5\n"
         for number, cluster.binary in enumerate((BINARY, released, BINARY, BINARY)):
             cluster.root(node, "PUT", f"cubbyhole/{number}", {"value": "1"})
             (cluster.kill if number in {1, 2} else cluster.stop)(node)

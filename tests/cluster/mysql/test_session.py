@@ -23,7 +23,7 @@ async def sessions(harness: DatabaseHarness) -> AsyncIterator[list]:
     """Yield the sessions of the nodes a and b."""
     node_sessions = [await harness.build_dialect().connect(0, name) for name in "ab"]
     for session in node_sessions:
-        await session.create_tables()
+        await session.create_tables(LATEST_FORMAT)
         await session.register(0, LATEST_FORMAT)
     yield node_sessions
     for session in node_sessions:

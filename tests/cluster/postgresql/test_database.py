@@ -198,7 +198,7 @@ async def test_connected_node_of_an_older_release_blocks_the_format_upgrade(
         cluster.start(cluster["n0"])
         monkeypatch.setattr(connector, "LATEST_FORMAT", LATEST_FORMAT + 1)
         new = await harness.start("new")
-        await (await harness.leader()).log.upgrade_format(["new"])
+        await (await harness.leader()).log.upgrade_format(["new"], LATEST_FORMAT + 1)
         assert new.log.members.format == 2
     finally:
         cluster.close()

@@ -60,3 +60,15 @@ def test_the_leader_raises_the_format_when_the_last_member_is_upgraded() -> None
     leader.on_disconnected(others[0])
     world.run_for(0.3)
     assert leader.configuration.members.format == LATEST_FORMAT
+
+
+@pytest.mark.parametrize("limit", ["format_limit", "peer_format_limit"])
+def test_format_is_raised_only_to_the_limit(limit: str) -> None:
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
+    for number, expected in ((5, 5), (6, 6), (5, 6)):
+        setattr(leader.configuration, limit, number)
+        for name in world.nodes.keys() - {leader.name}:
+            leader.on_connected(name, LATEST_FORMAT)
+        world.run_for(0.3)
+        assert leader.configuration.members.format == expected

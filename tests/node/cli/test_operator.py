@@ -289,6 +289,20 @@ def test_members_prints_the_same_table_as_vault(strongroom, vault: FakeVault) ->
     )
 
 
+@pytest.mark.parametrize(("current", "rollback"), [(5, "possible to 0.5.0"), (6, "not possible")])
+def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: FakeVault, current, rollback) -> None:
+    nodes = [{"node_id": name, "safe_to_stop": name == "b", "max_storage_format": 5} for name in "ab"]
+    storage_format = {"current": current, "latest": 6, "rollback_possible": current == 5, "rollback_version": "0.5.0"}
+    storage_format["waiting_for"] = ["max_storage_format on a"] if current == 5 else []
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes, "storage_format": storage_format})
+    first, reason, last = strongroom("operator", "members", is_terminal=True).out.splitlines()[-3:]
+    assert first == f"Rollback: {rollback} (storage format {current})"
+    assert reason.endswith("waits for: max_storage_format on a" if current == 5 else "no effect on: a, b")
+    assert last == "Safe to stop now, one at a time: b"
+    rows = strongroom("operator", "members").out.splitlines()[2:]
+    assert [row.removesuffix(rollback).split()[-1] for row in rows] == ["false", "true"]
+
+
 def test_members_lists_leader_changes(strongroom, vault: FakeVault) -> None:
     change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})

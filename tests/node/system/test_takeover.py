@@ -88,7 +88,7 @@ async def test_releases_without_the_takeover_hold_reject_converted_file_storage(
         pass
     (path,) = tmp_path.glob("*/data")
     await open_store(tmp_path / "ordinary").close()
-    monkeypatch.setattr("strongroom_cluster.recovery.IMPORTED_FORMAT", 1)  # the latest that those releases know
+    monkeypatch.setattr("strongroom_cluster.recovery.LATEST_FORMAT", 1)  # the latest that those releases know
     with pytest.raises(StoreCorrupt, match="use a newer version"):
         open_store(path)
     await open_store(tmp_path / "ordinary").close()

@@ -47,9 +47,11 @@ def _list_members(context: Context) -> int:
         return print_value(context, body)
     nodes = body.get("nodes")
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
+    storage_format = body.get("storage_format")  # Vault and earlier releases do not report it
     if context.streams.stdout.isatty():
         rows = [_format_terminal_row(node) for node in members]
         _print_with_verification(context, list(TERMINAL_COLUMNS), rows, members)
+        _print_upgrade_status(context, storage_format, members)
         return OK
     has_zones = any(node.get("redundancy_zone") for node in members)
     columns = {title: key for title, key in COLUMNS.items() if has_zones or key != "redundancy_zone"}
@@ -59,8 +61,39 @@ def _list_members(context: Context) -> int:
     if any("disk_status" in node for node in members):  # Vault and earlier releases report neither disk nor lag
         columns |= {"Disk": "", "Lag": ""}
         rows = [[*row, _format_disk(node), _format_lag(node)] for row, node in zip(rows, members, strict=True)]
+    if storage_format and members:  # as columns, because scripts take every line for a node
+        columns |= {"Safe To Stop": "", "Rollback": ""}
+        for row, node in zip(rows, members, strict=True):
+            row.extend((format_go_value(node["safe_to_stop"]), _format_rollback(storage_format)))
     _print_with_verification(context, list(columns), rows, members)
+    if storage_format and not members and storage_format["rollback_possible"]:
+        _print_upgrade_status(context, storage_format, members)
     return OK
+
+
+def _format_rollback(storage_format: dict[str, Any]) -> str:
+    return (
+        f"possible to {storage_format['rollback_version']}" if storage_format["rollback_possible"] else "not possible"
+    )
+
+
+def _print_upgrade_status(
+    context: Context, storage_format: dict[str, Any] | None, members: list[dict[str, Any]]
+) -> None:
+    if not storage_format:
+        return
+    current = storage_format["current"]
+    lines = ["", f"Rollback: {_format_rollback(storage_format)} (storage format {current})"]
+    if storage_format["waiting_for"]:
+        lines.append(f"Format {storage_format['latest']} waits for: {', '.join(storage_format['waiting_for'])}")
+    elif storage_format["rollback_possible"]:
+        lines.append("No node sets max_storage_format, so the format is about to rise.")
+    if late := [node["node_id"] for node in members if (node["max_storage_format"] or current) < current]:
+        lines.append(f"max_storage_format cannot lower the format, and has no effect on: {', '.join(late)}")
+    if members:
+        safe = ", ".join(node["node_id"] for node in members if node["safe_to_stop"])
+        lines.append(f"Safe to stop now, one at a time: {safe or 'none'}")
+    context.streams.print_line("\n".join(lines))
 
 
 def _print_with_verification(
@@ -114,7 +147,10 @@ MEMBERS: Final = Command(
     "[options]",
     """Lists the nodes of the cluster, and which one is active. On a terminal, the
 table is compact: Disk is the free space, and Seen is the time since the last
-heartbeat. Output to a pipe or file has the same columns as Vault's.""",
+heartbeat. Output to a pipe or file starts with Vault's columns.
+
+Also shows whether the nodes can be rolled back to an earlier release, and which
+of them can be stopped now without an outage.""",
     _list_members,
     flags=(
         FORMAT,

@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.backup.snapshots.verifier import TIMEOUT_SECONDS
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.process.environment import build_child_environment
@@ -48,6 +49,7 @@ class CatchUpTask(Struct, frozen=True, kw_only=True):
     source: CatchUpSource
     settings: NodeSettings
     token: bytes
+    storage_format: int = LATEST_FORMAT
 
     def __repr__(self) -> str:
         """Omit the keys."""

@@ -15,7 +15,6 @@ import structlog
 from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
@@ -222,24 +221,21 @@ class DatabaseBackend(ClusterComponents):
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
             "backup check": self.backup_monitor.run,
-            "format": self._upgrade_format_when_supported,
+            "format": self.run_format_upgrade,
         }
 
     async def upgrade_initial_format(self) -> None:
         """Raise the format of an uninitialized database, unless a node of an older version is connected."""
-        await self.log.upgrade_format([self.node_id])
+        await self.log.upgrade_format([self.node_id], self.store.format_limit)
 
-    async def _upgrade_format_when_supported(self) -> None:
-        """Upgrade the storage format once all nodes support the new format.
-
-        A stopped node blocks the upgrade, because it may restart with an older version.
-        """
-        while self.log.members.format < LATEST_FORMAT:
-            try:
-                await self.log.upgrade_format(self.node_records.all())
-            except ClusterError as error:
-                _log.debug("storage format upgrade failed", reason=str(error))
-            await asyncio.sleep(FORMAT_UPGRADE_INTERVAL_SECONDS)
+    async def _raise_format(self, limit: int) -> None:
+        if self.log.members.format >= limit:
+            return
+        try:
+            await self.log.upgrade_format(self.node_records.all(), limit)
+        except ClusterError as error:
+            _log.debug("storage format upgrade failed", reason=str(error))
+        await asyncio.sleep(FORMAT_UPGRADE_INTERVAL_SECONDS)  # each attempt opens a session
 
     async def _run_member_maintenance(self) -> None:
         """Send periodic echoes to the active node, and keep this node's certificate current."""
@@ -360,13 +356,22 @@ class DatabaseBackend(ClusterComponents):
     def list_nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Only the active node knows the time of each node's last echo."""
         descriptions = []
+        available = set(filter(self._can_serve, self.node_records.all()))
         for node_id, record in sorted(self.node_records.all().items()):
             echo_age_seconds = None if node_id == self.node_id else self.node_records.measure_echo_age(node_id)
             last_echo_time = None if echo_age_seconds is None else self._core.now() - echo_age_seconds
             node = format_node(record, last_echo_time, is_active=node_id == self.log.leader)
             node |= self.replica_checks.describe_node(node_id)
+            node |= self._describe_upgrade(node_id, available, required_count=1)
             descriptions.append({**node, "node_id": node_id, **self.statuses.describe(node_id)})
         return descriptions
+
+    def _can_serve(self, node_id: str) -> bool:
+        if node_id != self.node_id:
+            status = self.statuses.find_recent_status(node_id, 2 * ECHO_INTERVAL_SECONDS)
+            if status is None or status.is_disk_hung or not self.store.peer_connections.has_connection_from(node_id):
+                return False
+        return self._has_usable_store(node_id)
 
     def _list_replicas(self) -> Mapping[str, str]:
         leader = self.log.leader
@@ -383,6 +388,7 @@ class DatabaseBackend(ClusterComponents):
             disk_free_bytes=measure_free_bytes(self.store.directory),
             disk_latency_seconds=disk_report.latency_seconds,
             is_disk_hung=disk_report.is_hung,
+            format_limit=self.store.format_limit,
         )
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:

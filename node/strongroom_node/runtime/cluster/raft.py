@@ -43,7 +43,7 @@ class RaftBackend(RaftCluster):
         self.member_locator = MemberLocator(store, self.ca_store, core.config.retry_join)
 
     async def upgrade_initial_format(self) -> None:
-        """Do nothing: a new Raft cluster has the latest format."""
+        """Do nothing: a new Raft cluster has the latest format that this node allows."""
 
     @property
     def is_single_node(self) -> bool:
@@ -108,6 +108,7 @@ class RaftBackend(RaftCluster):
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
             "backup check": self.backup_monitor.run,
+            "format": self.run_format_upgrade,
         }
 
     def list_peers(self) -> Mapping[str, Peer]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_cluster.formats import find_latest_format
 from strongroom_node.backup.snapshots.restorer import RebuildJob
 from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask, NodeSettings, run_conversion
@@ -91,6 +92,7 @@ class _CatchUp:
             source=source,
             settings=NodeSettings(scalars, config.storage_type, config.user_lockout, devices),
             token=self._encode_own_token(),
+            storage_format=find_latest_format(components.barrier.is_format_readable),
         )
 
     def _encode_own_token(self) -> bytes:

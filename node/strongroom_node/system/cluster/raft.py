@@ -6,6 +6,7 @@ from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterComponents
+from strongroom_node.ha.upgrade import describe_storage_format
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
@@ -42,7 +43,7 @@ async def read_configuration(engine: "SystemEngine", _request: Request) -> Respo
 async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
     cluster = engine.core.cluster
-    data = {"nodes": cluster.list_nodes()}
+    data = {"nodes": cluster.list_nodes(), "storage_format": describe_storage_format(engine.core.store.barrier)}
     if request.get("leader_changes"):
         data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterComponents) else []
     return build_top_level_response(data)

@@ -42,7 +42,6 @@ from strongroom_node.takeover.source import unseal_with_stored_keys
 from strongroom_node.takeover.source_settings import SourceSettings
 from strongroom_node.takeover.sources.snapshot import SnapshotReader
 from strongroom_node.tokens.record import decode_entry
-from strongroom_node.tokens.store import RETAINED_BATCH_PATH
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
@@ -116,7 +115,9 @@ class _Rebuild:
         self._copy_reused_records(reused, state.backend)
         config = _build_config(task.settings)
         core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
-        with closing(TargetStore(state, core_config, lambda: task.now, self._runner, task.index)) as target:
+        with closing(
+            TargetStore(state, core_config, lambda: task.now, self._runner, task.index, task.storage_format)
+        ) as target:
             target.barrier.unseal(task.root_key)
             manifest = self._start_manifest(target, reused)
             conversion = Conversion(
@@ -252,7 +253,7 @@ def _keep_callers_token(target: TargetStore, packed_token: bytes) -> None:
         ):
             return
         if entry.type == "batch":
-            tx.put(RETAINED_BATCH_PATH, packed_token)
+            components.tokens.retain_batch_token(tx, packed_token)
         else:
             components.tokens.import_in_transaction(tx, entry)
 

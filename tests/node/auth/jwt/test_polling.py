@@ -310,3 +310,12 @@ async def test_polling_mode_requires_a_client_nonce_and_storage_format_4(oidc_mo
 async def test_invalid_callback_setting_is_rejected(mount, fields):
     with pytest.raises(BadRequest, match=next(iter(fields))):
         await write_role(mount, "direct", **fields)
+
+
+async def test_adding_previous_alias_requires_storage_format_6(mount, monkeypatch):
+    await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
+    monkeypatch.setattr(mount.store.barrier, "is_format_readable", lambda number: number < 6)
+    await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
+    await write_role(mount, "client", claim_mappings={"sub": "other"})
+    with pytest.raises(BadRequest, match=r"requires storage format 6.*max_storage_format"):
+        await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})

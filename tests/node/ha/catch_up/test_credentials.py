@@ -133,6 +133,27 @@ async def test_only_logins_that_consume_nothing_succeed_during_a_catch_up(node, 
     assert await look_up(node, source.team_token, "team/")
 
 
+async def test_rekey_by_the_previous_release_ends_the_callers_batch_token(node, source):
+    operator = await create_token(node, "auth/token/create-orphan", type="batch", ttl=60)
+    assert (await node.catch_up(source.save_snapshot(), token=operator))["applied"]
+    tokens = node.core.components.tokens
+    assert await look_up(node, operator)
+    with tokens.view.transaction() as tx:
+        tx.put("batch-key", tokens.build_rekey_records()["token/batch-key"])
+    await tx.commit()
+    with pytest.raises(InvalidToken):
+        await look_up(node, operator)
+
+
+@pytest.mark.parametrize("storage_format", [5, 6])
+async def test_catch_up_writes_the_format_of_the_cluster(node, source, storage_format):
+    barrier = node.core.store.barrier
+    barrier.add_format_check(lambda number: number <= storage_format)
+    assert (await node.catch_up(source.save_snapshot()))["applied"]
+    keys = [key for key, _ in barrier.backend.scan_records(b"identity/alias/name/")(100)]
+    assert any(b"/alias/" in key and key.endswith(b"/mfa") for key in keys) == (storage_format == 5)
+
+
 async def test_batch_tokens_issued_on_hold_end_except_the_callers(node, source):
     operator = await create_token(node, "auth/token/create-orphan", type="batch", ttl=60)
     others = [

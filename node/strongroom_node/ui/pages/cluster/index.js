@@ -51,6 +51,18 @@ function Nodes({ nodes, isStale }, can) {
 	});
 }
 
+function Maintenance({ nodes, storageFormat: format }) {
+	const safe = nodes.filter((node) => node.safe_to_stop).map((node) => node.id);
+	const Line = (label, text) => h("p", null, h("strong", null, label), `: ${text}`);
+	const rollback = format.rollback_possible ? `possible to ${format.rollback_version}` : "not possible";
+	return Section(
+		{ title: "Maintenance" },
+		Line("Safe to stop now, one at a time", safe.join(", ") || "none"),
+		Line("Rollback", `${rollback} (storage format ${format.current})`),
+		format.waiting_for.length > 0 && Line(`Format ${format.latest} waits for`, format.waiting_for.join(", ")),
+	);
+}
+
 function Sites(site) {
 	const isPrimary = site.mode === "primary";
 	const rows = [site, ...(site.secondaries ?? site.primaries)];
@@ -91,7 +103,7 @@ const LeaderChanges = (changes) =>
 	);
 
 function Content({ can, Charts }) {
-	const { nodes, history, tone, title, detail, error, isStale, site, leaderChanges } = cluster;
+	const { nodes, history, tone, title, detail, error, isStale, site, leaderChanges, storageFormat } = cluster;
 	if (error?.status === 403) return Failure(error);
 	return [
 		h("div", { "aria-live": "polite" }, Notice(tone, h("strong", null, title), `: ${detail}`)),
@@ -105,6 +117,7 @@ function Content({ can, Charts }) {
 			Nodes(cluster, can),
 			nodes.some((node) => node.status === "Unreachable") &&
 				h("p", { class: "muted" }, "An unreachable node may be sealed. Open its address to unseal it."),
+			storageFormat && !isStale && Maintenance({ nodes, storageFormat }),
 			site?.state && Sites(site),
 			Charts?.(),
 			leaderChanges?.length > 0 && LeaderChanges(leaderChanges),

@@ -30,12 +30,12 @@ async function load(signal) {
 	if (!leader.leader_address && !leader.has_leader) return null; // `redact_addresses` empties the address
 	const isRaft = session.seal.storage_type === "raft";
 	if (access?.token !== session.token) access = { token: session.token, can: await loadCapabilities([AUTOPILOT]) };
-	const [{ nodes, leader_changes: leaderChanges }, autopilot, site] = await Promise.all([
+	const [{ nodes, leader_changes: leaderChanges, storage_format: storageFormat }, autopilot, site] = await Promise.all([
 		read("sys/ha-status", { leader_changes: true }, signal, ROOT_PREVIEW),
 		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal, ROOT_PREVIEW) : null,
 		read("sys/replication/dr/status", {}, signal, ROOT_PREVIEW).catch(() => null),
 	]);
-	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges };
+	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges, storageFormat };
 }
 
 /** Update `cluster`. Callers share a poll that is in flight. */
