@@ -17,7 +17,7 @@ LOST_WRITES_MIN = 20
 
 def link_second_site(drill: Drill) -> Sites:
     """Start a Raft cluster of the same size as the drill's, and make it the secondary."""
-    west = Cluster(drill.cluster.folder / "west", len(drill.cluster.nodes))
+    west = Cluster(drill.cluster.folder / "west", len(drill.cluster.nodes), binary=drill.cluster.binary)
     sites = Sites(drill.cluster, west)
     for resource in (west, *sites.relays.values()):
         drill.closing.callback(resource.close)
