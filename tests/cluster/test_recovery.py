@@ -79,7 +79,7 @@ def test_state_marker_round_trips_and_a_corrupt_one_counts_as_unclean(tmp_path: 
     for corrupt in (b"", b"{}", b"[]", b"\xff", b'{"boot": 1'):
         (tmp_path / "state").write_bytes(corrupt)
         assert directory.read_marker() == StateMarker("", is_clean=False)
-    (tmp_path / "state").write_text('{"boot": "x", "is_clean": true, "format": 3}')
+    (tmp_path / "state").write_text('{"boot": "x", "is_clean": true, "format": 99}')
     with pytest.raises(StoreCorrupt, match="newer"):
         directory.read_marker()
     directory.unlock()

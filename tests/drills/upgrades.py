@@ -1,16 +1,31 @@
-"""Upgrade drills: nodes of two versions in one cluster."""
+"""Upgrade drills: nodes of two versions in one cluster, and rollbacks with `max_storage_format`."""
 
 import asyncio
+import json
+import os
+import re
+import signal
+import subprocess
 import time
 from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
-from drills.load import running_balanced_load
+from drills.load import MOUNT, running_balanced_load
+from drills.sites import NewSecretWriters, link_second_site
 from drills.stage import REST_SECONDS, Drill, Skipped
-from support.harness.clusters.cluster import Node
+from support.harness.clusters.cluster import Cluster, Node
 from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
-from support.servers.server import BINARY
+from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_node.ha.cluster import ECHO_INTERVAL_SECONDS
+
+PREVIOUS_FORMAT = 5
+LIMIT = f"max_storage_format = {PREVIOUS_FORMAT}\n"
+RAISE_SECONDS = 4 * ECHO_INTERVAL_SECONDS  # longer than a cluster without the limit takes to raise its format
+SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
+FALSE_ALARM = re.compile(r".*(?:corrupt|cannot be compared|checkpoint failed|Traceback).*")
 
 
 def prepare(drill: Drill, commit: str = FIRST) -> None:
@@ -72,3 +87,140 @@ async def _alternate(drill: Drill, should_continue: Callable[[int], bool]) -> No
         await asyncio.sleep(REST_SECONDS)
     drill.report.add_durations("restart", seconds)
     drill.report.add_client_counts(load)
+
+
+def prepare_rollback(drill: Drill) -> None:
+    """Start with the previous release, and allow backups and audit files in the drill's directory."""
+    prepare_previous(drill)
+    folder = drill.cluster.folder
+    (folder / "bucket").mkdir()
+    drill.cluster.extra += f'snapshot_dirs = ["{folder}/bucket"]\naudit_file_dirs = ["{folder}"]\n'
+    for node in drill.cluster:
+        node.extra += f'audit "file" "main" {{ options {{ file_path = "{node.folder}/audit.log" }} }}\n'
+
+
+async def rollback(drill: Drill) -> None:
+    """Move all nodes forward, back and forward under load, then complete the upgrade. No request may fail.
+
+    Each version must find the other's AppRole entities, and recover from the log archive that both have written.
+    """
+    cluster = drill.cluster
+    await asyncio.to_thread(_configure, cluster)
+    entities: dict[str, str] = {}
+    async with running_balanced_load(cluster) as load:
+        for binary in [BINARY, cluster.binary] * drill.times + [BINARY]:
+            await _replace_version(drill, cluster, binary)
+            await asyncio.to_thread(_check_logins, cluster, entities)
+            await asyncio.to_thread(_check_recovery, cluster)
+        await _complete_upgrade(drill, cluster)
+        await asyncio.to_thread(_check_logins, cluster, entities)
+    await asyncio.to_thread(cluster.verify_replicas)
+    drill.report.add_client_counts(load)
+
+
+async def upgrade_sites(drill: Drill) -> None:
+    """Move two sites forward, back and forward under load. After a switchover, the secondary must have every write."""
+    sites = await asyncio.to_thread(link_second_site, drill)
+    async with running_balanced_load(sites.east) as load:
+        writers = NewSecretWriters(sites.east, "upgrade")
+        try:
+            for binary in [BINARY, sites.east.binary] * drill.times + [BINARY]:
+                for site in (sites.west, sites.east):
+                    await _replace_version(drill, site, binary)
+                    await asyncio.to_thread(sites.wait_until_current, sites.east, sites.west)
+            for site in (sites.west, sites.east):
+                await _complete_upgrade(drill, site)
+        finally:
+            await writers.stop()
+    await asyncio.to_thread(sites.wait_until_current, sites.east, sites.west)
+    report = await asyncio.to_thread(sites.switch_over, sites.east, sites.west)
+    assert (report["exact"], report["changes"]) == (True, []), report
+    listing = await asyncio.to_thread(sites.succeed, sites.west, f"{MOUNT}/metadata/upgrade", method="LIST")
+    assert writers.acknowledged <= {f"upgrade/{key}" for key in listing.data["keys"]}, "the secondary lacks secrets"
+    drill.report.add_client_counts(load)
+    drill.report.figures["new secrets found on the promoted site"] = len(writers.acknowledged)
+
+
+def _read_status(cluster: Cluster) -> dict[str, Any]:
+    reply = cluster.running()[0].request("GET", "sys/ha-status", token=cluster.token)
+    return reply.body if reply.status == 200 else {}
+
+
+def _is_ready(cluster: Cluster, node: Node) -> bool:
+    """Return whether a restarted node has rejoined. The previous release does not report `safe_to_stop`."""
+    nodes = _read_status(cluster).get("nodes")
+    is_serving = cluster.health(node) in {200, 429, 472}
+    return is_serving and bool(nodes) and all(each.get("safe_to_stop", True) for each in nodes)
+
+
+async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None:
+    cluster.binary = binary
+    for node in cluster:
+        await asyncio.sleep(REST_SECONDS)
+        assert await asyncio.to_thread(cluster.stop, node) == 0, node.log[-2000:]
+        node.extra = node.extra.replace(LIMIT, "") + LIMIT  # the previous release only warns about it
+        await asyncio.to_thread(cluster.start, node)
+        await asyncio.to_thread(cluster.wait, lambda node=node: _is_ready(cluster, node), f"{node.name} is ready")
+        assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
+    drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
+    if binary == BINARY:
+        await _require_previous_format(cluster, len(cluster.nodes))
+
+
+async def _require_previous_format(cluster: Cluster, limit_count: int) -> None:
+    def is_limited() -> bool:
+        reasons = _read_status(cluster).get("storage_format", {}).get("waiting_for", ())
+        return sum(reason.startswith("max_storage_format on") for reason in reasons) == limit_count
+
+    await asyncio.sleep(RAISE_SECONDS)
+    await asyncio.to_thread(cluster.wait, is_limited, f"the format waits for {limit_count} nodes")
+
+
+async def _complete_upgrade(drill: Drill, cluster: Cluster) -> None:
+    """Remove the limit by reloads. The last standby that has it must hold the format alone."""
+    nodes = (await asyncio.to_thread(_read_status, cluster))["nodes"]
+    active = {each["api_address"] for each in nodes if each["active_node"]}
+    *others, last = sorted(cluster, key=lambda node: node.address not in active)
+    for node in others:
+        _remove_limit(node)
+    await _require_previous_format(cluster, 1)
+    _remove_limit(last)
+    await drill.wait(
+        lambda: _read_status(cluster).get("storage_format", {}).get("current") == LATEST_FORMAT, "the format is raised"
+    )
+
+
+def _remove_limit(node: Node) -> None:
+    file = node.folder / "server.hcl"
+    file.write_text(file.read_text().replace(LIMIT, ""))
+    os.kill(node.pid, signal.SIGHUP)
+
+
+def _configure(cluster: Cluster) -> None:
+    leader = cluster.leader()
+    cluster.root(leader, "POST", "sys/auth/approle", {"type": "approle"})
+    fields = {"storage_type": "local", "path_prefix": f"{cluster.folder}/bucket", "local_max_space": 1 << 30}
+    timing = {"interval": "1m", "retain": 2, "archive_log": True, "archive_interval": 1}
+    cluster.root(leader, "POST", SCHEDULE.format("config"), fields | timing)
+    cluster.wait(lambda: cluster.root(leader, "GET", SCHEDULE.format("status")).data["verified_result"], "a snapshot")
+
+
+def _check_logins(cluster: Cluster, entities: dict[str, str]) -> None:
+    """Add a role, and check that each earlier one still logs in as its entity."""
+    node = cluster.leader()
+    name = f"role{len(entities)}"
+    role = {"role_id": name, "bind_secret_id": False, "token_bound_cidrs": "127.0.0.0/8"}
+    cluster.root(node, "POST", f"auth/approle/role/{name}", role)
+    for role_id in [*entities, name]:
+        entity_id = cluster.root(node, "POST", "auth/approle/login", {"role_id": role_id}).body["auth"]["entity_id"]
+        assert entities.setdefault(role_id, entity_id) == entity_id, f"{role_id} has lost its entity"
+
+
+def _check_recovery(cluster: Cluster) -> None:
+    node = cluster.leader()
+    environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token})
+    flags = (f"-config={node.folder}/server.hcl", f"-from={cluster.folder}/bucket", "-yes", "-format=json")
+    command = [cluster.binary, "operator", "drill", "recovery", *flags]
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert json.loads(result.stdout)["recovered_with"]

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -16,6 +17,7 @@ import msgspec
 from strongroom_cluster.errors import ClusterError
 from strongroom_node.backup.snapshots.verdict import Verdict, VerificationFailed
 from strongroom_node.config.report import ConfigInvalid
+from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.ceremonies.root_key_store import RootKeyStore
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.hold import TakeoverHold
@@ -103,6 +105,13 @@ def translate_errors() -> Iterator[None]:
         raise TakeoverFailed(f"the converted state fails verification: {error}") from error
 
 
+def _create_target(
+    options: TakeoverOptions, config: ServerConfig, scratch: ScratchDirectory, runner: asyncio.Runner
+) -> TargetStore:
+    core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
+    return TargetStore(scratch.create_store(), core_config, options.now, runner, storage_format=config.format_limit)
+
+
 def _run_steps(
     options: TakeoverOptions, destination: Destination, scratch: ScratchDirectory, runner: asyncio.Runner
 ) -> TakeoverResult:
@@ -123,10 +132,7 @@ def _run_steps(
         runner,
     )
     store.on_progress = lambda count: options.on_progress("Converting", count, len(store.outcomes))
-    core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
-    with closing(
-        TargetStore(scratch.create_store(), core_config, options.now, runner, 0, config.format_limit)
-    ) as target:
+    with closing(_create_target(options, config, scratch, runner)) as target:
         root_key = runner.run(initialize_target(RootKeyStore(target.barrier, seal), keys))
         conversion = Conversion(
             source=source,
@@ -163,11 +169,8 @@ def _run_steps(
             shares=keys.share_config,
         )
         if options.write_target and not unaccepted_omissions:
-            runner.run(
-                destination.write(
-                    state, options.on_progress, log_index=target.index, term=1, storage_format=config.format_limit
-                )
-            )
+            write = partial(destination.write, log_index=target.index, term=1, storage_format=config.format_limit)
+            runner.run(write(state, options.on_progress))
     return result
 
 

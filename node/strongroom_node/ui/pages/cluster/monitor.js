@@ -35,7 +35,8 @@ async function load(signal) {
 		isRaft && access.can(AUTOPILOT, "read") ? read(AUTOPILOT, {}, signal, ROOT_PREVIEW) : null,
 		read("sys/replication/dr/status", {}, signal, ROOT_PREVIEW).catch(() => null),
 	]);
-	return { ...assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() }), site, leaderChanges, storageFormat };
+	const health = assessCluster({ members: nodes, autopilot, isRaft, now: Date.now() });
+	return { ...health, site, leaderChanges, storageFormat };
 }
 
 /** Update `cluster`. Callers share a poll that is in flight. */
