@@ -41,6 +41,7 @@ TYPES: Mapping[Reader, str] = {
     schema._parse_log_level: "`trace`, `debug`, `info`, `warn` or `error`",
     schema._parse_libraries: "block",
     schema._parse_memory_limit: "size",
+    schema._parse_format_limit: "integer",
     schema._parse_workers: f"`auto`, or 0 to {schema.WORKERS_MAX}",
     telemetry._parse_duration_or_none: "duration or `none`",
 }
