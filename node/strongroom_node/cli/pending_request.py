@@ -69,8 +69,13 @@ def _wait_for_decision(client: SyncClient, pending_request: PendingRequest) -> N
             state = {}
         if denial := state.get("denial"):
             reason = f": {denial['reason']}" if denial["reason"] else "."
-            raise CommandFailed(escape_controls(f"The request was denied by {denial['entity_name']}{reason}"))
+            raise CommandFailed(escape_controls(f"The request was denied by {format_participant(denial)}{reason}"))
         if state.get("approved"):
             return
         time.sleep(POLL_INTERVAL_SECONDS)
     raise CommandFailed("The request expired or was withdrawn before it was approved.")
+
+
+def format_participant(participant: dict[str, str]) -> str:
+    """Return the name of an approver or denier. Release 0.5.0 sends only the entity's name."""
+    return participant.get("entity_display_name") or participant["entity_name"]

@@ -57,10 +57,19 @@ class _Reviewer:
         approvers = self._approvals.approvers
         return any(approvers.is_same_entity(self.participant, approver) for approver in pending.authorizations)
 
+    def _describe_participant(self, participant: Participant) -> dict[str, str]:
+        return {
+            "entity_id": participant.entity_id,
+            "entity_name": participant.entity_name,
+            "entity_display_name": self._approvals.approvers.format_name(participant),
+            "time": format_rfc3339(participant.time),
+        }
+
     def describe(self, pending: PendingRequest) -> dict[str, Any]:
         """Format a request without its data."""
         tally = self._approvals.approvers.count_approvals(pending, pending.factors, pending.authorizations)
         denial = pending.denial
+        format_name = self._approvals.approvers.format_name
         return {
             "accessor": pending.accessor,
             "status": "denied" if denial is not None else "approved" if tally.is_approved else "pending",
@@ -72,8 +81,9 @@ class _Reviewer:
                 "ID": pending.requester.entity_id,  # OpenBao's spelling
                 "name": pending.requester.entity_name,
             },
+            "request_entity_display_name": format_name(pending.requester),
             "request_creators": [
-                {"id": creator.entity_id, "name": creator.entity_name}
+                {"id": creator.entity_id, "name": creator.entity_name, "display_name": format_name(creator)}
                 for creator in pending.creators
                 if creator.entity_id
             ],
@@ -82,7 +92,7 @@ class _Reviewer:
             "reason": pending.requester.reason,
             "creation_time": format_rfc3339(pending.requester.time),
             "expire_time": format_rfc3339(pending.expire_time),
-            "authorizations": [_describe_participant(approver) for approver in tally.approvers],
+            "authorizations": [self._describe_participant(approver) for approver in tally.approvers],
             "factors": [
                 {
                     "name": factor.name,
@@ -94,7 +104,7 @@ class _Reviewer:
                 }
                 for factor, count in zip(pending.factors, tally.counts, strict=True)
             ],
-            "denial": None if denial is None else {**_describe_participant(denial), "reason": denial.reason},
+            "denial": None if denial is None else {**self._describe_participant(denial), "reason": denial.reason},
             "require_passkey": self._approvals.approvers.needs_passkey(self.participant, pending),
             "is_requester": self.is_requester(pending),
             "can_authorize": denial is None and self.is_approver(pending) and not self.has_approved(pending),
@@ -116,11 +126,6 @@ def may_see_event(components: Components, entry: TokenEntry, authorizer: Authori
     approvers = components.approvals.approvers
     caller = approvers.identify(entry, components.now())
     return is_in_audience(approvers, audience, caller, entry.key, may_authorize=_may_authorize(authorizer))
-
-
-def _describe_participant(participant: Participant) -> dict[str, str]:
-    time = format_rfc3339(participant.time)
-    return {"entity_id": participant.entity_id, "entity_name": participant.entity_name, "time": time}
 
 
 async def _authorize_reviewer(components: Components, request: Request, reason: str = "") -> _Reviewer:

@@ -12,6 +12,7 @@ from strongroom_node.cli.errors import OK, SERVER_ERROR
 from strongroom_node.cli.flags import FORMAT
 from strongroom_node.cli.formats.table import escape_controls, format_key_value_table
 from strongroom_node.cli.output import print_response_warnings, print_value
+from strongroom_node.cli.pending_request import format_participant
 
 _API_PREFIX: Final = "sys/control-group/"
 
@@ -45,10 +46,14 @@ def _summarize_request(request: Body) -> dict[str, str]:
 
 
 def _format_requester(request: Body) -> str:
-    name: str = request["request_entity"]["name"] or request["request_display_name"]
+    entity_name = request.get("request_entity_display_name") or request["request_entity"]["name"]
+    name: str = entity_name or request["request_display_name"]
     if request.get("is_requester_unknown"):
         return f"{name} (unknown requester)"
-    creators = ", ".join(creator["name"] or creator["id"] for creator in request.get("request_creators", ()))
+    creators = ", ".join(
+        creator.get("display_name") or creator["name"] or creator["id"]
+        for creator in request.get("request_creators", ())
+    )
     return f"{name} (token created by {creators})" if creators else name
 
 
@@ -61,9 +66,12 @@ def _show_request(context: Context) -> int:
     for factor in request["factors"]:
         groups = f" from {', '.join(factor['group_names'])}" if factor["group_names"] else ""
         rows.append((f"Factor {factor['name']}", f"{factor['approved_by']} of {factor['approvals']}{groups}"))
-    rows += [("Approved by", f"{entry['entity_name']} at {entry['time']}") for entry in request["authorizations"]]
+    rows += [("Approved by", f"{format_participant(entry)} at {entry['time']}") for entry in request["authorizations"]]
     if denial := request["denial"]:
-        rows += [("Denied by", f"{denial['entity_name']} at {denial['time']}"), ("Denied because", denial["reason"])]
+        rows += [
+            ("Denied by", f"{format_participant(denial)} at {denial['time']}"),
+            ("Denied because", denial["reason"]),
+        ]
     # The requester chose these texts, and must not be able to redraw the approver's terminal.
     context.streams.print_line(format_key_value_table([(escape_controls(k), escape_controls(v)) for k, v in rows]))
     return OK

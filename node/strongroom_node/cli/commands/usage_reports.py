@@ -54,9 +54,10 @@ def print_report_warnings(context: Context, response: Response) -> None:
 def format_owner_name(owner: dict[str, Any]) -> str:
     """Format the name of a caller or lease owner.
 
-    The entity name is appended to a role name, because several entities can share a role.
+    The person or application is appended to a role name, because several entities can share a role.
     """
-    entity = f" ({owner['entity_name']})" if owner["role"] and owner["entity_name"] else ""
+    name = owner.get("entity_display_name") or owner["entity_name"]  # release 0.5.0 has only the latter
+    entity = f" ({name})" if owner["role"] and name else ""
     return escape_controls(owner["name"] + entity)
 
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from strongroom_node.core.approvals.membership import index_members
 from strongroom_node.core.approvals.records import Participant, PendingRequest, RequiredFactor
+from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.token import TokenEntry
@@ -45,6 +46,14 @@ class Approvers:
                 Participant(entity_id, "" if entity is None else entity.name, namespace, entry.creation_time)
             )
         return tuple(creators)
+
+    def format_name(self, participant: Participant) -> str:
+        """Return a participant's name for people to read. It includes the entity's name, which no login can choose."""
+        store = self._stores.get(participant.namespace)
+        name = find_display_name(store.get_entity(participant.entity_id)) if store else ""
+        return (
+            participant.entity_name if name in {"", participant.entity_name} else f"{name} ({participant.entity_name})"
+        )
 
     def is_same_entity(self, first: Participant, second: Participant) -> bool:
         """Return whether two participants currently resolve to the same entity, for example after an entity merge."""

@@ -225,7 +225,7 @@ class ApprovalStep:
     def _require_approved(self, pending: PendingRequest) -> None:
         if (denial := pending.denial) is not None:
             reason = f": {denial.reason}" if denial.reason else ""
-            raise PermissionDenied(f"request was denied by {denial.entity_name}{reason}")
+            raise PermissionDenied(f"request was denied by {self.approvers.format_name(denial)}{reason}")
         if not self.approvers.is_approved(pending, pending.factors):
             raise BadRequest(NOT_APPROVED)
 

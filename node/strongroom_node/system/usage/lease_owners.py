@@ -18,6 +18,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.expiration.key_scan import count_keys
 from strongroom_node.expiration.owner_scan import read_owned_lease
 from strongroom_node.expiration.owners import UNKNOWN_ID, OwnedLease, Owner, OwnerTotals
+from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.policy.visibility import get_folder
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Int, Text
@@ -181,12 +182,14 @@ def describe_owner(components: Components, owner: Owner) -> dict[str, Any]:
     mount = components.mounts.get(owner.auth_mount)
     login_name = next((alias.name for alias in aliases if mount and alias.mount_accessor == mount.accessor), "")
     entity_name = "" if entity is None else entity.name
+    display_name = find_display_name(entity, mount.accessor if mount else "")
     # An AppRole alias is named after its role ID, which is half of a credential: prefer the role.
-    label = f"role {owner.role}" if owner.role else login_name or entity_name or owner.label or owner.entity_id
+    label = f"role {owner.role}" if owner.role else login_name or display_name or owner.label or entity_name
     return {
-        "name": f"{owner.auth_mount} {label}".strip() or UNKNOWN_ID,
+        "name": f"{owner.auth_mount} {label or owner.entity_id}".strip() or UNKNOWN_ID,
         "entity_id": owner.entity_id,
         "entity_name": entity_name,
+        "entity_display_name": display_name or entity_name,
         "auth_mount": owner.auth_mount,
         "role": owner.role,
     }

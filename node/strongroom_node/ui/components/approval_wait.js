@@ -141,7 +141,7 @@ async function poll(dialog) {
 	if (denial)
 		throw new ApprovalError(
 			request,
-			`${denial.entity_name} denied the request${denial.reason ? `: ${denial.reason}` : "."}`,
+			`${denial.entity_display_name ?? denial.entity_name} denied the request${denial.reason ? `: ${denial.reason}` : "."}`,
 		);
 }
 

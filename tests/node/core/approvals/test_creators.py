@@ -55,7 +55,7 @@ async def test_creator_of_a_token_cannot_approve_its_request(team, chain, kind):
     with pytest.raises(BadRequest, match="cannot be approver"):
         await team.approve(pending, "bob")
     view = await team.show(pending, "carol")
-    assert view["request_creators"] == [{"id": team.entities["bob"], "name": "bob"}]
+    assert view["request_creators"] == [{"id": team.entities["bob"], "name": "bob", "display_name": "bob"}]
     assert not view["is_requester_unknown"]
     assert await team.approve(pending, "carol")
     assert await team.unwrap(pending)

@@ -5,7 +5,7 @@ import { Badge, Button, Notice } from "../../components/basics.js";
 import { Empty, Page, Section, Time } from "../../components/page.js";
 import { reportErrors } from "../../components/status.js";
 import { h } from "../../render.js";
-import { approve, deny, formatRequester, withdraw } from "./review.js";
+import { approve, deny, formatParticipant, formatRequester, withdraw } from "./review.js";
 import { isWaitingForCaller, loadRequests } from "./widget.js";
 
 const POLL_INTERVAL_MS = 5000;
@@ -69,8 +69,9 @@ function RequestCard(request, refresh) {
 				h("span", { class: "help" }, "Sent ", Time(request.creation_time), ", expires ", Time(request.expire_time)),
 			),
 			authorizations.length > 0 &&
-				h("p", { class: "help" }, `Approved by ${authorizations.map(({ entity_name: name }) => name).join(", ")}`),
-			denial && h("p", { class: "help" }, `Denied by ${denial.entity_name}`, denial.reason && `: ${denial.reason}`),
+				h("p", { class: "help" }, `Approved by ${authorizations.map(formatParticipant).join(", ")}`),
+			denial &&
+				h("p", { class: "help" }, `Denied by ${formatParticipant(denial)}`, denial.reason && `: ${denial.reason}`),
 		),
 		h(
 			"div",

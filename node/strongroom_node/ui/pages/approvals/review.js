@@ -16,12 +16,19 @@ import { hasGeneratedName } from "../people/directory.js";
 const BASE = "sys/control-group/";
 const REDACTED = "<redacted>";
 
+/** Name an approver or denier. Release 0.5.0 sends only the entity's name. */
+export const formatParticipant = (participant) => participant.entity_display_name ?? participant.entity_name;
+
 /** Name the requester. A token's creator chooses its display name, so that never replaces a proper name of an entity. */
 export function formatRequester(request) {
 	const { request_entity: entity, request_display_name: login, request_creators: creators = [] } = request;
 	if (request.is_requester_unknown) return `${login} (unknown requester)`;
-	const origin = creators.length ? ` (token created by ${creators.map(({ id, name }) => name || id).join(", ")})` : "";
+	const origin = creators.length
+		? ` (token created by ${creators.map((creator) => creator.display_name || creator.name || creator.id).join(", ")})`
+		: "";
 	if (!entity.name) return `${login}${origin || " (no entity)"}`;
+	const person = request.request_entity_display_name;
+	if (person && person !== entity.name) return `${person}${origin}`;
 	return `${hasGeneratedName(entity) ? `${login} (${entity.name})` : entity.name}${origin}`;
 }
 

@@ -25,9 +25,10 @@ export const formatCount = (count) => count.toLocaleString("en");
 
 /**
  * Name a caller as the CLI does. Several entities can share a role, so the entity is added to one.
- * @param {{name: string, role: string, entity_name: string}} caller
+ * @param {{name: string, role: string, entity_name: string, entity_display_name?: string}} caller
  */
-export const formatCaller = ({ name, role, entity_name: entity }) => (role && entity ? `${name} (${entity})` : name);
+export const formatCaller = ({ name, role, entity_name: fallback, entity_display_name: entity = fallback }) =>
+	role && entity ? `${name} (${entity})` : name;
 
 /**
  * Describe the request for a report, for `send` and for "Copy as".
