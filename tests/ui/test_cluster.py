@@ -88,7 +88,7 @@ def test_snapshots_and_audit_entries_are_shown_and_their_copied_commands_work(op
     tab.log_in(api.token, "secret/db")
     tab.click("Audit")
     expect(tab.page.get_by_role("row").filter(has_text="token-stranger")).to_contain_text("Denied")
-    tab.expect_text("Searched the current file of n2")
+    tab.expect_text("Searched the log of n2")
     routes = {
         "sys/audit-find?path=secret/db": "token-stranger",
         "sys/storage/raft/snapshot-auto/": "daily/vault-snapshot",

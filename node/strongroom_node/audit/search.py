@@ -1,32 +1,27 @@
-"""Search the file of an audit device backwards for the requests to some paths.
+"""Search the files of an audit device backwards for the requests to some paths.
 
 A result is built from a fixed list of fields. It never has request or response data, tokens or accessors, so it is safe
 to return even if the device has `log_raw`.
 """
 
 import os
-import stat
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from datetime import datetime
+from pathlib import PurePosixPath
 from typing import Final
 
 import msgspec
 
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
 from strongroom_node.audit.entry import ShareEvent
+from strongroom_node.audit.files.coverage import UncoveredPeriod, clip_periods, format_time
+from strongroom_node.audit.files.file_set import ATTEMPTS_MAX, LogFileSet, describe_error
+from strongroom_node.audit.files.scan import BackwardScan, LogChanged, ScanPosition
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_storage.files import open_subdirectory
-
-SCAN_BYTES_MAX: Final = 64 << 20
-"""The most bytes that one search scans, about 25,000 requests. Most blocks need only one substring search."""
-
-BLOCK_BYTES: Final = 256 << 10
-"""The size of each read. It is small enough that the thread never holds the GIL for long."""
-
-OUT_OF_ORDER_MARGIN_SECONDS: Final = 300.0
-"""How far a search reads back past `start_time`, because nodes that share a file write their records out of order."""
 
 NAMESPACE_DEPTH_MAX: Final = 8
 """Maximum nesting depth of namespaces, as in `namespaces/names.py`."""
@@ -40,8 +35,8 @@ class SearchQuery(msgspec.Struct, frozen=True):
     start_time: float
     end_time: float
     limit: int
-    position: tuple[int, int] | None = None
-    """The file's inode number and the offset before which to continue; None starts at the end of the file."""
+    position: ScanPosition | None = None
+    """Where to continue; None starts at the end of the log. Only the node that returned a position interprets it."""
     entity_ids: tuple[str, ...] = ()
     """If set, only records that mention one of these IDs are searched. The caller checks `Access.entity_id`."""
 
@@ -66,6 +61,7 @@ class Access(msgspec.Struct, frozen=True):
     namespace: str = ""
     shared_by: str = ""
     shared_at: str = ""
+    username: str = ""
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -73,10 +69,13 @@ class SearchResult(msgspec.Struct, frozen=True):
 
     accesses: tuple[Access, ...] = ()
     searched_from: str = ""
-    position: tuple[int, int] | None = None
+    position: ScanPosition | None = None
     error: str = ""
     has_namespaces: bool = False
     """False if the node runs an older version, which reports every request as being in the root namespace."""
+    uncovered: tuple[UncoveredPeriod, ...] | None = None
+    """None if the search failed, or if the node runs release 0.5.0, which searches only its current file."""
+    remaining_bytes: int = 0
 
 
 class _PolicyResults(msgspec.Struct):
@@ -130,52 +129,56 @@ def get_searchable_file_path(device: AuditDevice) -> str:
     return get_file_path(device.options) if device.type == "file" else ""
 
 
-def search_device(device: AuditDevice, directories: AllowedDirectories, query: SearchQuery) -> SearchResult:
-    """Search this node's file of a device. This blocks, so run it on a thread. Failures are returned in `error`."""
+def search_device(
+    device: AuditDevice, directories: AllowedDirectories, query: SearchQuery, device_files: Collection[str] = ()
+) -> SearchResult:
+    """Search this node's files of a device. This blocks, so run it on a thread. Failures are returned in `error`.
+
+    `device_files` has the paths of all devices' current files, whose names may resemble those of rotated files.
+    """
+    path = get_searchable_file_path(device)
+    names = {other.name for other in map(PurePosixPath, device_files) if other.parent == PurePosixPath(path).parent}
     try:
-        root, components = directories.split_path(get_searchable_file_path(device))
+        root, components = directories.split_path(path)
         directory = open_subdirectory(root, components[:-1])
         try:
-            file = os.open(components[-1], os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=directory)
+            file_set = LogFileSet(directory, components[-1], names)
+            for _ in range(ATTEMPTS_MAX):
+                with suppress(LogChanged):
+                    return _search_files(file_set, device.options.get("prefix", "").encode(), query)
         finally:
             os.close(directory)
-        try:
-            return _search_file(file, device.options.get("prefix", "").encode(), query)
-        finally:
-            os.close(file)
     except BadRequest:
         return SearchResult(error="the file is outside this node's audit_file_dirs")
     except OSError as error:
-        return SearchResult(error=f"the file cannot be read: {error.strerror}")
+        return SearchResult(error=f"the file cannot be read: {describe_error(error)}")
+    return SearchResult(error="a rotated file was deleted during the search")
 
 
-def _search_file(file: int, prefix: bytes, query: SearchQuery) -> SearchResult:
-    status = os.fstat(file)
-    inode, end = query.position or (status.st_ino, status.st_size)
-    if not stat.S_ISREG(status.st_mode):
-        return SearchResult(error="the file is not a regular file")
-    if inode != status.st_ino or not 0 <= end <= status.st_size:
-        return SearchResult(error="the file was rotated during the search")
+def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery) -> SearchResult:
     needles = {entity_id.encode() for entity_id in query.entity_ids} or {
         needle for path in query.paths for needle in _build_needles(path)
     }
     accesses: list[Access] = []
-    searched_from = ""
-    for offset, block in _read_blocks_backwards(file, end):
+
+    def search_block(block: bytes) -> int | None:
         for line_start, line in _select_lines(block, needles):
             record = _decode_record(line, prefix)
             if record is not None and (access := _match_record(record, query)) is not None:
                 accesses.append(access)
                 if len(accesses) == query.limit:
-                    position = (inode, offset + line_start) if offset + line_start else None
-                    return SearchResult(tuple(accesses), accesses[-1].time, position)
-        if oldest := _decode_record(block.partition(b"\n")[0], prefix):
-            searched_from = _format_time(oldest.time)
-            if oldest.time.timestamp() < query.start_time - OUT_OF_ORDER_MARGIN_SECONDS:
-                break
-        if offset and end - offset >= SCAN_BYTES_MAX:
-            return SearchResult(tuple(accesses), searched_from, (inode, offset))
-    return SearchResult(tuple(accesses), searched_from)
+                    return line_start
+        return None
+
+    scan = BackwardScan(file_set, query.start_time, search_block)
+    scan.run(query.position)
+    return SearchResult(
+        tuple(accesses),
+        format_time(scan.oldest_time),
+        scan.position,
+        uncovered=clip_periods(scan.uncovered, query.start_time, query.end_time),
+        remaining_bytes=scan.remaining_bytes,
+    )
 
 
 def _build_needles(path: str) -> Iterator[bytes]:
@@ -188,23 +191,6 @@ def _build_needles(path: str) -> Iterator[bytes]:
     segments = path.split("/", NAMESPACE_DEPTH_MAX)
     for depth in range(1, len(segments)):
         yield b'"path":' + msgspec.json.encode("/".join(segments[:depth]) + "/")
-
-
-def _read_blocks_backwards(file: int, end: int) -> Iterator[tuple[int, bytes]]:
-    """Yield blocks of whole lines with their offsets, from `end` to the start of the file.
-
-    A long line is never skipped: a client could otherwise hide a request by making it large.
-    """
-    size = BLOCK_BYTES
-    while end > 0:
-        start = max(end - size, 0)
-        block = os.pread(file, end - start, start)
-        first_line_start = block.find(b"\n", 0, -1) + 1 if start else 0
-        if start and not first_line_start:
-            size *= 2
-            continue
-        end, size = start + first_line_start, BLOCK_BYTES
-        yield end, block[first_line_start:]
 
 
 def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:
@@ -222,8 +208,9 @@ def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:
 
 
 def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
-    try:
-        return _DECODER.decode(line.removeprefix(prefix))
+    line = line.removeprefix(prefix)
+    try:  # a rotated file may have an earlier prefix
+        return _DECODER.decode(line[max(line.find(b"{"), 0) :])
     except JSON_ERRORS:
         return None
 
@@ -249,8 +236,9 @@ def matches_any(path: str, patterns: tuple[str, ...]) -> bool:
 
 def _build_access(record: _Record) -> Access:
     auth, request = record.auth, record.request
+    role, username = parse_login_metadata(auth.display_name, auth.metadata)
     return Access(
-        time=_format_time(record.time),
+        time=format_time(record.time.timestamp()),
         request_id=request.id,
         operation=request.operation,
         path=request.full_path,
@@ -259,21 +247,21 @@ def _build_access(record: _Record) -> Access:
         remote_address=request.remote_address,
         display_name=auth.display_name,
         entity_id=auth.entity_id,
-        role=_get_login_role(auth),
+        role=role,
         policies=auth.policies,
         namespace=request.namespace.path,
+        username=username,
     )
 
 
-def _get_login_role(auth: _Auth) -> str:
-    """Return the role that an auth method recorded in the token's metadata.
+def parse_login_metadata(display_name: str, metadata: Mapping[str, str]) -> tuple[str, str]:
+    """Return the role and the user name that an auth method recorded in a token's metadata.
 
-    Return "" for a token from the token store, because its creator can set any metadata and could forge a role.
+    The creator of a token from the token store can set any metadata, so it has neither. The creator of an AppRole
+    secret ID can set all but `role_name`, so that login has no user name.
     """
-    is_from_token_store = auth.display_name.partition("-")[0] == "token"
-    return "" if is_from_token_store else auth.metadata.get("role_name") or auth.metadata.get("role", "")
-
-
-def _format_time(time: datetime) -> str:
-    """Format a time with a fixed width, so that the strings sort chronologically."""
-    return time.isoformat(timespec="microseconds").replace("+00:00", "Z")
+    if display_name.partition("-")[0] == "token":
+        return "", ""
+    if role := metadata.get("role_name"):
+        return role, ""
+    return metadata.get("role", ""), metadata.get("username") or metadata.get("email", "")

@@ -5,8 +5,8 @@ import json
 import msgspec
 import pytest
 
-from strongroom_node.audit import search
 from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.files import scan
 from strongroom_node.audit.search import SearchQuery, search_device
 from strongroom_node.audit.table import AuditDevice
 from strongroom_node.sdk.parsing.timestamps import format_micros, seconds_to_micros
@@ -47,15 +47,15 @@ def list_ids(pages):
 @pytest.mark.parametrize("block_bytes", [1, 300, 1000, 1 << 20])
 @pytest.mark.parametrize(("limit", "scan_bytes"), [(1, 1 << 20), (7, 1), (100, 2000)])
 def test_each_match_is_returned_once_newest_first(log, monkeypatch, block_bytes, limit, scan_bytes):
-    monkeypatch.setattr(search, "BLOCK_BYTES", block_bytes)
-    monkeypatch.setattr(search, "SCAN_BYTES_MAX", scan_bytes)
+    monkeypatch.setattr(scan, "BLOCK_BYTES", block_bytes)
+    monkeypatch.setattr(scan, "SCAN_BYTES_MAX", scan_bytes)
     pages = search_pages(log, "kv/a", limit=limit)
     assert list_ids(pages) == list(range(57, -1, -3))
     assert b"s3cret" not in msgspec.json.encode(pages)
 
 
 def test_search_filters_by_prefix_and_time_range(log, monkeypatch):
-    monkeypatch.setattr(search, "BLOCK_BYTES", 1000)
+    monkeypatch.setattr(scan, "BLOCK_BYTES", 1000)
     (page,) = search_pages(log, "kv/a*", start_time=START + 60 * 50, end_time=START + 60 * 55)
     assert list_ids([page]) == [55, 54, 52, 51]
     assert page.searched_from > format_micros(seconds_to_micros(START + 60 * 40))

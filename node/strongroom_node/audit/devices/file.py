@@ -248,12 +248,13 @@ class FileSink:
         return parse_stamp(head.removeprefix(self._prefix).partition(b"\n")[0]).time
 
     def _try_rotation(self) -> bool:
+        is_rotated = False
         with self._log_failure("rotation"), self._open_file_set() as file_set:
             os.fdatasync(self._file)  # a killed process may not have synced its last write
             self._creation_mode = stat.S_IMODE(os.fstat(self._file).st_mode)
             rotate_file(file_set, self._salt)
-            return True
-        return False
+            is_rotated = True
+        return is_rotated
 
     def _apply_retention(self, rotation: RotationPolicy) -> None:
         with self._log_failure("retention"), self._open_file_set() as file_set:

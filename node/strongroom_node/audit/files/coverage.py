@@ -1,7 +1,8 @@
 """The periods for which an audit log's files have no records, found from the records' sequence numbers. No I/O."""
 
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -88,3 +89,21 @@ def format_time(time: float) -> str:
     """Format a Unix time with a fixed width, so that the strings sort chronologically. Return "" for 0."""
     latest = datetime(9999, 1, 1, tzinfo=UTC).timestamp()  # a later time can overflow in the conversion to UTC
     return f"{datetime.fromtimestamp(min(time, latest), UTC):%Y-%m-%dT%H:%M:%S.%f}Z" if time > 0 else ""
+
+
+def clip_periods(periods: Iterable[UncoveredPeriod], start_time: float, end_time: float) -> tuple[UncoveredPeriod, ...]:
+    """Return the parts of the periods that lie between two Unix times, where 0 is no limit."""
+    clipped = []
+    for period in periods:
+        start = max(period.start or "", format_time(start_time)) or None
+        end = min(filter(None, (period.end, format_time(end_time))), default=None)
+        if start is None or end is None or start <= end:
+            clipped.append(UncoveredPeriod(start, end, period.reason))
+    return tuple(clipped)
+
+
+def describe_uncovered(row: Mapping[str, Any]) -> str:
+    """Return the warning for a row of the `uncovered` field of a response."""
+    owner = f" of {row['node_id']}" if row.get("node_id") else ""
+    period = UncoveredPeriod(row["from"], row["to"], row["reason"])
+    return f"The audit log{owner} does not cover {period.describe()}."

@@ -130,7 +130,10 @@ def describe_error(error: OSError) -> str:
 
 
 def sort_files(files: Iterable[LogFile]) -> list[LogFile]:
-    """Sort files from the oldest to the current one. Times decide only between naming schemes, because clocks step."""
+    """Sort files from the oldest to the current one.
+
+    Record numbers decide within one chain, and otherwise names. Times only merge naming schemes, because clocks step.
+    """
     current_files = []
     by_scheme: dict[NamingScheme, list[tuple[int, str, LogFile]]] = {scheme: [] for scheme in NamingScheme}
     for file in files:
@@ -140,7 +143,10 @@ def sort_files(files: Iterable[LogFile]) -> list[LogFile]:
             scheme, sequence = file.rotated_name
             by_scheme[scheme].append((sequence, strip_compression_suffix(file.name), file))
     runs = ([file for _, _, file in sorted(entries)] for entries in by_scheme.values())
-    return [*heapq.merge(*runs, key=lambda file: file.first), *current_files]
+    rotated_files = list(heapq.merge(*runs, key=lambda file: file.first))
+    if len({file.first.chain for file in rotated_files}) == 1:
+        rotated_files.sort(key=lambda file: file.first.number)
+    return [*rotated_files, *current_files]
 
 
 def _drop_copies(files: Collection[LogFile]) -> list[LogFile]:

@@ -11,7 +11,7 @@ _COMPRESSION_SUFFIX: Final = re.compile(r"\.(gz|bz2|xz|zst|lz4|lzo|lz|lzma|zip|Z
 
 _DEVICE_SUFFIX: Final = re.compile(r"\.([0-9]{6,12})-[0-9]{8}T[0-9]{6}Z")
 _NUMBER_SUFFIX: Final = re.compile(r"\.([0-9]{1,5})")
-_DATE_SUFFIX: Final = re.compile(r"[-._]?[0-9]{4}[-._]?[0-9]{2}[-._:T0-9]*Z?")
+_DATE_SUFFIX: Final = re.compile(r"[-._][0-9]{4}[-._]?[0-9]{2}[-._:T0-9]*Z?")
 
 
 class NamingScheme(Enum):
@@ -37,6 +37,21 @@ def build_rotated_name(log_name: str, sequence: int, now: float) -> str:
 def build_manifest_name(log_name: str) -> str:
     """Return the name of a log's manifest, which patterns such as `audit.log*` and `*.log` do not match."""
     return f".{log_name}.retention"
+
+
+def is_manifest_name(name: str) -> bool:
+    """Return whether a name is that of a manifest."""
+    return name.startswith(".") and name.endswith(".retention")
+
+
+def find_log_name(name: str) -> str:
+    """Return the name of the log that a rotated file belongs to. Any other name is returned unchanged."""
+    plain_name = strip_compression_suffix(name)
+    for extension in ("", PurePosixPath(plain_name).suffix):
+        for length in range(1, len(plain_name)):
+            if parse_rotated_name(log_name := plain_name[:length] + extension, name):
+                return log_name
+    return name
 
 
 def strip_compression_suffix(name: str) -> str:

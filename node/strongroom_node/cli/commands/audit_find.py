@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from strongroom_node.cli.audit_logs.reader import warn_uncovered
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR
@@ -14,6 +15,8 @@ from strongroom_node.cli.times import parse_time_flag
 
 PAGE_ENTRIES_MAX: Final = 1000
 """Maximum number of entries that the server returns per node in one response."""
+
+_OLDER_SERVER: Final = "the server runs an older version, which does not search rotated files"
 
 
 def _find_entries(context: Context) -> int:
@@ -31,7 +34,7 @@ def _find_entries(context: Context) -> int:
     if context.format != "table":
         print_value(context, report)
     else:
-        _print_entries(context, entries, nodes)
+        _print_entries(context, entries, nodes, is_covered=not report["uncovered"])
         if report["truncated"]:
             context.streams.print_stderr(
                 f"Stopped after {format_count(limit, 'entry', 'entries')}. Use -limit=0 to see all."
@@ -41,6 +44,8 @@ def _find_entries(context: Context) -> int:
         context.streams.print_stderr(
             f"WARNING! Skipped {hidden_entries} under the searched paths: this token's policies deny access."
         )
+    failures = {(node["node_id"], node["error"]) for node in nodes if context.format == "table"}  # printed above
+    warn_uncovered(context, [row for row in report["uncovered"] if (row["node_id"], row["reason"]) not in failures])
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
 
 
@@ -48,6 +53,7 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
     """Fetch pages until the newest `limit` entries (0: all) have arrived, and return the report for `-format=json`."""
     entries: dict[tuple[str, str], dict[str, Any]] = {}
     nodes: dict[str, dict[str, Any]] = {}
+    uncovered: list[dict[str, Any]] = []
     cursor, hidden_count = "", 0
     total_bytes = remaining_bytes = 0
     with ProgressLine(context.streams.stderr) as progress:
@@ -66,6 +72,8 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
             total_bytes = total_bytes or remaining_bytes
             entries |= {(entry["time"], entry["request_id"]): entry for entry in data["entries"]}
             nodes |= {node["node_id"]: node for node in data["nodes"]}
+            older_server = {"node_id": "", "from": body["from"] or None, "to": None, "reason": _OLDER_SERVER}
+            uncovered += [row for row in data.get("uncovered", [older_server]) if row not in uncovered]
             cursor = data["next"]
             if not cursor or (
                 limit
@@ -80,23 +88,28 @@ def _fetch_entries(context: Context, body: dict[str, Any], limit: int) -> dict[s
         "nodes": list(nodes.values()),
         "truncated": is_truncated,
         "hidden": hidden_count,
+        "uncovered": uncovered,
     }
 
 
 def _have_all_nodes_searched_to(oldest_time: str, nodes: list[dict[str, Any]]) -> bool:
     """Return whether every node has searched back to `oldest_time`, so that none can still find a newer entry.
 
-    A node's `searched_from` is the earliest time that its search has reached.
+    A node's `searched_from` is the earliest time that its search has reached. It has none while it decompresses.
     """
-    return all((node["searched_from"] or "") <= oldest_time for node in nodes)
+    return all(node["error"] or "" < (node["searched_from"] or "") <= oldest_time for node in nodes)
 
 
-def _print_entries(context: Context, entries: list[dict[str, Any]], nodes: list[dict[str, Any]]) -> None:
+def _print_entries(
+    context: Context, entries: list[dict[str, Any]], nodes: list[dict[str, Any]], *, is_covered: bool
+) -> None:
     if entries:
         header = ("Time", "Operation", "Path", "Caller", "Address", "Result")
         context.streams.print_table(header, [list(map(escape_controls, _format_entry(entry))) for entry in entries])
     else:
-        context.streams.print_line("No request to this path was found.")
+        context.streams.print_line(
+            "No request to this path was found." + ("" if is_covered else " The search is incomplete.")
+        )
     for node in nodes:
         name = node["node_id"] or "the server"
         if node["error"]:
@@ -118,9 +131,10 @@ def _format_entry(entry: dict[str, Any]) -> list[str]:
 FIND: Final = Command(
     "[options] PATH",
     """Shows who accessed a path, when and from where, newest first. It searches the current
-file of a file audit device on every node. PATH is an API path, a KV secret, or a prefix
-that ends with "*". It is relative to the root namespace. The exit code is 2 if a node
-could not be searched. Needs sudo on sys/audit-find.
+and rotated files of a file audit device on every node, and warns of any period that they
+do not cover. PATH is an API path, a KV secret, or a prefix that ends with "*". It is
+relative to the root namespace. The exit code is 2 if a node could not be searched. Needs
+sudo on sys/audit-find.
 
     $ vault audit find -from=24h secret/team/db""",
     _find_entries,

@@ -1,81 +1,52 @@
 """`audit verify`: check an audit log's hash chain, and compare it with the hashes (links) stored in the cluster."""
 
-import os
-import time
 from collections.abc import Iterator
-from contextlib import nullcontext
-from typing import IO, Any, Final
+from contextlib import ExitStack
+from typing import Any, Final
 
 from strongroom_node.audit.chain import verify_lines
+from strongroom_node.audit.files.coverage import EARLIER_FILES_MISSING, UncoveredPeriod
+from strongroom_node.cli.audit_logs.reader import FileUnreadable, LogReader, format_periods, warn_uncovered
+from strongroom_node.cli.audit_logs.retention import RetentionReport, check_retention
 from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, SERVER_ERROR, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
-from strongroom_node.cli.formats.table import format_table
+from strongroom_node.cli.formats.counts import format_count
+from strongroom_node.cli.formats.table import escape_controls, format_table
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
 
 _ERROR_PREFIX: Final = "Error verifying the audit log"
-_PARTIAL_LINE_WAIT_SECONDS: Final = 0.5
 
 _LAST_ANCHORED_FIELD: Final = "known_to"
 """The output field that holds the number of a chain's last record for which the cluster stores a hash (an anchor)."""
 
 
-def _wait_for_line_end(partial_line: bytes, file: IO[bytes]) -> bytes:
-    """Wait for the rest of an unterminated line. A reader of a live log can see part of a write in progress."""
-    time.sleep(_PARTIAL_LINE_WAIT_SECONDS)
-    return partial_line + file.readline()
-
-
-class _LogLines:
-    """The concatenated lines of several files, with a mapping back to file and line number."""
-
-    def __init__(self, context: Context, progress: ProgressLine) -> None:
-        self._progress = progress
-        self._stdin = context.streams.stdin
-        self._paths = context.arguments
-        self._file_starts: list[tuple[int, str]] = []
-
-    def __iter__(self) -> Iterator[bytes]:
-        count = 0
-        for number, path in enumerate(self._paths, 1):
-            self._progress.start_step(number, len(self._paths))
-            self._file_starts.append((count, path))
-            try:
-                with nullcontext(self._stdin) if path == "-" else open(path, "rb") as file:  # noqa: PTH123
-                    read_bytes = 0
-                    size = 0 if path == "-" else os.fstat(file.fileno()).st_size
-                    for line in file:
-                        count += 1
-                        read_bytes += len(line)
-                        self._progress.show_bytes("Verifying", read_bytes, size)
-                        yield line if line.endswith(b"\n") else _wait_for_line_end(line, file)
-            except OSError as error:
-                raise CommandFailed(f"{_ERROR_PREFIX}: {path}: {error.strerror}") from error
-
-    def format_location(self, line: int) -> str:
-        """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
-        if not line:
-            return ""
-        line_offset, path = next(file_start for file_start in reversed(self._file_starts) if file_start[0] < line)
-        return f"{path}:{line - line_offset}: "
-
-
 def _verify_log(context: Context) -> int:
     latest_links: dict[str, dict[str, Any]] = {}
+    public_keys: set[str] = set()
 
     def fetch_links(chain: str) -> dict[int, str]:
         response = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
         server_links = response.data().get("links") or []
         latest_links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
+        if public_key := response.data().get("manifest_key"):
+            public_keys.add(public_key)
         return {link["number"]: link["hash"] for link in server_links}
 
     prefix = context.flags.get_string("prefix").encode()
-    with ProgressLine(context.streams.stderr) as progress:
-        lines = _LogLines(context, progress)
-        report = verify_lines(lines, fetch_links, prefix, is_archive=context.flags.get_bool("archive"))
-    faults = [lines.format_location(fault.line) + fault.description for fault in report.faults]
+    is_archive = context.flags.get_bool("archive")
+    with ExitStack() as stack, ProgressLine(context.streams.stderr) as progress:
+        reader = LogReader(stack, context.arguments, context.streams.stdin, requires_chain=True)
+        try:
+            report = verify_lines(reader.read_lines(progress, "Verifying"), fetch_links, prefix, is_archive=is_archive)
+        except FileUnreadable as error:
+            raise CommandFailed(f"{_ERROR_PREFIX}: {error}") from error
+        logs = [] if context.flags.get_bool("skip-retention") else reader.logs
+        retention = [check_retention(log, reader.fingerprints, public_keys, is_archive=is_archive) for log in logs]
+    faults = [_format_location(reader, fault.line) + fault.description for fault in report.faults]
+    faults += [*reader.errors, *(fault for each in retention for fault in each.faults)]
     rows = [
         {
             "chain": chain,
@@ -87,17 +58,54 @@ def _verify_log(context: Context) -> int:
         }
         for chain, chain_range in report.ranges.items()
     ]
-    if context.format != "table":
-        print_value(context, {"chains": rows, "faults": faults, "records": report.records})
-        return SERVER_ERROR if faults else OK
-    if rows:
-        cells = [[str(value) for value in row.values()] for row in rows]
-        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
-    for text in [*faults, *_describe_missing_chains(context, latest_links)]:
-        context.streams.print_stderr(text)
-    if not faults:
-        context.streams.print_line(f"\nSuccess! {report.records} records verified; none were modified or are missing.")
+    result = {
+        "chains": rows,
+        "faults": faults,
+        "records": report.records,
+        "files": [path for _, path in reader.file_starts],
+        "deleted_by_retention": sum(each.deleted_count for each in retention),
+        "uncovered": format_periods(_attribute_to_retention(reader.uncovered, retention)),
+        "warnings": [warning for each in retention for warning in each.warnings],
+    }
+    _print_result(context, result, latest_links)
     return SERVER_ERROR if faults else OK
+
+
+def _format_location(reader: LogReader, line: int) -> str:
+    """Return the `FILE:LINE: ` prefix for a 1-based line number across all files, or an empty string for 0."""
+    if not line:
+        return ""
+    line_offset, path = next(file_start for file_start in reversed(reader.file_starts) if file_start[0] < line)
+    return f"{path}:{line - line_offset}: "
+
+
+def _attribute_to_retention(periods: list[UncoveredPeriod], retention: list[RetentionReport]) -> list[UncoveredPeriod]:
+    """Give retention as the reason why the logs start late, if every log's manifest proves that."""
+    if not retention or not all(each.explains_start for each in retention):
+        return periods
+    reason = f"retention deleted {format_count(sum(each.deleted_count for each in retention), 'file')}"
+    return [
+        UncoveredPeriod(period.start, period.end, reason) if period.reason == EARLIER_FILES_MISSING else period
+        for period in periods
+    ]
+
+
+def _print_result(context: Context, result: dict[str, Any], latest_links: dict[str, dict[str, Any]]) -> None:
+    if context.format != "table":
+        print_value(context, result)
+        return
+    if result["chains"]:
+        cells = [[str(value) for value in row.values()] for row in result["chains"]]
+        context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
+    warn_uncovered(context, result["uncovered"])
+    warnings = [f"WARNING! {warning}." for warning in result["warnings"]]
+    for text in [*warnings, *result["faults"], *_describe_missing_chains(context, latest_links)]:
+        context.streams.print_stderr(escape_controls(text))
+    if not result["faults"]:
+        scope = " between the first and the last" if result["uncovered"] else ""
+        context.streams.print_line(
+            f"\nSuccess! {result['records']} records verified; none{scope} were modified or are missing."
+        )
 
 
 def _describe_missing_chains(context: Context, latest_links: dict[str, dict[str, Any]]) -> Iterator[str]:
@@ -119,9 +127,11 @@ VERIFY: Final = Command(
     "[options] FILE...",
     """Verifies that no records of an audit log were modified, removed, reordered or duplicated.
 
-    $ vault audit verify /var/log/strongroom/audit.log.1 /var/log/strongroom/audit.log
+    $ vault audit verify /var/log/strongroom/audit.log
 
-Pass the files of one log in chronological order; "-" is standard input. The log may start at any record, but
+A log's current file stands for all its rotated and compressed files, unless some are named too. Pass files from
+other directories in chronological order; "-" is standard input. If the device rotates its file, a missing
+file is a fault unless retention deleted it. Otherwise the log may start at any record, with a warning. It
 must include the latest one. With -archive it may end earlier, and truncation cannot be detected. "Known To"
 is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,
@@ -129,6 +139,7 @@ is the last record whose hash is stored in the cluster; each node stores its lat
         FORMAT,
         Flag("archive", "The files are archived, so they need not include the latest records.", kind="bool"),
         Flag("prefix", "The value of the audit device's prefix option."),
+        Flag("skip-retention", "Accept that another tool moves or deletes the oldest rotated files.", kind="bool"),
     ),
     arguments_min=1,
     arguments_max=UNLIMITED,

@@ -4,6 +4,7 @@ import time
 from typing import Any, Final
 
 from strongroom_client.response import Body
+from strongroom_node.cli.audit_logs.reader import warn_uncovered
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.plans import YES, confirm_plan
 from strongroom_node.cli.commands.usage_reports import format_time
@@ -144,6 +145,7 @@ def _print_report(context: Context, report: Body) -> None:
         _print_section(context, "Requests to review", ("Operation", "Path", "Last Request"), rows)
     limitations = "".join(f"\n  - {escape_controls(text)}" for text in report["limitations"])
     context.streams.print_line(f"\nWhat this report cannot see:{limitations}")
+    warn_uncovered(context, report.get("uncovered", []))  # release 0.5.0 lacks the field
 
 
 def _format_status(row: Body) -> str:

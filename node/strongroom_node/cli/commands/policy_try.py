@@ -4,7 +4,8 @@ from collections import Counter
 from contextlib import suppress
 from typing import Any, Final
 
-from strongroom_node.cli.audit_requests import read_audited_requests
+from strongroom_node.cli.audit_logs.reader import warn_uncovered
+from strongroom_node.cli.audit_logs.requests import read_audited_requests
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.policy_explain import EXIT_DENIED, read_text
 from strongroom_node.cli.commands.usage_reports import (
@@ -57,6 +58,7 @@ def _try_policy(context: Context) -> int:
         print_value(context, data)
     else:
         _print_changes(context, name, data)
+    warn_uncovered(context, data.get("uncovered", []))
     if data.get("unknown_policies") and not flags.get_bool("new"):
         # `is_held` means that a role, user, group, entity or token references the policy.
         is_attached = bool(data["totals"]["requests"] or data["unknown_policies"][0]["is_held"])
@@ -82,7 +84,7 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
 
     The `callers` total is omitted, because a caller that appears in two batches would be counted twice.
     """
-    requests, start_time = read_audited_requests(context, context.flags.get_list("audit"))
+    requests, start_time, uncovered = read_audited_requests(context, context.flags.get_list("audit"))
     totals: Counter[str] = Counter()
     changes: list[dict[str, Any]] = []
     with ProgressLine(context.streams.stderr) as progress:
@@ -95,7 +97,7 @@ def _try_on_audit_logs(context: Context, proposal: dict[str, Any]) -> dict[str, 
     del totals["callers"]
     changes.sort(key=lambda change: (list(_EFFECT_LABELS).index(change["effect"]), -change["requests"]))
     report = {"from": start_time, "totals": dict(totals), "changes": changes[: context.flags.get_int("limit")]}
-    return report | {"unknown_policies": data.get("unknown_policies", [])}
+    return report | {"unknown_policies": data.get("unknown_policies", []), "uncovered": uncovered}
 
 
 def _print_changes(context: Context, name: str, data: dict[str, Any]) -> None:
@@ -140,7 +142,7 @@ and is not attached to anything. Needs sudo on sys/policies/try, and update on t
         FORMAT,
         Flag(
             "audit",
-            "Evaluate the requests in this JSON audit log, which may be gzipped. May be repeated.",
+            "Evaluate the requests in this JSON audit log and its rotated or compressed files. May be repeated.",
             kind="strings",
         ),
         Flag("delete", "Try deleting the policy.", kind="bool"),

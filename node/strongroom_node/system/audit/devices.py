@@ -2,6 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
+from strongroom_node.audit.files.manifest import derive_public_key
+from strongroom_node.audit.files.rotation import ROTATION_OPTIONS
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
@@ -64,9 +66,19 @@ async def list_chains(engine: "SystemEngine", _request: Request) -> Response | N
 
 
 async def read_chain_anchors(engine: "SystemEngine", request: Request) -> Response | None:
-    """Return each day's latest anchor (a stored record number and hash) of one audit hash chain."""
-    anchors = engine.core.audit_manager.anchors.list_anchors(request.get("chain"))
-    return Response(data={"links": [_describe_anchor(anchor) for anchor in anchors]}) if anchors else None
+    """Return each day's latest anchor (a stored record number and hash) of one audit hash chain.
+
+    If the chain's device rotates its file, `manifest_key` is the public key that verifies its manifests.
+    """
+    manager = engine.core.audit_manager
+    anchors = manager.anchors.list_anchors(request.get("chain"))
+    if not anchors:
+        return None
+    data: dict[str, Any] = {"links": [_describe_anchor(anchor) for anchor in anchors]}
+    device = manager.table.all().get(anchors[-1].device)
+    if device and ROTATION_OPTIONS & {*device.options, *manager.restrictions.resolve_device(device)[0].options}:
+        data["manifest_key"] = derive_public_key(device.salt)
+    return Response(data=data)
 
 
 def _parse_device_path(request: Request) -> str:

@@ -1,6 +1,6 @@
 """`sys/audit-find`: who accessed a path, according to a file audit device.
 
-Each node audits the requests that it handles, so the receiving node searches its own file and queries all its peers.
+Each node audits the requests that it handles, so the receiving node searches its own files and queries all its peers.
 """
 
 import asyncio
@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_node.audit.files.coverage import UncoveredPeriod, clip_periods
 from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
-from strongroom_node.expiration.owners import Owner
 from strongroom_node.ha.forwarder import KIND_FIELD
+from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
 from strongroom_node.sdk.fields import AnyValue, Int, Text
 from strongroom_node.sdk.names._equivalents import Reach
@@ -26,7 +27,6 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
-from strongroom_node.system.usage.lease_owners import describe_owner
 from strongroom_node.system.usage.query import iter_cooperatively
 from strongroom_storage.errors import StorageError
 
@@ -62,6 +62,11 @@ async def find_entries(engine: "SystemEngine", request: Request, entity_ids: tup
     node_ids = sorted(positions)
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
     data = await _merge_results(engine, results, audit_filter)
+    data["uncovered"] = [
+        {"node_id": node_id, **msgspec.to_builtins(period)}
+        for node_id, result in results.items()
+        for period in _list_uncovered(result, query)
+    ]
     warnings = [
         f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
     ]
@@ -79,11 +84,21 @@ async def handle_peer_request(core: "Core", payload: bytes) -> ForwardedResponse
 
 
 async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
-    device = core.audit_manager.table.all().get(query.device)
-    if device is None:
+    devices = core.audit_manager.table.all()
+    if query.device not in devices:
         return SearchResult(error="the device is not enabled on this node")
-    device, directories = core.audit_manager.restrictions.resolve_device(device)
-    return await core.components.long_work_pool.run(search_device, device, directories, query)
+    resolve_device = core.audit_manager.restrictions.resolve_device
+    device, directories = resolve_device(devices[query.device])
+    device_files = [get_searchable_file_path(resolve_device(each)[0]) for each in devices.values()]
+    return await core.components.long_work_pool.run(search_device, device, directories, query, device_files)
+
+
+def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:
+    """Return the periods that a node reported, or derive them if it failed or runs an older version."""
+    if result.uncovered is not None or result.position:
+        return result.uncovered or ()
+    reason = result.error or "the node runs an older version, which does not search rotated files"
+    return clip_periods([UncoveredPeriod(None, result.searched_from or None, reason)], query.start_time, query.end_time)
 
 
 async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
@@ -125,30 +140,36 @@ async def _merge_results(
             {"node_id": node_id, "searched_from": result.searched_from or None, "error": result.error}
             for node_id, result in results.items()
         ],
-        "remaining_bytes": sum(offset for _, offset in positions.values()),
+        "remaining_bytes": sum(
+            results[node_id].remaining_bytes or offset for node_id, (_, offset) in positions.items()
+        ),
         "next": base64.urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode() if positions else "",
     }
 
 
 def _describe_caller(engine: "SystemEngine", access: Access) -> str:
-    """Describe a caller as `sys/leases/owners` does.
+    """Describe a caller as `sys/leases/owners` does. People share a role, so it is followed by the person.
 
     The auth mount is inferred from the token's display name, which starts with the mount path with `/` replaced by `-`.
     """
     descendants, name = engine.components.descendants, access.display_name
     mount_paths = [*engine.components.mounts.all()]
+    entity = engine.components.identity.get_entity(access.entity_id) if access.entity_id else None
     if access.namespace:
         with suppress(NotFound), descendants.keep_open(descendants.locate(access.path)[0]) as components:
             mount_paths += components.mounts.all()
+            entity = entity or components.identity.get_entity(access.entity_id)
     prefixes = {path: path.removeprefix("auth/").replace("/", "-") for path in mount_paths if path.startswith("auth/")}
     mount = max((path for path, prefix in prefixes.items() if f"{name}-".startswith(prefix)), key=len, default="")
-    if access.role:
-        return f"{mount or name} role {access.role}"
-    if mount == "auth/token/" and access.entity_id and engine.components.identity.get_entity(access.entity_id):
-        return str(describe_owner(engine.components, Owner(access.entity_id, mount))["name"])
+    login_name = name[len(prefixes[mount]) :] if mount else ""
+    if access.role:  # the recorded names remain if the entity is renamed or deleted
+        person = ", ".join(dict.fromkeys(filter(None, (find_display_name(entity), access.username, login_name))))
+        return f"{mount or name} role {access.role}" + (f" ({person})" if person else "")
+    if mount == "auth/token/" and entity is not None:
+        return f"{mount} {find_display_name(entity) or entity.name}"
     if mount == "auth/token/":
         return f"{mount} {name} [{', '.join(sorted(access.policies))}]"
-    return f"{mount} {name[len(prefixes[mount]) :]}".strip() if mount else name
+    return f"{mount} {login_name}".strip() if mount else name
 
 
 def _decode_cursor(cursor: str) -> _Positions:
@@ -227,13 +248,14 @@ PATHS: Final = (
             "entries": AnyValue("The requests, newest first, with time, caller, remote address and outcome."),
             "hidden": Int("Number of entries under the searched prefixes that a `deny` rule hides from the caller."),
             "nodes": AnyValue("For each node: how far back in time it searched, and its error if it failed."),
+            "uncovered": AnyValue("The periods that this page could not search, with node_id, from, to and reason."),
             "remaining_bytes": Int("Number of bytes of the log files that remain to be searched."),
             "next": Text("The cursor for `after`; empty when the search is complete."),
         },
         on_secondary=OnSecondary.LOCAL,
         reaches=Reach.CHECKED_BY_HANDLER,
         help="Find the audited requests to a path.",
-        description="Searches the current file of a file audit device on every node, backwards. Entries contain no "
-        "request or response data. Paths start at the root namespace.",
+        description="Searches the current and rotated files of a file audit device on every node, backwards. "
+        "Entries contain no request or response data. Paths start at the root namespace.",
     ),
 )

@@ -77,6 +77,7 @@ PATHS: Final = allow_in_namespaces(
                 "Other requests that may have left access, with path, operation, last_time."
             ),
             "limitations": StringList("What the report cannot see."),
+            "uncovered": AnyValue("The periods that the audit search lacks, with node_id, from, to and reason."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,
         help="Offboard a person, or read the plan and the report.",

@@ -41,6 +41,7 @@ _WILDCARD: Final = "*"
 
 _HARMLESS: Final = frozenset({Exposure.NOTHING, Exposure.LEASE, Exposure.TRANSIENT})
 
+_AUDIT_SEARCH_TIMEOUT: Final = "the search reached its time limit"
 _MOVE_SEARCH_TIMEOUT: Final = "The search for moved and copied secrets reached its time limit."
 
 _ALWAYS_UNSEEN: Final = (
@@ -59,6 +60,7 @@ class Report:
         self._last_times: dict[tuple[str, str], int] = {}
         """The Unix time of the last request, by path and operation. It has only paths that the caller may see."""
         self._limitations: list[str] = []
+        self._uncovered: list[dict[str, Any]] = []
         self._secrets: dict[str, dict[str, Any]] = {}
         self._credentials: dict[str, dict[str, Any]] = {}
         self._unclassified: list[dict[str, Any]] = []
@@ -84,6 +86,7 @@ class Report:
             "surviving_credentials": self._select_latest(credentials, "credentials"),
             "requests_to_review": self._select_latest(self._unclassified, "requests to review"),
             "limitations": [*self._limitations, _ALWAYS_UNSEEN],
+            "uncovered": self._uncovered,
         }
 
     def _select_latest(self, rows: list[dict[str, Any]], noun: str) -> list[dict[str, Any]]:
@@ -122,9 +125,7 @@ class Report:
 
     async def _load_audit_log(self) -> None:
         if not self._home.may_search_audit_log():
-            self._limitations.append(
-                "The audit log was not searched: that needs sys/audit-find, in the root namespace."
-            )
+            self._skip_audit_log("that needs sys/audit-find, in the root namespace")
             return
         deadline = time.monotonic() + AUDIT_SEARCH_SECONDS
         nodes: dict[str, dict[str, Any]] = {}
@@ -135,7 +136,7 @@ class Report:
             try:
                 page = (await find_entries(self._engine, search, tuple(self._person.entity_ids))).data or {}
             except (BadRequest, PermissionDenied) as error:
-                self._limitations.append(f"The audit log was not searched: {error}.")
+                self._skip_audit_log(str(error))
                 return
             for entry in page["entries"]:
                 if entry["entity_id"] in self._person.entity_ids and entry["allowed"] and not entry["error"]:
@@ -143,12 +144,19 @@ class Report:
                         entry["path"], entry["operation"], int(datetime.fromisoformat(entry["time"]).timestamp())
                     )
             nodes |= {node["node_id"]: node for node in page["nodes"]}
+            self._uncovered += [row for row in page["uncovered"] if row not in self._uncovered]
             cursor = page["next"]
             if not cursor or time.monotonic() >= deadline:
                 break
         if cursor:
             self._limitations.append("The audit search reached its time limit; sys/audit-find can search further back.")
+            reached = max(node["searched_from"] or "" for node in page["nodes"]) or None
+            self._uncovered.append({"node_id": "", "from": None, "to": reached, "reason": _AUDIT_SEARCH_TIMEOUT})
         self._limitations += _describe_audit_coverage(nodes)
+
+    def _skip_audit_log(self, reason: str) -> None:
+        self._limitations.append(f"The audit log was not searched: {reason}.")
+        self._uncovered.append({"node_id": "", "from": None, "to": None, "reason": f"it was not searched ({reason})"})
 
     async def _classify_requests(self) -> None:
         descendants = self._home.components.descendants
@@ -244,7 +252,7 @@ def _describe_audit_coverage(nodes: dict[str, dict[str, Any]]) -> list[str]:
     for node_id, node in sorted(nodes.items()):
         node_ids_by_error.setdefault(node["error"] or "", []).append(node_id)
     starts = [nodes[node_id]["searched_from"] or "" for node_id in node_ids_by_error.pop("", [])]
-    lines = [f"The current audit files were searched back to {max(starts) or 'their start'}."] if starts else []
+    lines = [f"The audit files were searched back to {max(starts) or 'their start'}."] if starts else []
     for error, node_ids in node_ids_by_error.items():
         lines.append(f"The audit log of {', '.join(node_ids) or 'this node'} was not searched: {error}.")
     return lines

@@ -124,6 +124,27 @@ async def test_remaining_bytes_decreases_to_zero_across_pages(node):
     assert (len(remaining) > 2, remaining[-1], remaining) == (True, 0, sorted(set(remaining), reverse=True))
 
 
+async def test_search_and_offboarding_report_read_rotated_files_and_report_a_deleted_one(node, tmp_path):
+    entity_id = (await node.request("update", "identity/entity", name="ann")).data["id"]
+    rotated = (tmp_path / "audit.log").rename(tmp_path / "audit.log.1")
+    (tmp_path / "audit.log").touch()
+    await wait_for_entries(node, tmp_path)
+    data = await find(node, "secret/db")
+    assert (list_paths(data), data["uncovered"]) == (["secret/data/db"], [])
+    assert (await node.request("read", f"sys/offboard/{entity_id}")).data["uncovered"] == []
+    rotated.unlink()
+    [period] = (await find(node, "secret/db"))["uncovered"]
+    assert (await node.request("read", f"sys/offboard/{entity_id}")).data["uncovered"] == [period]
+
+
+@pytest.mark.parametrize(
+    ("result", "reason"), [(search.SearchResult(), "older version"), (search.SearchResult(error="sealed"), "sealed")]
+)
+def test_period_of_an_older_or_failed_node_is_uncovered(result, reason):
+    [period] = audit_find._list_uncovered(result, search.SearchQuery("file/", ("*",), 1, 0, 1))
+    assert reason in period.reason
+
+
 async def test_denied_kv_subpath_of_a_secret_is_reported_in_a_warning(node):
     token = await create_token(node, AUDITOR | {"secret/destroy/*": "deny"})
     response = await node.request("update", "sys/audit-find", token, path="secret/db")

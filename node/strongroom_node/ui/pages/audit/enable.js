@@ -26,7 +26,11 @@ export const TYPES = {
 /** @param {string} base */
 export function enableDevice(base) {
 	const state = { type: "file", name: "", description: "" };
-	const others = createMapRows({ id: "options", label: "Options", help: "Such as prefix, socket_type or headers." });
+	const others = createMapRows({
+		id: "options",
+		label: "Options",
+		help: "Such as max_bytes and max_files, prefix, socket_type or headers.",
+	});
 	async function submit(close) {
 		const { type, description } = state;
 		const name = state.name.trim() || type;

@@ -10,6 +10,7 @@ import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { Caller } from "../people/caller.js";
 import { describeShare } from "../share/links.js";
+import { describeUncovered } from "./coverage.js";
 
 /** @typedef {{path: string, from?: string, caller: string, result: string}} Search */
 
@@ -57,7 +58,9 @@ export async function findEntries({ path, from, caller, result }, { after, signa
 	const items = data.entries
 		.map((entry) => ({ ...entry, result: classify(entry) }))
 		.filter((entry) => isByCaller(entry) && (!result || entry.result === result));
-	return { items, next: data.next, hidden: data.hidden, nodes: data.nodes, warnings: warnings ?? [] };
+	const hasFailed = (id) => data.nodes.some((node) => node.node_id === id && node.error); // reported separately
+	const gaps = (data.uncovered ?? []).filter((row) => !hasFailed(row.node_id)).map(describeUncovered);
+	return { items, gaps, next: data.next, hidden: data.hidden, nodes: data.nodes, warnings: warnings ?? [] };
 }
 
 /**
@@ -73,6 +76,7 @@ export async function exportEntries(search, signal) {
 		const step = await findEntries(search, { after, signal, isBulk: true });
 		entries.push(...step.items);
 		for (const node of step.nodes) if (node.error) omissions.add(`The log of ${node.node_id} is missing.`);
+		for (const gap of step.gaps) omissions.add(gap);
 		if (step.hidden || step.warnings.length) omissions.add("A deny rule in your policies hides some entries.");
 		after = step.next;
 	} while (after && entries.length < EXPORT_ENTRIES_MAX);

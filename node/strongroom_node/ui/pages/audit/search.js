@@ -27,13 +27,7 @@ const Coverage = (nodes) =>
 	[...nodes.values()].map(({ node_id: id, searched_from: time, error }) =>
 		error
 			? Notice("warning", `The log of ${id} is missing from these results: ${error}`)
-			: h(
-					"p",
-					{ class: "help" },
-					`Searched the current file of ${id || "this node"}`,
-					time && [" back to ", Time(time)],
-					".",
-				),
+			: h("p", { class: "help" }, `Searched the log of ${id || "this node"}`, time && [" back to ", Time(time)], "."),
 	);
 
 const NoDevice = () =>
@@ -75,10 +69,11 @@ export async function openSearch({ query, signal }, header, can) {
 		},
 	];
 	if (await lacksFileDevice(can)) return () => Page({ ...header, requests }, NoDevice());
-	const progress = { nodes: new Map(), warnings: [], isExporting: false };
+	const progress = { nodes: new Map(), gaps: new Set(), warnings: [], isExporting: false };
 	async function step(after) {
 		const page = await findEntries(search, { after, signal });
 		for (const node of page.nodes) progress.nodes.set(node.node_id, node);
+		for (const gap of page.gaps) progress.gaps.add(gap);
 		progress.warnings = page.warnings;
 		return page;
 	}
@@ -97,11 +92,20 @@ export async function openSearch({ query, signal }, header, can) {
 		Page(
 			{ ...header, requests, actions: Export() },
 			Filters(state),
+			progress.gaps.size > 0 &&
+				Notice(
+					"warning",
+					[...progress.gaps].map((gap) => h("p", null, gap)),
+				),
 			progress.warnings.map((warning) => Notice("warning", warning)),
 			scan
 				? scan.view(
 						(entries) => Entries(entries, can),
-						() => Empty({ icon: "search", title: "No matching requests in this period" }),
+						() =>
+							Empty({
+								icon: "search",
+								title: `No matching requests in ${progress.gaps.size ? "the available records" : "this period"}`,
+							}),
 					)
 				: Empty({ icon: "eye", title: "Who accessed a secret?", text }),
 			h("div", { class: "stack tight" }, Coverage(progress.nodes)),

@@ -68,8 +68,11 @@ async function findShares(secret, signal) {
 	const body = { path: secret.api.data, limit: AUDIT_ENTRIES_MAX };
 	const response = await send({ method: "POST", path: FIND, body, signal, isPreview: true }).catch(() => null);
 	if (!response) return null;
-	const { entries, next, nodes } = response.data;
-	return { rows: entries.filter((entry) => entry.shared_at), isPartial: next || nodes.some((node) => node.error) };
+	const { entries, next, nodes, uncovered = [] } = response.data;
+	return {
+		rows: entries.filter((entry) => entry.shared_at),
+		isPartial: next || uncovered.length > 0 || nodes.some((node) => node.error),
+	};
 }
 
 function Shares(secret, shares, OpenLinks) {
@@ -82,7 +85,7 @@ function Shares(secret, shares, OpenLinks) {
 		!shares &&
 			Note("Who shared this secret is in a file audit device, which an operator searches from the root namespace."),
 		shares?.isPartial && Note("Only a part of ", Audit(), " was searched."),
-		shares && !shares.isPartial && !shares.rows.length && Note("The current files of ", Audit(), " have no share."),
+		shares && !shares.isPartial && !shares.rows.length && Note("The files of ", Audit(), " have no share."),
 	);
 }
 

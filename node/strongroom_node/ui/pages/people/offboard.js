@@ -9,6 +9,7 @@ import { Table } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h, redraw } from "../../render.js";
 import { reload } from "../../router.js";
+import { describeUncovered } from "../audit/coverage.js";
 import { formatName } from "./directory.js";
 
 export const OFFBOARD = "sys/offboard/";
@@ -82,6 +83,11 @@ function Report(report) {
 	const Rows = (title, rows, columns) =>
 		Section({ title }, rows.length ? Table({ label: title, rows, columns }) : Muted("None found"));
 	return [
+		report.uncovered?.length > 0 &&
+			Notice(
+				"warning",
+				report.uncovered.map((row) => h("p", null, describeUncovered(row))),
+			),
 		report.next_steps?.length > 0 &&
 			Section(
 				{ title: "What to do" },

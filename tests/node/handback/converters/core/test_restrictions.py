@@ -78,6 +78,15 @@ async def test_what_cannot_return_needs_consent(node, tmp_path):
     assert returned.read_json(f"core/login/lockedUsers/root/{lockout.accessor}/ann") >= lockout.locked_until - 900
 
 
+async def test_audit_rotation_is_reported_and_its_options_do_not_return(node, tmp_path):
+    options = {"file_path": str(tmp_path / "audit.log")}
+    device = create_device("file/", "file", "", options | {"max_bytes": "1MiB", "max_files": "3"}, local=False)
+    await DeviceTable(node.core.components.barrier).add(device)
+    returned = await hand_back_node(node, tmp_path)
+    assert returned.read_json("core/audit")["entries"][0]["options"] == options
+    assert "logrotate" in returned.changed["sys/audit/file/"]
+
+
 async def test_lockout_tuning_returns_as_numbers(node, tmp_path):
     await node.request("update", "sys/auth/people", type="userpass")
     settings = {"lockout_threshold": "2", "lockout_duration": "1h", "lockout_disable": "false"}

@@ -130,3 +130,10 @@ def test_plan_names_stricter_rules_and_for_an_omission_one_field_with_its_comman
         assert f"vault write auth/{number}/" in omissions[number]
     assert "hunter2" not in str(report)
     assert "unused" not in str(report)
+
+
+def test_audit_rotation_options_that_vault_ignored_are_dropped(tmp_path):
+    storage = SourceStorage()
+    options = {"file_path": "stdout", "max_files": "3"}
+    storage.put("core/audit", {"entries": [{"path": "file/", "type": "file", "options": options}]})
+    assert "rotation options" in list_reasons(plan(storage, tmp_path), "changed")["sys/audit/file/"]

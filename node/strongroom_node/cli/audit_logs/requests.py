@@ -1,20 +1,17 @@
 """Reduce audit logs to the distinct requests that `policy try` evaluates. No parameter, token or address is kept."""
 
-import gzip
 import json
-import os
-import zlib
 from collections.abc import Iterator
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
+from strongroom_node.audit.search import parse_login_metadata
+from strongroom_node.cli.audit_logs.reader import FileUnreadable, LogReader, format_periods
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.progress import ProgressLine
-
-LINE_BYTES_MAX: Final = 128 << 20
-"""Maximum length of a log line: four times the largest request, because an HMAC can be longer than its plaintext."""
 
 REQUESTS_MAX: Final = 2_000_000
 """Maximum number of distinct requests. That many take about 1 GB of memory."""
@@ -23,7 +20,6 @@ PATH_CHARACTERS_MAX: Final = 4096
 """Maximum length of a request path, as on the server."""
 
 _OPERATIONS: Final = frozenset({"read", "header", "list", "scan", "create", "update", "patch", "delete"})
-_GZIP_MAGIC: Final = b"\x1f\x8b"
 
 
 class _Request(NamedTuple):
@@ -36,13 +32,28 @@ class _Request(NamedTuple):
     allowed: bool
 
 
-def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict[str, Any]], str]:
-    """Return the distinct requests to the client's namespace, and the earliest request time. Raises CommandFailed."""
+class AuditedRequests(NamedTuple):
+    """The distinct requests of audit logs, the time of the earliest one, and the periods that the logs lack."""
+
+    requests: list[dict[str, Any]]
+    start_time: str
+    uncovered: list[dict[str, Any]]
+
+
+def read_audited_requests(context: Context, files: list[str]) -> AuditedRequests:
+    """Read the requests to the client's namespace. Raises CommandFailed."""
+    with ExitStack() as stack:
+        reader = LogReader(stack, files, context.streams.stdin)
+        requests, start_time = _count_requests(context, files, _read_lines(context, reader))
+    return AuditedRequests(requests, start_time, format_periods(reader.uncovered))
+
+
+def _count_requests(context: Context, files: list[str], lines: Iterator[bytes]) -> tuple[list[dict[str, Any]], str]:
     namespace = context.create_client(use_token=False).settings.namespace.strip("/")
     totals: dict[_Request, tuple[int, datetime]] = {}
     first_time = datetime.max.replace(tzinfo=UTC)
     malformed_count = 0
-    for line in (line for file in files for line in _read_lines(context, file)):
+    for line in lines:
         try:
             parsed = _parse_entry(line, "" if namespace == "root" else namespace)
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
@@ -72,18 +83,12 @@ def read_audited_requests(context: Context, files: list[str]) -> tuple[list[dict
     return requests, first_time.isoformat()
 
 
-def _read_lines(context: Context, file: str) -> Iterator[bytes]:
+def _read_lines(context: Context, reader: LogReader) -> Iterator[bytes]:
     try:
-        with open(file, "rb") as raw, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
-            size = os.fstat(raw.fileno()).st_size if raw.seekable() else 0
-            source = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(_GZIP_MAGIC) else raw
-            while line := source.readline(LINE_BYTES_MAX):
-                if size:
-                    progress.show_bytes("Reading", raw.tell(), size)
-                if not line.isspace():
-                    yield line
-    except (OSError, EOFError, zlib.error) as error:
-        raise CommandFailed(f"Error reading {file}: {getattr(error, 'strerror', None) or error}", 1) from error
+        with ProgressLine(context.streams.stderr) as progress:
+            yield from (line for line in reader.read_lines(progress, "Reading") if not line.isspace())
+    except FileUnreadable as error:
+        raise CommandFailed(f"Error reading {error}", 1) from error
 
 
 def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | None:
@@ -103,9 +108,10 @@ def _parse_entry(line: bytes, namespace: str) -> tuple[_Request, datetime] | Non
     path = request["path"]
     if not isinstance(path, str) or not 0 < len(path) <= PATH_CHARACTERS_MAX:
         raise ValueError("invalid path")
-    role = metadata.get("role_name") or metadata.get("role")
+    name = str(auth.get("display_name", ""))
+    role, username = parse_login_metadata(name, metadata)
     return _Request(
-        f"{auth.get('display_name', '')}{f' role {role}' if role else ''}",
+        name + (f" role {role}" if role else "") + ("" if name.endswith(username) else f" ({username})"),
         str(auth.get("entity_id", "")),
         tuple(map(str, policies)),
         tuple(map(str, auth.get("identity_policies") or ())),

@@ -1,0 +1,1 @@
+"""Read audit logs on this machine, for `audit verify` and `policy try`."""

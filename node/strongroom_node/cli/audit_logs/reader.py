@@ -1,0 +1,200 @@
+"""Read the audit files that a command names, together with their rotated files, from the oldest to the latest."""
+
+import io
+import itertools
+import os
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, Final, cast
+
+import msgspec
+
+from strongroom_node.audit.chain import parse_chain_fields
+from strongroom_node.audit.files.compression import open_decompressed
+from strongroom_node.audit.files.coverage import (
+    RecordStamp,
+    UncoveredPeriod,
+    build_period,
+    describe_uncovered,
+    find_gap,
+    parse_stamp,
+)
+from strongroom_node.audit.files.file_set import (
+    LINE_BYTES_MAX,
+    LogFile,
+    LogFileSet,
+    compute_fingerprint,
+    describe_error,
+    sort_files,
+)
+from strongroom_node.audit.files.names import find_log_name, is_manifest_name
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.progress import ProgressLine
+
+PERIODS_MAX: Final = 100
+"""How many gaps are reported. A log that was filtered with grep has one after most lines."""
+
+_PARTIAL_LINE_WAIT_SECONDS: Final = 0.5
+
+
+class FileUnreadable(Exception):
+    """A file that the command names cannot be read. The message has its path and the reason."""
+
+
+@dataclass(slots=True)
+class LocalLog:
+    """The files to read of one log."""
+
+    directory: Path
+    file_set: LogFileSet
+    files: list[LogFile]
+    named: set[str]
+    """The names that the command line has. The other files were discovered."""
+
+
+class LogReader:
+    """Reads logs once. A log's current file stands for all its files, unless rotated ones are named too."""
+
+    def __init__(
+        self, stack: ExitStack, paths: Sequence[str], stdin: IO[bytes], *, requires_chain: bool = False
+    ) -> None:
+        """Find the files. `stack` owns their directories. `requires_chain` skips another server's earlier files."""
+        self.uncovered: list[UncoveredPeriod] = []
+        self.errors: list[str] = []
+        """Why discovered files could not be read."""
+        self.fingerprints: set[str] = set()
+        self.file_starts: list[tuple[int, str]] = []
+        """For each file that was read, the number of lines before it, and its path."""
+        self._stdin = stdin
+        self._requires_chain = requires_chain
+        self._line_count = 0
+        self._last_line = b""
+        self._last_records: dict[str, tuple[int, bytes]] = {}
+        paths = [path for path in paths if not is_manifest_name(Path(path).name)]
+        counts = Counter(map(_get_log_path, paths))
+        groups = itertools.groupby(paths, _get_log_path)
+        self._sources = [_open_log(stack, list(group), is_expanded=counts[log] == 1) for log, group in groups]
+        self.logs = [source for source in self._sources if isinstance(source, LocalLog)]
+
+    def read_lines(self, progress: ProgressLine, phase: str) -> Iterator[bytes]:
+        """Yield the lines with their newlines. Raises FileUnreadable."""
+        for source in self._sources:
+            if isinstance(source, LocalLog):
+                yield from self._read_log(source, progress, phase)
+                continue
+            for path in source:
+                try:
+                    with self._open_path(path) as file:
+                        yield from self._read_file(path, file, progress, phase)
+                except OSError as error:
+                    raise FileUnreadable(f"{path}: {describe_error(error)}") from error
+
+    def _open_path(self, path: str) -> io.BufferedReader:
+        return io.BufferedReader(cast("io.RawIOBase", self._stdin)) if path == "-" else Path(path).open("rb")
+
+    def _read_log(self, log: LocalLog, progress: ProgressLine, phase: str) -> Iterator[bytes]:
+        self._last_line = b""
+        read_numbers = {chain: number for chain, (number, _) in self._last_records.items()}
+        for index, file in enumerate(_follow_rotations(log)):
+            path = str(log.directory / file.name)
+            is_discovered = file.name not in log.named
+            if is_discovered and 0 < file.first.number <= read_numbers.get(file.first.chain, 0):
+                continue  # an earlier argument named a copy or a later file
+            next_time = log.files[index + 1].first.time if index + 1 < len(log.files) else 0.0
+            is_foreign = file.fingerprint and not file.first.chain and file.first.time
+            if self._requires_chain and is_discovered and is_foreign and not self._last_line:
+                reason = f"{path} was skipped, because it starts with a record that has no hash chain"
+                self.uncovered.append(build_period(file.first.time, next_time, reason))
+                continue
+            try:
+                with log.file_set.open_file(file) as source:
+                    yield from self._read_file(path, source, progress, phase)
+            except OSError as error:
+                reason = f"{path}: {describe_error(error)}"
+                if not is_discovered:
+                    raise FileUnreadable(reason) from error
+                self.uncovered.append(build_period(parse_stamp(self._last_line).time, next_time, reason))
+                if self._last_line or not isinstance(error, FileNotFoundError):  # retention may delete the oldest
+                    self.errors.append(reason)
+
+    def _read_file(self, path: str, source: io.BufferedReader, progress: ProgressLine, phase: str) -> Iterator[bytes]:
+        self.file_starts.append((self._line_count, path))
+        file_count = sum(len(each.files if isinstance(each, LocalLog) else each) for each in self._sources)
+        progress.start_step(len(self.file_starts), file_count)
+        size = 0 if path == "-" or not source.seekable() else os.fstat(source.fileno()).st_size
+        content = open_decompressed(source)
+        read_bytes = 0
+        while line := content.readline(LINE_BYTES_MAX):
+            if self._requires_chain and not line.endswith(b"\n"):  # a live log can end with a write in progress
+                time.sleep(_PARTIAL_LINE_WAIT_SECONDS)
+                line += content.readline(LINE_BYTES_MAX)
+            if not read_bytes:
+                self.fingerprints.add(compute_fingerprint(line))
+            read_bytes += len(line)
+            progress.show_bytes(phase, source.tell() if size and content is not source else read_bytes, size)
+            self._track_line(line)
+            yield line
+
+    def _track_line(self, line: bytes) -> None:
+        self._line_count += 1
+        self._last_line = line
+        if (record := parse_chain_fields(line[:-1])) is None:
+            return
+        last_number, last_line = self._last_records.get(record.chain, (0, b""))
+        if record.link.number > last_number + 1 and len(self.uncovered) < PERIODS_MAX:
+            gap = find_gap(parse_stamp(last_line) if last_line else RecordStamp(), parse_stamp(line))
+            self.uncovered += [gap] if gap else []
+        if record.link.number > last_number:
+            self._last_records[record.chain] = record.link.number, line
+
+
+def format_periods(periods: Sequence[UncoveredPeriod]) -> list[dict[str, Any]]:
+    """Return the `uncovered` field of a command's JSON output."""
+    return [msgspec.to_builtins(period) for period in periods]
+
+
+def warn_uncovered(context: Context, rows: Sequence[dict[str, Any]]) -> None:
+    """Print a warning for each row of an `uncovered` field."""
+    context.streams.flush()
+    for row in rows:
+        context.streams.print_stderr(escape_controls(f"WARNING! {describe_uncovered(row)}"))
+
+
+def _get_log_path(path: str) -> Path:
+    return Path(path).parent / find_log_name(Path(path).name)
+
+
+def _open_log(stack: ExitStack, group: list[str], *, is_expanded: bool) -> LocalLog | list[str]:
+    """List the files for paths of one log. Return the paths if they must be read as they are named, such as pipes."""
+    with suppress(OSError, RuntimeError):  # the latter is a loop of symbolic links
+        paths = [path.resolve() if path.is_symlink() else path for path in map(Path, group)]
+        directory = paths[0].parent
+        if "-" in group or any(path.parent != directory or (path.exists() and not path.is_file()) for path in paths):
+            return group
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        stack.callback(os.close, descriptor)
+        names = [path.name for path in paths]
+        file_set = LogFileSet(descriptor, names[0] if is_expanded else find_log_name(names[0]))
+        files = file_set.list_files() if is_expanded else list(map(file_set.inspect_file, names))
+        if any(earlier.first > later.first for earlier, later in itertools.pairwise(files)):
+            files = sort_files(files)  # a shell pattern does not expand in chronological order
+        if files:
+            return LocalLog(directory, file_set, files, set(names))
+    return group
+
+
+def _follow_rotations(log: LocalLog) -> Iterator[LogFile]:
+    """Yield a log's files, and those that rotations have added by the time that the current file is reached."""
+    yield from log.files[:-1]
+    index = len(log.files) - 1
+    last_file = log.files[index]
+    if last_file.rotated_name is None and last_file.fingerprint:
+        with suppress(OSError, ValueError):
+            files = log.file_set.list_files()
+            log.files += files[[file.fingerprint for file in files].index(last_file.fingerprint) + 1 :]
+    yield from log.files[index:]

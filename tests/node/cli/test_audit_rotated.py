@@ -1,0 +1,133 @@
+"""The commands that read audit files include rotated ones, and `audit verify` tells retention from a removal."""
+
+import gzip
+import json
+from pathlib import Path
+
+import pytest
+from support.samples.audit_logs import CHAIN, RECORDS, SALT, TWO_RECORDS, deliver, list_rotated
+
+from strongroom_node.audit.chain import parse_chain_fields
+from strongroom_node.audit.files.manifest import derive_public_key
+
+OPTIONS = {"max_bytes": TWO_RECORDS, "max_files": "3"}
+
+
+@pytest.fixture
+def log(vault, tmp_path):
+    link = {"node": "n1", "device": "file/", "number": 12, "hash": parse_chain_fields(RECORDS[11][:-1]).link.hash}
+    data = {"links": [link], "manifest_key": derive_public_key(SALT)}
+    vault.add_response("GET", f"sys/audit-chains/{CHAIN}", {"data": data})
+    vault.add_response("LIST", "sys/audit-chains", {"data": {}})
+    (tmp_path / "logs").mkdir()
+    return tmp_path / "logs" / "audit.log"
+
+
+@pytest.fixture
+def verify(strongroom):
+    def run(*arguments, **keywords):
+        outcome = strongroom("audit", "verify", "-format=json", *map(str, arguments), **keywords)
+        report = json.loads(outcome.out)
+        assert outcome.code == (2 if report["faults"] else 0)
+        return report
+
+    return run
+
+
+def write_logrotate_files(log):
+    for index, record in enumerate(RECORDS[:11]):
+        Path(f"{log}.{11 - index}.gz").write_bytes(gzip.compress(record))
+    log.write_bytes(RECORDS[11])
+
+
+def test_files_that_retention_deleted_are_no_fault(strongroom, verify, log):
+    deliver(log, RECORDS[:12], **OPTIONS)
+    for arguments in ([log], sorted(log.parent.iterdir())):
+        report = verify(*arguments)
+        assert (report["faults"], report["records"], report["deleted_by_retention"]) == ([], 8, 2)
+    warning = "WARNING! The audit log does not cover the time before 2023-11-14T22:17:20Z: retention deleted 2 files.\n"
+    assert strongroom("audit", "verify", str(log)).err == warning
+    report = verify(list_rotated(log)[-1], log)
+    assert (report["faults"], "retention" in report["uncovered"][0]["reason"]) == ([], False)
+
+
+@pytest.mark.parametrize("indexes", [[0], [1], [2], [0, 1, 2]])
+def test_removed_file_is_a_fault_even_after_a_restart(verify, log, indexes):
+    deliver(log, RECORDS[:11], **OPTIONS)
+    paths = [list_rotated(log)[index] for index in indexes]
+    for path in paths:
+        path.unlink()
+    deliver(log, RECORDS[11:12], **OPTIONS)
+    for arguments in ([log], sorted(log.parent.glob("audit*"))):
+        faults = verify(*arguments)["faults"]
+        assert [fault.split()[0] for fault in faults if "retention did not" in fault] == list(map(str, paths))
+
+
+def test_archived_file_is_no_fault_if_it_is_named_or_retention_is_skipped(verify, log, tmp_path):
+    deliver(log, RECORDS[:12], **OPTIONS)
+    archived = list_rotated(log)[0].rename(tmp_path / "archived")
+    assert verify(archived, log)["faults"] == verify("-skip-retention", log)["faults"] == []
+
+
+@pytest.mark.parametrize("change", ["edited", "deleted", "corrupt"])
+def test_changed_manifest_does_not_hide_a_removed_file(verify, log, change):
+    deliver(log, RECORDS[:12], **OPTIONS)
+    oldest = list_rotated(log)[0]
+    oldest.unlink()
+    path = log.with_name(".audit.log.retention")
+    content, signature = path.read_text().split()
+    manifest = json.loads(content)
+    del manifest["retained"][oldest.name]
+    path.write_text(f"{json.dumps(manifest)}\n{signature}\n" if change == "edited" else "{")
+    if change == "deleted":
+        path.unlink()
+    [fault] = verify(log)["faults"]
+    assert fault.startswith(str(path))
+    deliver(log, RECORDS[12:13], **OPTIONS)
+    [warning] = verify(log)["warnings"]
+    assert "does not account for the records before" in warning
+
+
+def test_verify_orders_and_decompresses_the_files_of_logrotate(verify, log):
+    write_logrotate_files(log)
+    for arguments in ([log], sorted(log.parent.iterdir()), ["-"]):
+        report = verify(*arguments, stdin=gzip.compress(b"".join(RECORDS[:12])))
+        assert (report["faults"], report["uncovered"], report["records"]) == ([], [], 12)
+    Path(f"{log}.5.gz").write_bytes(b"\x1f\x8b")
+    assert verify(log)["faults"] == [f"{log}.4.gz:1: record 7 is missing", f"{log}.5.gz: the gzip data is truncated"]
+
+
+@pytest.mark.parametrize("names", ["audit.log.1 audit.log.2", "audit.log.2 other", "other audit.log.1", "a b"])
+def test_files_named_in_chronological_order_are_verified_once_whatever_their_names(verify, log, names):
+    paths = [*map(log.with_name, names.split()), log]
+    for index, path in enumerate(paths):
+        path.write_bytes(b"".join(RECORDS[4 * index : 4 * index + 4]))
+    Path(f"{log}.3").write_bytes(paths[0].read_bytes())
+    report = verify(*paths)
+    assert (report["faults"], report["records"]) == ([], 12)
+
+
+def test_rotated_file_of_vault_is_skipped_with_a_warning(verify, log):
+    Path(f"{log}.1").write_text('{"request":{},"time":"2020-01-01T00:00:00Z","type":"request"}\n')
+    deliver(log, RECORDS)
+    report = verify(log)
+    assert (report["faults"], "no hash chain" in report["uncovered"][0]["reason"]) == ([], True)
+
+
+def test_policy_try_reads_rotated_files_and_warns_of_a_gap(strongroom, vault, log):
+    write_logrotate_files(log)
+    Path(f"{log}.5.gz").unlink()
+    totals = dict.fromkeys(("denied", "unknown", "hidden"), 0)
+    vault.add_response("PUT", "sys/policies/try", {"data": {"totals": totals, "changes": []}})
+    outcome = strongroom("policy", "try", "-format=json", "-delete", f"-audit={log}", "app")
+    assert vault.requests[-1].json["requests"][0]["requests"] == 11
+    assert (outcome.code, len(json.loads(outcome.out)["uncovered"])) == (0, 1)
+    assert "WARNING! The audit log does not cover 2023-11-14T22:18:20Z to 2023-11-14T22:20:20Z" in outcome.err
+
+
+@pytest.mark.parametrize("fields", [{"uncovered": [{"node_id": "n1", "from": None, "to": None, "reason": "x"}]}, {}])
+def test_audit_find_warns_of_an_uncovered_period_or_an_older_server_and_succeeds(strongroom, vault, fields):
+    vault.add_response("PUT", "sys/audit-find", {"data": {"entries": [], "nodes": [], "next": "", **fields}})
+    outcome = strongroom("audit", "find", "kv/a")
+    assert (outcome.code, "incomplete" in outcome.out, outcome.err.startswith("WARNING!")) == (0, True, True)
+    assert len(json.loads(strongroom("audit", "find", "-format=json", "kv/a").out)["uncovered"]) == 1
