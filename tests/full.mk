@@ -6,6 +6,10 @@ ACME := .cache/acme-clients
 full-approvals: $(READY) ## Unwrap approved requests concurrently on three nodes while the active node is killed
 	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_approvals.py
 
+.PHONY: full-audit
+full-audit: $(READY) ## Kill nodes during audit rotations, run the real logrotate, and roll back to release 0.5.0
+	@$(BIN)/pytest $(ARGS) -m slow -rs tests/node/audit/files
+
 .PHONY: full-offboarding
 full-offboarding: $(READY) ## Offboard people on three nodes with TLS and workers, and kill the active node during a revocation
 	@$(BIN)/pytest $(ARGS) -m slow tests/faults/test_offboarding.py

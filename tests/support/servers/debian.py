@@ -25,6 +25,7 @@ PROGRAMS = {
     "pgbouncer": ("pgbouncer", "usr/sbin/pgbouncer"),
     "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
     "haproxy": ("haproxy", "usr/sbin/haproxy"),
+    "logrotate": ("logrotate", "usr/sbin/logrotate"),
     "nginx": ("libnginx-mod-stream", "usr/sbin/nginx"),
     "promtool": ("prometheus", "usr/bin/promtool"),
     "patroni": ("patroni", "usr/bin/patroni"),

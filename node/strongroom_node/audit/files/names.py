@@ -1,6 +1,7 @@
 """The names of an audit log's rotated files: the device's own, and logrotate's. No I/O."""
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import PurePosixPath
@@ -57,6 +58,13 @@ def find_log_name(name: str) -> str:
 def strip_compression_suffix(name: str) -> str:
     """Return the name that a file had before it was compressed."""
     return _COMPRESSION_SUFFIX.sub("", name)
+
+
+def select_device_names(log_name: str, names: Iterable[str]) -> dict[str, int]:
+    """Return the sequence numbers of the names that have the device's scheme, in order. Every rotation calls this."""
+    pattern = re.compile(f"{re.escape(log_name)}{_DEVICE_SUFFIX.pattern}(?:{_COMPRESSION_SUFFIX.pattern})?")
+    entries = sorted((int(match[1]), match[0]) for match in map(pattern.fullmatch, names) if match)
+    return {name: sequence for sequence, name in entries}
 
 
 def parse_rotated_name(log_name: str, name: str) -> RotatedName | None:

@@ -15,12 +15,7 @@ import structlog
 
 from strongroom_node.audit.files.file_set import LogFile, LogFileSet
 from strongroom_node.audit.files.manifest import FILES_MAX, Manifest, derive_public_key, read_manifest, write_manifest
-from strongroom_node.audit.files.names import (
-    NamingScheme,
-    build_rotated_name,
-    parse_rotated_name,
-    strip_compression_suffix,
-)
+from strongroom_node.audit.files.names import build_rotated_name, select_device_names, strip_compression_suffix
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.parsing.sizes import parse_size
@@ -137,14 +132,11 @@ def _load_manifest(file_set: LogFileSet, salt: bytes) -> Manifest:
 
 
 def _list_sequences(file_set: LogFileSet) -> dict[str, int]:
-    """Return the sequence numbers of the files that have the device's naming scheme, by name and in order."""
-    names = ((name, parse_rotated_name(file_set.name, name)) for name in file_set.list_names())
-    entries = [(parsed.sequence, name) for name, parsed in names if parsed and parsed.scheme is NamingScheme.DEVICE]
-    return {name: sequence for sequence, name in sorted(entries)}
+    return select_device_names(file_set.name, os.listdir(file_set.directory))  # noqa: PTH208 (a descriptor)
 
 
 def _delete_expired_files(file_set: LogFileSet, manifest: Manifest) -> None:
-    for name in _list_sequences(file_set):
+    for name in _list_sequences(file_set) if manifest.expired else ():
         fingerprint = manifest.expired.get(strip_compression_suffix(name))
         if fingerprint is None:
             continue

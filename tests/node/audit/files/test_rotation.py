@@ -103,7 +103,7 @@ def kill_at_every_step(directory):
         assert (code, step > 30) == (0, True)
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 def test_sigkill_at_any_step_of_a_rotation_loses_and_repeats_no_record(tmp_path):
     program = "import runpy, sys; runpy.run_path(sys.argv[1])['kill_at_every_step'](sys.argv[2])"
     subprocess.run([sys.executable, "-c", program, __file__, tmp_path], cwd=Path(__file__).parents[3], check=True)
