@@ -1,5 +1,6 @@
 """`run`: start a program with secrets in its environment."""
 
+import os
 import sys
 from typing import Final
 
@@ -14,7 +15,9 @@ from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source, p
 from strongroom_node.process.tree.execution import restore_locale
 
 
-def _list_sources(context: Context) -> list[Source]:
+def _select_secrets(context: Context) -> tuple[list[Source], list[str]]:
+    """Return the sources and the excluded names, from the flags and the project file."""
+    excluded_names = list(context.flags.get_list("exclude"))
     sources = []
     for text in context.flags.get_list("path"):
         try:
@@ -25,10 +28,23 @@ def _list_sources(context: Context) -> list[Source]:
     if context.flags.is_provided("env") and not environment:  # an unset shell variable must not select the default
         raise UsageFailed("-env is empty")
     if sources and not environment:
-        return sources
-    from strongroom_node.cli.launcher.project import load_sources
+        return sources, excluded_names
+    from strongroom_node.cli.launcher.project import load_selection
 
-    return load_sources(environment) + sources
+    selection = load_selection(environment)
+    return selection.sources + sources, selection.excluded_names + excluded_names
+
+
+def _list_allowed_names(context: Context) -> list[str]:
+    names = list(context.flags.get_list("allow"))
+    home = context.environment.get("HOME") or context.environment.get("USERPROFILE")
+    directories = (context.environment.get("XDG_CONFIG_HOME", ""), f"{home}/.config" if home else "")
+    directory = next(filter(os.path.isabs, directories), "")  # a relative one would be inside the clone
+    if directory and os.path.lexists(path := f"{directory}/strongroom/run.hcl"):
+        from strongroom_node.cli.launcher.allowances import load_allowed_names
+
+        names += load_allowed_names(path)
+    return names
 
 
 def _run_program(context: Context) -> int:
@@ -36,14 +52,15 @@ def _run_program(context: Context) -> int:
     for name in ("output-curl-string", "output-policy", "wrap-ttl"):
         if flags.is_set(name):
             raise UsageFailed(f'-{name} does not apply to this command. Use it with "kv get" or "read".')
-    sources = _list_sources(context)
+    sources, excluded_names = _select_secrets(context)
     program = find_program(context.arguments, context.environment)
     client = context.create_client()
     reader = SourceReader(client)
     is_windows = sys.platform == "win32"
     builder = EnvironmentBuilder(
         restore_locale(context.environment),
-        allowed_names=flags.get_list("allow"),
+        allowed_names=_list_allowed_names(context),
+        excluded_names=excluded_names,
         token=client.token if flags.get_bool("pass-token") else "",
         ignores_case=is_windows,
     )
@@ -84,10 +101,11 @@ The exit code is the program's, or 126 or 127 if it cannot be executed or found.
         Flag(
             "allow",
             "A variable that a secret may set although it can control the program, such as PATH or NODE_OPTIONS, or"
-            " although shells do not accept its name. May be repeated.",
+            " although shells do not accept its name. May be repeated, or kept in ~/.config/strongroom/run.hcl.",
             kind="strings",
         ),
         Flag("env", "An environment of the project file. Its paths come before those of -path."),
+        Flag("exclude", "A variable, with its prefix, to omit from the secrets. May be repeated.", kind="strings"),
         Flag("pass-token", "Give the program your token in VAULT_TOKEN, and renew it.", kind="bool"),
         Flag("path", "A secret or a folder, as PATH or PREFIX=PATH. May be repeated.", kind="strings"),
         Flag("watch", "Restart the program when a secret changes or a lease cannot be extended.", kind="bool"),

@@ -1,6 +1,6 @@
 """The project file, which names the paths of each environment.
 
-The file comes with a clone, so it is untrusted: it can name paths and nothing else.
+The file comes with a clone, so it is untrusted: it can name paths and exclude variables, and nothing else.
 """
 
 import os
@@ -19,42 +19,58 @@ FILE_NAME: Final = ".strongroom.hcl"
 FILE_BYTES_MAX: Final = 64 * 1024
 
 
-class Project(NamedTuple):
-    """The sources that all environments share, those of each environment, and the default for `-env`."""
+class SecretSelection(NamedTuple):
+    """The sources to read, and the variables that they must not set."""
 
-    shared_sources: list[Source]
-    environments: dict[str, list[Source]]
+    sources: list[Source]
+    excluded_names: list[str]
+
+
+class Project(NamedTuple):
+    """What all environments share, what each one adds, and the default for `-env`."""
+
+    shared: SecretSelection
+    environments: dict[str, SecretSelection]
     default_environment: str
 
-    def select_sources(self, environment: str) -> list[Source]:
-        """Return the sources of an environment, or of the default one. Raises ValueError."""
+    def select_secrets(self, environment: str) -> SecretSelection:
+        """Return the selection of an environment, or of the default one. Raises ValueError."""
         name = environment or self.default_environment
         if name not in self.environments and (name or self.environments):
             problem = f'there is no environment "{name}"' if name else "select an environment with -env"
             raise ValueError(f"{problem}; the file has: {', '.join(self.environments) or 'none'}")
-        sources = self.shared_sources + self.environments.get(name, [])
+        additions = self.environments.get(name, SecretSelection([], []))
+        sources = self.shared.sources + additions.sources
         if not sources:
             raise ValueError("no path is listed")
-        return sources
+        return SecretSelection(sources, self.shared.excluded_names + additions.excluded_names)
 
 
-def load_sources(environment: str) -> list[Source]:
-    """Return an environment's sources from the nearest project file. Raises UsageFailed."""
+def load_selection(environment: str) -> SecretSelection:
+    """Return an environment's selection from the nearest project file. Raises UsageFailed."""
     path = Path(FILE_NAME)
     try:
-        path = _find_file(Path.cwd())
-        return parse_project(_read_file(path)).select_sources(environment)
+        path = _find_file()
+        return parse_project(_read_file(path)).select_secrets(environment)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise UsageFailed(escape_controls(f"Error in {path}: {reason}")) from error
 
 
-def _find_file(start: Path) -> Path:
-    for directory in (start, *start.parents):
+def list_project_directories() -> list[Path]:
+    """List the working directory and its parents, up to the root of its repository."""
+    directories = []
+    for directory in (Path.cwd(), *Path.cwd().parents):
+        directories.append(directory)
+        if os.path.lexists(directory / ".git"):
+            break
+    return directories
+
+
+def _find_file() -> Path:
+    for directory in list_project_directories():
         if os.path.lexists(directory / FILE_NAME):
             return directory / FILE_NAME
-        if (directory / ".git").exists():
-            break
     raise UsageFailed(f"No {FILE_NAME} was found in this directory or its parents. Create one, or use only -path.")
 
 
@@ -73,18 +89,18 @@ def _read_file(path: Path) -> str:
 def parse_project(text: str) -> Project:
     """Parse a project file. An unknown or repeated setting is an error. Raises ValueError."""
     tree = hcl.parse(text)
-    _check_settings(tree, ("paths", "default_env", "env"))
-    environments: dict[str, list[Source]] = {}
+    _check_settings(tree, ("paths", "exclude", "default_env", "env"))
+    environments: dict[str, SecretSelection] = {}
     for item in tree.find_all("env"):
         if len(item.keys) != 2 or not isinstance(item.value, hcl.ObjectValue):
             raise hcl.HCLError(item.position, 'expected env "NAME" { paths = [...] }')
         name = item.keys[1].text
         if name in environments:
             raise hcl.HCLError(item.position, f'the environment "{name}" is defined twice')
-        _check_settings(item.value, ("paths",))
-        environments[name] = _parse_paths(item.value)
+        _check_settings(item.value, ("paths", "exclude"))
+        environments[name] = _parse_selection(item.value)
     default = tree.find("default_env")
-    return Project(_parse_paths(tree), environments, "" if default is None else _parse_string(default))
+    return Project(_parse_selection(tree), environments, "" if default is None else _check_string(default).text)
 
 
 def _check_settings(body: hcl.ObjectValue, names: tuple[str, ...]) -> None:
@@ -93,29 +109,32 @@ def _check_settings(body: hcl.ObjectValue, names: tuple[str, ...]) -> None:
             raise hcl.HCLError(
                 item.position,
                 f'"{item.name}" is not allowed here, only {", ".join(names)}. The server, its CA and exceptions such '
-                "as -allow come from your own flags and variables, never from a project file",
+                "as -allow come from your own flags and settings, never from a project file",
             )
         if item.name != "env" and (len(item.keys) > 1 or len(body.find_all(item.name)) > 1):
             raise hcl.HCLError(item.position, f"{item.name} must be set once, without a label")
 
 
-def _parse_paths(body: hcl.ObjectValue) -> list[Source]:
-    paths = body.find("paths")
-    if paths is None:
-        return []
-    if not isinstance(paths, hcl.ListValue):
-        raise hcl.HCLError(paths.position, "paths must be a list of strings")
+def _parse_selection(body: hcl.ObjectValue) -> SecretSelection:
     sources = []
-    for value in paths.items:
-        text = _parse_string(value)
+    for literal in parse_strings(body.find("paths"), "paths"):
         try:
-            sources.append(parse_source(text))
+            sources.append(parse_source(literal.text))
         except ValueError as error:
-            raise hcl.HCLError(value.position, str(error)) from error
-    return sources
+            raise hcl.HCLError(literal.position, str(error)) from error
+    return SecretSelection(sources, [literal.text for literal in parse_strings(body.find("exclude"), "exclude")])
 
 
-def _parse_string(value: hcl.Value) -> str:
+def parse_strings(value: hcl.Value | None, name: str) -> list[hcl.Literal]:
+    """Return the strings of the optional list setting `name`, with their positions. Raises ValueError."""
+    if value is None:
+        return []
+    if not isinstance(value, hcl.ListValue):
+        raise hcl.HCLError(value.position, f"{name} must be a list of strings")
+    return [_check_string(item) for item in value.items]
+
+
+def _check_string(value: hcl.Value) -> hcl.Literal:
     if not isinstance(value, hcl.Literal) or value.kind is not hcl.Kind.STRING:
         raise hcl.HCLError(value.position, "expected a string")
-    return value.text
+    return value

@@ -4,10 +4,11 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from strongroom_client.environment import PREFIXES
-from strongroom_client.json_text import is_encodable, write_json
+from strongroom_client.json_text import is_encodable
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.launcher.reserved_names import find_effect
+from strongroom_node.cli.secret_files.reserved_names import find_effect
+from strongroom_node.cli.secret_files.variable_values import format_variable
 
 _CREDENTIAL_VARIABLES: Final = frozenset(
     prefix + name
@@ -44,13 +45,21 @@ class EnvironmentBuilder:
     """Builds a program's environment from the user's and from secrets.
 
     `allowed_names` may be set although they are reserved or not portable. `token` is passed on unless it is empty.
+    No secret sets one of the `excluded_names`.
     """
 
     def __init__(
-        self, inherited: Mapping[str, str], *, allowed_names: Iterable[str], token: str, ignores_case: bool
+        self,
+        inherited: Mapping[str, str],
+        *,
+        allowed_names: Iterable[str],
+        token: str,
+        ignores_case: bool,
+        excluded_names: Iterable[str] = (),
     ) -> None:
         self._normalize = str.upper if ignores_case else str
         self._allowed_names = frozenset(map(self._normalize, allowed_names))
+        self._excluded_names = frozenset(map(self._normalize, excluded_names))
         self._inherited = {
             self._normalize(name): value
             for name, value in inherited.items()
@@ -70,7 +79,9 @@ class EnvironmentBuilder:
         for path, values in secrets.items():
             for key, value in values.items():
                 name = self._normalize(source.prefix + key.upper() if source.prefix else key)
-                text = value if isinstance(value, str) else "" if value is None else write_json(value)
+                if name in self._excluded_names:
+                    continue
+                text = format_variable(value)
                 origin = f'key "{key}" of {path}'
                 problem = self._find_problem(name, text)
                 if not problem and variables.setdefault(name, text) != text:
@@ -90,9 +101,12 @@ class EnvironmentBuilder:
         if name in self._allowed_names:
             return ""
         if not _is_portable_name(name):
-            return f"shells do not accept it as a variable name. Rename it, or add -allow={name}"
+            return f"shells do not accept it as a variable name. Rename it, omit it with -exclude, or add -allow={name}"
         if effect := find_effect(name):
-            return f"{name} {effect}. If you trust everyone who can write the secret, add -allow={name}"
+            return (
+                f"{name} {effect}. Omit it with -exclude={name}. "
+                f"If you trust everyone who can write the secret, add -allow={name}"
+            )
         return ""
 
     def build(self, layers: Iterable[Mapping[str, str]]) -> dict[str, str]:

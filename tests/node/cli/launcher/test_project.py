@@ -5,7 +5,7 @@ import os
 import pytest
 
 from strongroom_node.cli.errors import UsageFailed
-from strongroom_node.cli.launcher.project import FILE_BYTES_MAX, FILE_NAME, load_sources
+from strongroom_node.cli.launcher.project import FILE_BYTES_MAX, FILE_NAME, load_selection
 from strongroom_node.cli.launcher.variables import Source
 
 PROJECT = """
@@ -27,8 +27,8 @@ def file(tmp_path, monkeypatch):
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_shared_paths_come_before_those_of_the_environment(file, encoding):
     file.write_text(PROJECT, encoding, newline="\r\n")
-    assert load_sources("") == [Source("kv/common"), Source("kv/dev/")]
-    assert load_sources("staging") == [Source("kv/common"), Source("db/creds/a", "DB_")]
+    assert load_selection("").sources == [Source("kv/common"), Source("kv/dev/")]
+    assert load_selection("staging").sources == [Source("kv/common"), Source("db/creds/a", "DB_")]
 
 
 @pytest.mark.parametrize("name", ["address", "ca_cert", "tls_skip_verify", "namespace", "allow", "pass_token"])
@@ -36,7 +36,7 @@ def test_shared_paths_come_before_those_of_the_environment(file, encoding):
 def test_file_can_name_nothing_but_paths(file, template, name):
     file.write_text(PROJECT + template.format(name))
     with pytest.raises(UsageFailed, match=f'At 6:.*"{name}" is not allowed'):
-        load_sources("dev")
+        load_selection("dev")
 
 
 @pytest.mark.parametrize(
@@ -59,21 +59,21 @@ def test_file_can_name_nothing_but_paths(file, template, name):
 def test_mistake_is_reported_with_the_file(file, text, environment, message):
     file.write_text(text)
     with pytest.raises(UsageFailed, match=f"Error in {file}: .*{message}"):
-        load_sources(environment)
+        load_selection(environment)
 
 
 def test_search_stops_at_the_root_of_the_repository(file):
     file.write_text(PROJECT)
     (file.parent / "src/.git").mkdir()
     with pytest.raises(UsageFailed, match="was found"):
-        load_sources("")
+        load_selection("")
 
 
 def test_link_is_not_followed(file):
     (file.parent / "target").write_text(PROJECT)
     file.symlink_to("target")
     with pytest.raises(UsageFailed, match="not a link"):
-        load_sources("")
+        load_selection("")
 
 
 def test_file_of_another_user_is_rejected(file, monkeypatch):
@@ -82,4 +82,4 @@ def test_file_of_another_user_is_rejected(file, monkeypatch):
     status[4] = os.geteuid() + 1
     monkeypatch.setattr(type(file), "lstat", lambda _: os.stat_result(status))
     with pytest.raises(UsageFailed, match="another user"):
-        load_sources("")
+        load_selection("")
