@@ -151,6 +151,11 @@ class SyncClient:
             return response
         raise error
 
+    def fetch_ui_file(self, path: str) -> Response:
+        """Request a file below `/ui/` without the token, and return any response. Raises ClientError."""
+        request = self._endpoint.build_request("GET", path, None, None, "", "")
+        return self._send(request._replace(url=f"{self._endpoint.base_url}/ui/{path}"))
+
     def build(
         self,
         method: str,

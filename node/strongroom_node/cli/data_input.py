@@ -8,6 +8,7 @@ from strongroom_client.decoding import decode_document, decode_value
 from strongroom_client.json_text import read_json
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
 from strongroom_node.cli.streams import STDIN_LABEL, Streams, read_file
 
 _PARSE_ERROR: Final = "Failed to parse K=V data"
@@ -64,6 +65,7 @@ def _add_argument(data: dict[str, Any], argument: str, streams: Streams, *, is_s
             data.update(_parse_secret_file(text, path, streams))
             return
         _merge_json(data, text)
+        _print_warnings(list_repeated_key_warnings(text), path, streams)
         if is_secret and data.get("kind") == "Secret" and "apiVersion" in data:
             streams.print_stderr(_MANIFEST_WARNING)
         return
@@ -97,9 +99,13 @@ def _parse_secret_file(text: str, path: str, streams: Streams) -> dict[str, Any]
     # A password in base64 looks like an assignment, and would be stored as the name of a key.
     if list(data.values()) in ([""], ["="]) and not name.lower().endswith((".env", ".yaml", ".yml")):
         raise ValueError(f"This looks like a single value. {_FORMATS_HINT}")
+    _print_warnings(warnings, path, streams)
+    return data
+
+
+def _print_warnings(warnings: Sequence[str], path: str, streams: Streams) -> None:
     for warning in warnings:
         streams.print_stderr(escape_controls(f"WARNING! {path or STDIN_LABEL}: {warning}"))
-    return data
 
 
 def _read_input_file(path: str) -> bytes:

@@ -3,6 +3,7 @@
 import { parseJSON } from "./api.js";
 import { isObject } from "./diff.js";
 import { formatDuration, formatValue } from "./format.js";
+import { rejectRepeatedKeys } from "./repeated_keys.js";
 
 export const isEmpty = (value) =>
 	value == null || value === "" || (typeof value === "object" && !Object.keys(value).length);
@@ -21,17 +22,23 @@ export function formatField(field, value) {
 	return formatValue(value);
 }
 
-function parseStrictly(text) {
+/** Parse JSON that a person typed. Throws a SyntaxError, or an Error for a repeated key. */
+export function parseStrictly(text, { allowsRepeatedKeys = false } = {}) {
+	let value;
 	try {
-		return parseJSON(text, true);
+		value = parseJSON(text, true);
 	} catch {
-		throw new Error("This is not valid JSON."); // the parser's own message quotes the text, which may be a secret
+		// The parser's own message quotes the text, which may be a secret.
+		const hasComment = /^[ \t]*(\/[/*]|#)/m.test(text);
+		throw new SyntaxError(`This is not valid JSON.${hasComment ? " JSON has no comments." : ""}`);
 	}
+	if (!allowsRepeatedKeys) rejectRepeatedKeys(text);
+	return value;
 }
 
-/** Parse a JSON object. Throws an Error that says what is wrong. */
-export function parseObject(text) {
-	const value = parseStrictly(text.replace(/^\uFEFF/, ""));
+/** Parse a JSON object, with the options of `parseStrictly`. Throws an Error that says what is wrong. */
+export function parseObject(text, options = {}) {
+	const value = parseStrictly(text.replace(/^\uFEFF/, ""), options);
 	if (!isObject(value)) throw new Error('This must be a JSON object, such as {"key": "value"}.');
 	return value;
 }
@@ -42,13 +49,25 @@ function parsePairs(text) {
 		.filter((line) => line.trim())
 		.map((line) => line.match(/^\s*([^=]+?)\s*=(.*)$/)?.slice(1));
 	if (pairs.includes(undefined)) throw new Error("Write one key=value on each line, or a JSON object.");
+	const repeated = pairs.find(([key], index) => pairs.findIndex(([other]) => other === key) !== index);
+	if (repeated) throw new Error(`The key “${repeated[0]}” appears twice.`);
 	return Object.fromEntries(pairs);
+}
+
+/** Throw if a document that is sent as text, such as an IAM policy, is JSON with a repeated key. */
+export function checkDocument(text) {
+	try {
+		parseStrictly(text);
+	} catch (error) {
+		if (!(error instanceof SyntaxError)) throw error;
+	}
 }
 
 /** Return the value of a control's text. The server validates it; this throws only if no JSON value results. */
 export function parseField(field, text) {
 	if (field.type === "boolean") return text;
 	const trimmed = text.trim();
+	if (field.syntax && field.syntax !== "hcl") checkDocument(trimmed); // in HCL's JSON form, blocks repeat
 	if (field.type === "object") return trimmed.startsWith("{") ? parseObject(trimmed) : parsePairs(text);
 	if (field.type === "array") {
 		if (/^\[\s*["{\]]/.test(trimmed)) return parseStrictly(trimmed);

@@ -4,6 +4,7 @@ import io
 import json
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import uuid
@@ -13,6 +14,7 @@ from urllib.parse import parse_qs
 import pytest
 from support.servers.server import BINARY, running_dev
 
+from strongroom_node.cli.commands import kv_share
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 
@@ -301,3 +303,59 @@ def test_second_argument_is_completed(user):
     user.write_file("app.env", "")
     assert user.run("", COMP_LINE="vault kv diff v2/app v2/a") == "v2/app\n"
     assert user.run("", COMP_LINE="vault kv import v2/app app") == "app.env\n"
+
+
+@pytest.mark.parametrize("script", ["missing.js", "index.html"], ids=["no UI", "another UI"])
+def test_share_prints_an_unwrap_command_if_the_link_would_not_open(user, monkeypatch, script):
+    user.put("v2/app", {"a": "s3cret"})
+    assert "unwrap" not in user.run("kv share v2/app")
+    monkeypatch.setattr(kv_share, "_PAGE_SCRIPT", script)
+    output, warning = user.run("kv share -format=json v2/app").split("WARNING!")
+    assert "will not open" in warning
+    command = json.loads(output)["unwrap_command"].partition(" ")[2]
+    assert f"-address={user.environment['VAULT_ADDR']} " in command
+    assert "s3cret" in user.run(command, VAULT_TOKEN="", VAULT_NAMESPACE="")
+
+
+@pytest.mark.parametrize("line", ["kv get -format=env v2/app", "kv export -format=env -yes v2/ out"])
+def test_dotenv_output_warns_about_the_names_that_run_rejects(user, line):
+    user.put("v2/app", {"LD_PRELOAD": "x", "RM": "x", "LD_SDK_KEY": "x"})
+    output = user.run(line)
+    assert output.count("WARNING!") == 2
+    assert "LD_PRELOAD selects" in output
+
+
+def test_null_is_an_empty_variable_and_survives_an_import(user):
+    user.put("v2/app", {"V": None})
+    assert user.run("kv get -format=env v2/app") == "V=\n"
+    for text in ("V=", "V=null"):
+        assert "1 unchanged" in user.run(f"kv import v2/app {user.write_file('app.env', text)}")
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("kv import -yes v2/app a.json", 0),
+        ("kv put v2/app @a.json", 0),
+        ("write v1/app -", 0),
+        ("kv edit v2/app", 0),
+        ("pki health-check -health-config=a.json pki", 1),
+    ],
+)
+def test_repeated_json_key_is_named(user, line, code):
+    file = user.write_file("a.json", '{"A": "s3cret",\n"A": "s3cret2"}')
+    output = user.run(line, code, io.BytesIO(file.read_bytes()), EDITOR=f"cp {file}")
+    assert 'Line 2: "A" appears again' in output
+    assert "s3cret" not in output
+
+
+@pytest.mark.skipif(not shutil.which("vim"), reason="needs Vim")
+@pytest.mark.parametrize("editor", ["vim", "./editor", "./vi"])
+def test_vim_keeps_no_copy_of_an_edited_secret(user, editor):
+    user.put("v2/app", {"a": "s3cret", "b": "1"})
+    (user.home / "editor").symlink_to(shutil.which("vim"))
+    user.write_file("vi", '#!/bin/sh\nexec vim "$@"').chmod(0o700)
+    user.write_file(".vimrc", "set undofile undodir=~ backup backupdir=~ backupskip= viminfofile=~/history")
+    user.write_file("keys", "jdd:wq\n")
+    assert "removed a" in user.run("kv edit v2/app", EDITOR=f"{editor} --not-a-term -s keys", TERM="dumb")
+    assert [file for file in user.home.rglob("*") if file.is_file() and b"s3cret" in file.read_bytes()] == []

@@ -122,3 +122,20 @@ def test_share_link_reveals_a_secret_once_without_a_login(open_user, job_api):
     user.tab.allow("status of 400")
     user.page.goto(url)
     user.tab.expect_text("expired or was already opened")
+
+
+def test_download_names_a_reserved_key_and_the_editor_a_repeated_one(open_user, job_api):
+    mount = job_api.mount("kv-v2")
+    user = open_user(create_author(job_api, mount))
+    open_mount(user, mount)
+    user.click("Create secret")
+    user.type("Path", "shop")
+    user.click("Edit as JSON")
+    user.page.locator("#json").fill('{"a": "1", "a": "2"}')
+    user.click("Create")
+    user.tab.expect_text("The key “a” appears twice.")
+    user.page.locator("#json").fill('{"LD_PRELOAD": "x", "LD_SDK_KEY": "y"}')
+    user.click("Create")
+    user.tab.expect_title("shop")
+    user.click("Download")
+    expect(user.page.get_by_role("dialog")).to_contain_text("check their values: LD_PRELOAD.")

@@ -5,6 +5,7 @@ import json
 from pathlib import Path
 
 from strongroom_node.cli.main import run
+from strongroom_node.cli.secret_files.reserved_names import find_effect
 from strongroom_node.cli.streams import Streams
 
 VECTORS = json.loads((Path(__file__).parents[2] / "vectors" / "secret_files.json").read_text())
@@ -60,3 +61,25 @@ def test_link_from_the_cli_opens_in_the_browser(open_tab, api, tmp_path):
     for control in ("Open the secret", "Reveal password"):
         recipient.click(control)
     recipient.expect_text("shared-value")
+
+
+def test_same_names_are_reserved_as_in_the_cli(tab):
+    names = ["PATH", "https_proxy", "TRUST_PROXY", "UV_INDEX", "UV_PUBLISH_TOKEN", "VAULT_TOKEN", "RM", "rm", "A_CMD"]
+    results = call_each(tab, "reserved_names", "isReserved", [[name] for name in names])
+    assert results == [bool(find_effect(name)) for name in names]
+
+
+def test_repeated_key_is_named_in_every_kind_of_form_field(tab):
+    text = '{"a": "s3cret", "a": 2}'
+    calls = [
+        [{"type": "object"}, text],
+        [{"type": "object"}, "a=1\na=2"],
+        [{"type": "array"}, f"[{text}]"],
+        [{"type": "array", "syntax": "sql"}, text],
+        [{"type": "string", "syntax": "json"}, text],
+        [{}, text],
+        [{"type": "string", "syntax": "json"}, '{"a": {{name}}}'],
+    ]
+    *errors, template = call_each(tab, "../../../field_values", "parseField", calls)
+    assert errors == [{"error": "The key “a” appears twice."}] * len(errors)
+    assert template == '{"a": {{name}}}'

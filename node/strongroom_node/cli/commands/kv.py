@@ -78,7 +78,7 @@ def _get_secret(context: Context) -> int:
 
 def _print_dotenv(context: Context) -> int:
     from strongroom_node.cli.commands.kv_folder import build_data_path, read_secret, resolve_argument
-    from strongroom_node.cli.secret_files.dotenv import format_dotenv  # the other formats need none of this
+    from strongroom_node.cli.secret_files.dotenv import format_dotenv, list_reserved_name_warnings
 
     kv = resolve_argument(context)
     version = max(context.flags.get_int("version"), 0)
@@ -93,6 +93,8 @@ def _print_dotenv(context: Context) -> int:
         text = format_dotenv(data)
     except ValueError as error:
         raise UsageFailed(escape_controls(f'{error} Use -format=json, -field or "{context.program} run".')) from error
+    for warning in list_reserved_name_warnings(data):
+        context.streams.print_stderr(f"WARNING! {warning}")
     context.streams.write(text)
     return OK
 

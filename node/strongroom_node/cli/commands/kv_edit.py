@@ -23,9 +23,14 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes, rebase_edit
 from strongroom_node.cli.secret_files.formats import format_secret, parse_json_object
+from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
 from strongroom_node.cli.streams import read_file
 
 _PROMPT: Final = 'Press Enter to edit and try again, or type "discard": '
+_VIM_NAMES: Final = frozenset({"vim", "nvim", "gvim", "mvim", "rvim", "vimx"})
+_VIM_OPTIONS: Final = ("-n", "-i", "NONE", "-c", "set viminfo= noundofile nobackup nowritebackup")
+"""Disable the swap, history, undo and backup files. `-c` runs after the vimrc, which may put them anywhere."""
+_VERSION_TIMEOUT_SECONDS: Final = 5
 
 
 class _EditSession:
@@ -94,6 +99,8 @@ class _EditSession:
             edited = parse_json_object(text) if text.strip() else original
         except ValueError as error:
             raise UsageFailed(f"Nothing was saved. {error}") from error
+        for warning in list_repeated_key_warnings(text):
+            self._context.streams.print_stderr(escape_controls(f"WARNING! {warning}"))
         changes = compare_keys(original, edited)
         if not changes:
             self._context.streams.print_line("No changes.")
@@ -147,7 +154,24 @@ def _find_editor(context: Context) -> list[str]:
         raise UsageFailed(f"VISUAL or EDITOR is not a valid command: {error}") from error
     program, *arguments = words or ["notepad" if is_windows else "vi"]
     # Windows finds a script such as code.cmd only by its full name.
-    return [shutil.which(program, path=context.environment.get("PATH")) or program, *arguments]
+    path = shutil.which(program, path=context.environment.get("PATH")) or program
+    return [path, *(_VIM_OPTIONS if _is_vim(path) else ()), *arguments]
+
+
+def _is_vim(path: str) -> bool:
+    """Recognize Vim and Neovim, also behind a link such as `editor`. Another `vi` would reject their options."""
+    names = {Path(name).name.lower().partition(".")[0] for name in (path, os.path.realpath(path))}
+    if names & _VIM_NAMES:
+        return True
+    if "vi" not in names:
+        return False
+    try:  # Fedora's vi is a script that starts Vim
+        version = subprocess.check_output(  # noqa: S603  -- the user's editor
+            [path, "--version"], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, timeout=_VERSION_TIMEOUT_SECONDS
+        )
+    except (OSError, subprocess.SubprocessError):
+        return False
+    return version.startswith((b"VIM", b"NVIM"))
 
 
 @contextlib.contextmanager

@@ -16,7 +16,7 @@ from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.secret_files.changes import compare_keys
-from strongroom_node.cli.secret_files.dotenv import format_variable
+from strongroom_node.cli.secret_files.dotenv import list_reserved_name_warnings
 from strongroom_node.cli.secret_files.file_names import encode_file_path
 from strongroom_node.cli.secret_files.formats import FILE_FORMATS, format_secret, parse_secret
 
@@ -69,7 +69,8 @@ def _plan_files(
         except ValueError as error:
             problems.append(escape_controls(f"{name}: {error}"))
             continue
-        if warning := _find_import_difference(data, text, file_format):
+        warnings = list_reserved_name_warnings(data) if file_format == "env" else []
+        for warning in filter(None, [*warnings, _find_import_difference(data, text, file_format)]):
             context.streams.print_stderr(escape_controls(f"WARNING! {name}: {warning}"))
     if problems:
         raise UsageFailed("\n  ".join(["Nothing was exported, because of these secrets:", *problems]))
@@ -96,7 +97,7 @@ def _check_destination(directory: Path, segments: list[str]) -> None:
 
 
 def _find_import_difference(data: dict[str, Any], text: str, file_format: str) -> str:
-    if file_format == "env" and any(format_variable(value) is not value for value in data.values()):
+    if file_format == "env" and any(not isinstance(value, str) for value in data.values()):
         return "In .env, numbers, lists and other JSON values become text."
     try:
         is_same = not compare_keys(data, parse_secret(text, f"secret.{file_format}")[0])

@@ -17,9 +17,9 @@ from strongroom_node.cli.formats.counts import format_count
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine
 from strongroom_node.cli.secret_files.changes import compare_keys, describe_changes
-from strongroom_node.cli.secret_files.dotenv import format_variable
 from strongroom_node.cli.secret_files.file_names import decode_file_path
 from strongroom_node.cli.secret_files.formats import parse_secret
+from strongroom_node.cli.secret_files.variable_values import format_variable
 from strongroom_node.cli.streams import STDIN_LABEL, read_file
 
 
@@ -120,7 +120,10 @@ def _plan_write(context: Context, kv: KVPath, imported: dict[str, Any], *, is_do
     current = previous.data or {}
     if is_dotenv:  # the format has only text, so an exported number must not come back as a change
         imported = imported | {
-            key: value for key, value in current.items() if imported.get(key) == format_variable(value)
+            key: value
+            for key, value in current.items()
+            if imported.get(key) == format_variable(value)
+            or (value is None and imported.get(key) == "null")  # as release 0.5.0 exported it
         }
     data = imported if context.flags.get_bool("replace") else current | imported
     changes = compare_keys(current, data)

@@ -1,9 +1,11 @@
 """`kv share`."""
 
+import shlex
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from strongroom_client.common.durations import format_duration
+from strongroom_client.errors import ClientError
 from strongroom_client.json_text import write_json
 from strongroom_client.response import Body
 from strongroom_client.sync_client import WRAP_PATH
@@ -17,6 +19,7 @@ from strongroom_node.cli.flags import OUTPUT, Flag
 from strongroom_node.cli.output import print_map, print_map_field, print_value
 
 SHARE_PATH: Final = "sys/wrapping/share"
+_PAGE_SCRIPT: Final = "pages/share/receive.js"
 _ERROR_PREFIX: Final = "Error sharing the secret"
 _SECOND_NANOSECONDS: Final = 1_000_000_000
 
@@ -66,7 +69,25 @@ def _create_link(context: Context, kv: KVPath) -> int:
         "accessor": wrap_info["accessor"],
         "expires_after": format_duration(wrap_info["ttl"] * _SECOND_NANOSECONDS),
     }
+    lacks_page = _lacks_share_page(context)
+    if lacks_page:
+        context.streams.print_stderr(
+            "WARNING! The link will not open, because this address does not serve Strongroom's web UI (ui = true). "
+            'Give the recipient the command in the field "unwrap_command" instead.'
+        )
+    if lacks_page or context.flags.get_string("field"):
+        options = [f"-{name}={value}" for name, value in {"address": settings.address, **query}.items()]
+        result["unwrap_command"] = shlex.join([context.program, "unwrap", *options, wrap_info["token"]])
     return print_map_field(context, result) if context.flags.get_string("field") else print_map(context, result)
+
+
+def _lacks_share_page(context: Context) -> bool:
+    """Probe the page's script, because the UI of Vault or OpenBao responds to any path with its own HTML."""
+    try:
+        response = context.create_client().fetch_ui_file(_PAGE_SCRIPT)
+    except ClientError:
+        return True
+    return response.status != 200 or "javascript" not in response.get_header("Content-Type")
 
 
 def _read_values(context: Context, kv: KVPath) -> dict[str, str]:
@@ -105,7 +126,8 @@ def _wrap_values(context: Context, kv: KVPath, values: dict[str, Any]) -> Body:
 SHARE: Final = Command(
     "[options] KEY",
     """Creates a link to the web UI that shows a copy of a secret's values once, without a login.
-If the recipient finds the link already used, treat the values as leaked.
+If the recipient finds the link already used, treat the values as leaked. If the server
+has no web UI, the output also has an "unwrap" command for the recipient.
 
     $ vault kv share -key=password -ttl=10m secret/shop/db
     $ vault kv share -list secret/shop/db

@@ -4,7 +4,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from strongroom_client.json_text import is_encodable, write_json
+from strongroom_client.json_text import is_encodable
+from strongroom_node.cli.secret_files.reserved_names import find_effect
+from strongroom_node.cli.secret_files.variable_values import format_variable
 
 # JavaScript's white space, which differs from Python's, so that the web UI reads the same values.
 _SPACES: Final = "\t\v\f \xa0\u1680\u2028\u2029\u202f\u205f\u3000\ufeff" + "".join(map(chr, range(0x2000, 0x200B)))
@@ -17,6 +19,22 @@ _QUOTED: Final = {
     "'": re.compile(r"'([^']*)'"),
     "`": re.compile(r"`([^`]*)`"),
 }
+_ESCAPED_SINGLE_QUOTED: Final = re.compile(r"'((?:[^'\\]|\\.)*+)'", re.DOTALL)
+_QUOTE_ADVICE: Final = {
+    '"': 'Within double quotes, write a quote as \\".',
+    "'": "Put a value that contains ' in double quotes.",
+    "`": "Put a value that contains ` in single quotes.",
+}
+_SUBSTITUTION: Final = re.compile(r"`|\$[\w{(\[@*#?$!-]", re.ASCII)
+_UNQUOTED_SUBSTITUTION: Final = re.compile(r"""(^|:)~[\w+-]*(/|:|\Z)|\$['"]|[<>]\(|\\([ $`'"#\\]|\Z)""", re.ASCII)
+_PADDED_LINE: Final = re.compile(r"([\w-]+)(=+)", re.ASCII)
+_WORDS: Final = re.compile(
+    r"[A-Z\d_-]+|[a-z\d_-]+|.*__.*|[A-Z]{0,4}[a-z]{2,}\d*([_-]*[A-Z]{1,4}[a-z]{2,}\d*)*(Id|[A-Z]{2,4})?", re.ASCII
+)
+_WRAPPED_LINE_CHARS_MIN: Final = 60
+"""Encoders wrap base64 after 60, 64 or 76 characters."""
+_RANDOM_NAME_CHARS_MIN: Final = 22
+"""The length of 128 bits in base64."""
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t"}
 
 VARIABLE_NAME: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
@@ -38,21 +56,49 @@ def parse_dotenv(text: str) -> tuple[dict[str, Any], list[str]]:
     warnings: list[str] = []
     position = 0
     line_number = 1
+    previous_source = ""
     while position < len(text):
         end = text.index("\n", position)
         if not BLANK_LINE.match(text, position, end):
             assignment = ASSIGNMENT.match(text, position, end)
             if assignment is None:
-                raise ValueError(f"Line {line_number} is not KEY=value. A value with several lines needs quotes.")
+                is_comment = text[position:end].lstrip(_SPACES).startswith(("//", "/*", ";"))
+                advice = "A comment starts with #." if is_comment else "A value with several lines needs quotes."
+                raise ValueError(f"Line {line_number} is not KEY=value. {advice}")
+            if _check_continuation(text[position:end].strip(_SPACES), previous_source, line_number):
+                warnings.append(f"Line {line_number}: if this is the rest of the previous value, put both in quotes.")
             key = assignment[1]
             source = text[assignment.end() : end]
             value, end = _parse_value(text, source, end, line_number)
-            problems = _list_warnings(key, source.lstrip(_SPACES), value, is_repeated=key in values)
+            previous_source = text[assignment.end() : end].strip(_SPACES)
+            problems = _list_warnings(key, previous_source, value, is_repeated=key in values)
             warnings += [f"Line {line_number}: {problem}" for problem in problems]
             values[key] = value
         line_number += text.count("\n", position, end + 1)
         position = end + 1
     return values, warnings
+
+
+def _check_continuation(line: str, previous_source: str, line_number: int) -> bool:
+    """Reject the padded end of a base64 or base32 value, which would become a key's name. Raises ValueError.
+
+    Return whether the line could be either that or a key with an empty value.
+    """
+    padded = _PADDED_LINE.fullmatch(line)
+    if padded is None:
+        return False
+    name, padding = padded.groups()
+    tail = previous_source[-_WRAPPED_LINE_CHARS_MIN:]
+    is_wrapped = len(tail) == _WRAPPED_LINE_CHARS_MIN and re.fullmatch(r"(?![\da-fA-F]+$)[\w+/-]+", tail, re.ASCII)
+    is_encoded = len(line) % 4 == 0 and name[-1] in "AEIMQUYcgkosw048"  # the bits before the padding are zero
+    is_random = is_encoded and not _WORDS.fullmatch(name)
+    is_long = len(name) >= _RANDOM_NAME_CHARS_MIN and name.isalnum()
+    if (is_wrapped or is_long) and (is_random or len(padding) > 1):
+        raise ValueError(
+            f"Line {line_number} looks like the rest of a value. A value with several lines needs quotes. "
+            'For an empty value, write KEY="".'
+        )
+    return bool(is_wrapped) and is_encoded and name.isalnum()
 
 
 def _parse_value(text: str, source: str, end: int, line_number: int) -> tuple[str, int]:
@@ -66,12 +112,24 @@ def _parse_value(text: str, source: str, end: int, line_number: int) -> tuple[st
         raise ValueError(f"Line {line_number}: the quote is never closed.")
     end = text.index("\n", quoted.end())
     if not BLANK_LINE.match(text, quoted.end(), end):
-        raise ValueError(
-            f'Line {line_number}: text follows the closing quote. Within double quotes, write a quote as \\".'
-        )
+        # python-dotenv writes \' within single quotes. A shell's reading comes first, for values such as 'C:\'.
+        if escaped := _ESCAPED_SINGLE_QUOTED.match(text, quoted.start()):
+            end = text.index("\n", escaped.end())
+            if BLANK_LINE.match(text, escaped.end(), end):
+                return re.sub(r"\\(['\\])", r"\1", escaped[1]), end
+        raise ValueError(f"Line {line_number}: text follows the closing quote. {_QUOTE_ADVICE[stripped[0]]}")
     if stripped[0] != '"':
         return quoted[1], end
     return re.sub(r'\\([nrt"\\$`])', lambda escape: _ESCAPES.get(escape[1], escape[1]), quoted[1]), end
+
+
+def _has_substitution(source: str, value: str) -> bool:
+    """Return whether a shell would replace a part of a value, whose text with quotes and comment is `source`."""
+    if source.startswith(("'", "`")):
+        return source[0] == "`"
+    if quoted := _QUOTED['"'].match(source):
+        return bool(_SUBSTITUTION.search(re.sub(r"\\.", " ", quoted[1])))
+    return bool(_SUBSTITUTION.search(value) or _UNQUOTED_SUBSTITUTION.search(value))
 
 
 def _list_warnings(key: str, source: str, value: str, *, is_repeated: bool) -> Iterator[str]:
@@ -79,15 +137,17 @@ def _list_warnings(key: str, source: str, value: str, *, is_repeated: bool) -> I
         yield f"{key} appears again, and this value replaces the earlier one."
     if source.startswith(tuple("\u201c\u201d\u2018\u2019\u201e")):
         yield f"the typographic quotes are part of the value of {key}."
-    if not source.startswith("'") and re.search(r"(?<!\\)\$\{\w", source, re.ASCII):
-        yield f"the variable in {key} is not expanded."
+    if _has_substitution(source, value):
+        yield f"a variable, command or escape in {key} is not expanded. If it is literal text, use single quotes."
     if re.match(r'"[A-Za-z]:\\(?!\\)', source) and re.search(r"[\n\r\t]", value):
         yield f"\\n, \\r or \\t in {key} became a control character. Put a Windows path in single quotes."
 
 
-def format_variable(value: Any) -> str:
-    """Return the text that an environment variable has for a JSON value."""
-    return value if isinstance(value, str) else write_json(value)
+def list_reserved_name_warnings(data: Mapping[str, Any]) -> list[str]:
+    """Return a warning for each key that `run` would reject because it controls programs."""
+    return [
+        f"{key} {effect}. Check its value before you load the file." for key in data if (effect := find_effect(key))
+    ]
 
 
 def format_dotenv(data: Mapping[str, Any]) -> str:

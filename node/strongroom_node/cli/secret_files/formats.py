@@ -7,10 +7,13 @@ from typing import Any, Final
 from strongroom_client.json_text import read_json, write_json
 from strongroom_node.cli.secret_files.dotenv import ASSIGNMENT, BLANK_LINE, format_dotenv, parse_dotenv
 from strongroom_node.cli.secret_files.kubernetes import is_manifest, parse_manifest
+from strongroom_node.cli.secret_files.repeated_keys import list_repeated_key_warnings
 
 FILE_FORMATS: Final = ("env", "json", "yaml")
 # Tools such as `openssl pkcs12` write attributes above the first block.
 _PEM_START: Final = re.compile(r"-----BEGIN |Bag Attributes|Certificate:$")
+_SECTION: Final = re.compile(r"\s*\[[A-Za-z][\w .-]*\]\s*", re.ASCII)
+_COMMENTED_JSON: Final = re.compile(r"\s*/[/*].*(\n|\*/)[ \t]*\{", re.DOTALL)
 
 
 def parse_secret(text: str, name: str = "", *, is_verbatim: bool = False) -> tuple[dict[str, Any], list[str]]:
@@ -26,7 +29,8 @@ def parse_secret(text: str, name: str = "", *, is_verbatim: bool = False) -> tup
     if is_verbatim:
         return data, warnings
     if is_manifest(data):
-        data, warnings = parse_manifest(data)
+        data, manifest_warnings = parse_manifest(data)
+        warnings += manifest_warnings
     if not data:
         raise ValueError("There are no keys in it.")
     return data, warnings
@@ -38,9 +42,21 @@ def _parse_by_content(text: str, name: str, *, is_verbatim: bool) -> tuple[dict[
     if _PEM_START.match(first_line) and "\n-----BEGIN " in f"\n{normalized}":
         key = name if re.fullmatch(r"[\w.-]+", name, re.ASCII) else "pem"
         return {key: text}, [f'This is a PEM file. All of it becomes one value, with the key "{key}".']
+    if _SECTION.fullmatch(first_line):
+        raise ValueError("INI and TOML sections are not supported. Use KEY=value lines, JSON or YAML.")
     if first_line.lstrip().startswith(("{", "[")):
         data = parse_json_object(text)
-        return (data, []) if is_verbatim else _unwrap_response(data)
+        data, warnings = (data, []) if is_verbatim else _unwrap_response(data)
+        return data, list_repeated_key_warnings(normalized) + warnings
+    try:
+        return _parse_lines(normalized, first_line, name)
+    except ValueError:
+        if name.lower().endswith((".json", ".jsonc", ".json5")) or _COMMENTED_JSON.match(normalized):
+            parse_json_object(text)  # raises the error in the terms of the intended format
+        raise
+
+
+def _parse_lines(normalized: str, first_line: str, name: str) -> tuple[dict[str, Any], list[str]]:
     looks_like_yaml = not ASSIGNMENT.match(first_line) and re.match(r"---|[^=]*:(\s|$)", first_line)
     if looks_like_yaml or name.lower().endswith((".yaml", ".yml")):
         from strongroom_node.cli.secret_files.yaml_file import parse_yaml  # PyYAML is slow to import
@@ -54,7 +70,8 @@ def parse_json_object(text: str) -> dict[str, Any]:
     try:
         data = read_json(text)
     except json.JSONDecodeError as error:
-        raise ValueError(f"Line {error.lineno}: this is not valid JSON ({error.msg}, column {error.colno}).") from None
+        reason = "JSON has no comments" if text.startswith(("//", "/*", "#"), error.pos) else error.msg
+        raise ValueError(f"Line {error.lineno}: this is not valid JSON ({reason}, column {error.colno}).") from None
     except RecursionError:
         raise ValueError("The JSON is nested too deeply.") from None
     if not isinstance(data, dict):

@@ -115,7 +115,7 @@ def test_project_file_selects_a_folder_in_a_namespace_and_the_token_is_passed_if
         (["-path=other/auth/approle/role/a/role-id"], 1, "not in a secrets engine"),
         (["-path=other/auth/token/lookup-self"], 1, "not in a secrets engine"),
         (["-path=sys/mounts"], 1, "not in a secrets engine"),
-        (["-path=LD_=v2/prod"], 1, "-allow=LD_A"),
+        (["-path=DYLD_=v2/prod"], 1, "-allow=DYLD_A"),
         (["-env="], 1, "-env is empty"),
         (["-output-policy"], 1, "does not apply"),
         (["no-such-program"], 127, "command not found"),

@@ -1,5 +1,6 @@
 """The files of secrets: the vectors that the UI passes too, and round trips through other programs."""
 
+import base64
 import json
 import random
 import shutil
@@ -7,7 +8,7 @@ import subprocess
 from pathlib import Path, PureWindowsPath
 
 import pytest
-from dotenv import dotenv_values
+from dotenv import dotenv_values, set_key
 
 from strongroom_client.json_text import read_json, write_json
 from strongroom_node.cli.secret_files.file_names import decode_file_path, encode_file_path
@@ -110,3 +111,18 @@ def test_file_name_cannot_be_the_short_name_of_a_hidden_directory_on_windows():
 def test_file_name_cannot_lead_out_of_the_folder(segments):
     with pytest.raises(ValueError, match="leads out"):
         decode_file_path(segments)
+
+
+@pytest.mark.parametrize(("size", "width"), [(49, 64), (64, 64), (80, 64), (64, 76), (128, 76), (64, 60)])
+def test_rest_of_a_wrapped_base64_value_never_becomes_a_key(size, width):
+    generator = random.Random(size)
+    for _ in range(100):
+        encoded = base64.b64encode(generator.randbytes(size)).decode()
+        with pytest.raises(ValueError, match=r"^Line 2 (is not|looks like)"):
+            parse_secret("KEY=" + "\n".join(encoded[start : start + width] for start in range(0, len(encoded), width)))
+
+
+@pytest.mark.parametrize("value", ["it's", "'quoted'", "a'\\b", "1\n'2'"])
+def test_value_that_python_dotenv_wrote_is_read(tmp_path, value):
+    set_key(tmp_path / ".env", "A", value)
+    assert parse_secret((tmp_path / ".env").read_text()) == ({"A": value}, [])

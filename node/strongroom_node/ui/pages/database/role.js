@@ -8,6 +8,7 @@ import { JobForm, PATH_SEGMENT, runWithRollback, SelectField, TextField } from "
 import { Page } from "../../components/page.js";
 import { announce, reportErrors } from "../../components/status.js";
 import { Steps } from "../../components/steps.js";
+import { checkDocument } from "../../field_values.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
@@ -70,6 +71,7 @@ function buildRequests(mount, state) {
 }
 
 async function saveRole({ mount, signal }, state) {
+	checkDocument(getStatements(state));
 	const name = state.name.trim();
 	const path = `${mount.path}roles/${name}`;
 	const isReadable = (await loadCapabilities([path]))(path, "read");

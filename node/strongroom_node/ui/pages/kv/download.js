@@ -6,7 +6,9 @@ import { download } from "../../components/files.js";
 import { h } from "../../render.js";
 import { formatVariable, isPortable } from "./formats/dotenv.js";
 import { FORMATS } from "./formats/index.js";
+import { isReserved } from "./formats/reserved_names.js";
 
+const RESERVED_NOTE = "In .env, these keys control the programs that load the file, so check their values:";
 const UNPORTABLE_NOTE = "From .env, a shell or python-dotenv would read another value for these keys:";
 
 function tryFormat({ title, extension, format }, data) {
@@ -25,9 +27,9 @@ function tryFormat({ title, extension, format }, data) {
  */
 export function openDownload(name, data) {
 	const files = FORMATS.map((format) => tryFormat(format, data));
-	const unportableKeys = files[0].error
-		? []
-		: Object.keys(data).filter((key) => !isPortable(formatVariable(data[key])));
+	const variables = files[0].error ? [] : Object.keys(data);
+	const unportableKeys = variables.filter((key) => !isPortable(formatVariable(data[key])));
+	const reservedKeys = variables.filter(isReserved);
 	const Choice = ({ title, extension, text }, close) =>
 		Button({ icon: "download", onclick: () => close(download(`${name}.${extension}`, text)) }, title);
 	openDialog("Download", (close) =>
@@ -41,6 +43,7 @@ export function openDownload(name, data) {
 				files.map((file) => !file.error && Choice(file, close)),
 			),
 			files.map(({ error }) => error && Notice("info", error)),
+			reservedKeys.length > 0 && Notice("warning", `${RESERVED_NOTE} ${reservedKeys.join(", ")}.`),
 			unportableKeys.length > 0 && Notice("warning", `${UNPORTABLE_NOTE} ${unportableKeys.join(", ")}.`),
 		),
 	);

@@ -8,7 +8,7 @@ import { createPicker } from "../../components/picker.js";
 import { isRevealed, RevealButton } from "../../components/secret_value.js";
 import { isUndoKey } from "../../components/status.js";
 import { isEqual } from "../../diff.js";
-import { parseObject } from "../../field_values.js";
+import { parseObject, parseStrictly } from "../../field_values.js";
 import { formatValue, pluralize } from "../../format.js";
 import { PASSWORD_POLICIES } from "../../references.js";
 import { h } from "../../render.js";
@@ -36,8 +36,9 @@ function readValue({ key, original, text }) {
 	if (text === formatValue(original)) return original;
 	if (typeof original === "string") return text;
 	try {
-		return parseObject(`{"value": ${text}}`).value;
-	} catch {
+		return parseStrictly(text);
+	} catch (error) {
+		if (!(error instanceof SyntaxError)) throw new Error(`Check the value of “${key}”. ${error.message}`);
 		throw new Error(`The value of “${key}” must be valid JSON. To make it text, put it in double quotes.`);
 	}
 }
@@ -81,7 +82,8 @@ export function restoreRow(state, /** @type {any} */ event) {
 }
 
 // A `.env` file has only text, so the text of a number or an object leaves that value as it is.
-const isSameValue = (current, imported) => isEqual(current, imported) || formatVariable(current) === imported;
+const isSameValue = (current, imported) =>
+	isEqual(current, imported) || formatVariable(current) === imported || (current === null && imported === "null");
 
 function importText(state, text, name) {
 	const current = tryReadData(state);

@@ -3,6 +3,17 @@
 
 const ASSIGNMENT = /^\s*(?:export\s+)?([\p{L}\p{N}_][\p{L}\p{N}_.-]*)\s*=(.*)$/su;
 const QUOTED = { '"': /^"((?:[^"\\]|\\.)*)"(.*)/s, "'": /^'([^']*)'(.*)/s, "`": /^`([^`]*)`(.*)/s };
+const ESCAPED_SINGLE_QUOTED = /^'((?:[^'\\]|\\.)*)'[^\S\n]*(#|\n|$)/s;
+const QUOTE_ADVICE = {
+	'"': 'Within double quotes, write a quote as \\".',
+	"'": "Put a value that contains ' in double quotes.",
+	"`": "Put a value that contains ` in single quotes.",
+};
+const SUBSTITUTION = /`|\$[\w{([@*#?$!-]/;
+const UNQUOTED_SUBSTITUTION = /(^|:)~[\w+-]*(\/|:|$)|\$['"]|[<>]\(|\\([ $`'"#\\]|$)/;
+const WORDS = /^([A-Z\d_-]+|[a-z\d_-]+|.*__.*|[A-Z]{0,4}[a-z]{2,}\d*([_-]*[A-Z]{1,4}[a-z]{2,}\d*)*(Id|[A-Z]{2,4})?)$/;
+const WRAPPED_LINE_CHARS_MIN = 60; // encoders wrap base64 after 60, 64 or 76 characters
+const RANDOM_NAME_CHARS_MIN = 22; // 128 bits in base64
 const ESCAPES = { n: "\n", r: "\r", t: "\t" };
 const VARIABLE_NAME = /^[A-Za-z_]\w*$/;
 // A shell evaluates these as prompts or as arithmetic, which runs the commands in them in spite of any quoting.
@@ -22,13 +33,43 @@ function parseValue(first, lines, index) {
 	const start = first.trimStart();
 	const pattern = QUOTED[start[0]];
 	if (!pattern) return { value: first.replace(/\s#.*/s, "").trim(), span: 0 };
-	const match = start.match(pattern) ?? [start, ...lines.slice(index + 1)].join("\n").match(pattern);
+	const matchLines = (quoted) => start.match(quoted) ?? [start, ...lines.slice(index + 1)].join("\n").match(quoted);
+	const match = matchLines(pattern);
 	if (!match) throw new Error(`Line ${index + 1}: the quote is never closed.`);
 	const [, body, rest] = match;
-	if (!/^[^\S\n]*(#|\n|$)/.test(rest))
-		throw new Error(`Line ${index + 1}: text follows the closing quote. Within double quotes, write a quote as \\".`);
+	if (!/^[^\S\n]*(#|\n|$)/.test(rest)) {
+		// python-dotenv writes \' within single quotes. A shell's reading comes first, for values such as 'C:\'.
+		const escaped = matchLines(ESCAPED_SINGLE_QUOTED)?.[1];
+		if (escaped) return { value: escaped.replace(/\\(['\\])/g, "$1"), span: escaped.split("\n").length - 1 };
+		throw new Error(`Line ${index + 1}: text follows the closing quote. ${QUOTE_ADVICE[start[0]]}`);
+	}
 	const value = start[0] === '"' ? body.replace(/\\([nrt"\\$`])/g, (_, code) => ESCAPES[code] ?? code) : body;
 	return { value, span: body.split("\n").length - 1 };
+}
+
+// Reject the padded end of a base64 or base32 value, which would become a key's name. Return whether the line could
+// be either that or a key with an empty value.
+function checkContinuation(line, previousSource, lineNumber) {
+	const [, name, padding] = line.match(/^([\w-]+)(=+)$/) ?? [];
+	if (!name) return false;
+	const tail = previousSource.slice(-WRAPPED_LINE_CHARS_MIN);
+	const isWrapped = tail.length === WRAPPED_LINE_CHARS_MIN && /^(?![\da-fA-F]+$)[\w+/-]+$/.test(tail);
+	const isEncoded = line.length % 4 === 0 && /[AEIMQUYcgkosw048]$/.test(name); // the bits before the padding are zero
+	const isAlphanumeric = !/[_-]/.test(name);
+	const isLong = name.length >= RANDOM_NAME_CHARS_MIN && isAlphanumeric;
+	if ((isWrapped || isLong) && ((isEncoded && !WORDS.test(name)) || padding.length > 1))
+		throw new Error(
+			`Line ${lineNumber} looks like the rest of a value. A value with several lines needs quotes. For an empty value, write KEY="".`,
+		);
+	return isWrapped && isEncoded && isAlphanumeric;
+}
+
+// Return whether a shell would replace a part of a value, whose text with quotes and comment is `source`.
+function hasSubstitution(source, value) {
+	if (/^['`]/.test(source)) return source[0] === "`";
+	const quoted = source.match(QUOTED['"']);
+	if (quoted) return SUBSTITUTION.test(quoted[1].replace(/\\./g, " "));
+	return SUBSTITUTION.test(value) || UNQUOTED_SUBSTITUTION.test(value);
 }
 
 /**
@@ -39,15 +80,24 @@ function parseValue(first, lines, index) {
 export function parseDotenv(lines) {
 	const values = new Map();
 	const warnings = [];
+	let previousSource = "";
 	for (let index = 0; index < lines.length; index++) {
 		if (/^\s*(#|$)/.test(lines[index])) continue;
 		const [, key, first] = lines[index].match(ASSIGNMENT) ?? [];
-		if (!key) throw new Error(`Line ${index + 1} is not KEY=value. A value with several lines needs quotes.`);
+		if (!key) {
+			const isComment = /^\s*(\/[/*]|;)/.test(lines[index]);
+			const advice = isComment ? "A comment starts with #." : "A value with several lines needs quotes.";
+			throw new Error(`Line ${index + 1} is not KEY=value. ${advice}`);
+		}
 		const { value, span } = parseValue(first, lines, index);
 		const warn = (text) => warnings.push(`Line ${index + 1}: ${text}`);
+		if (checkContinuation(lines[index].trim(), previousSource, index + 1))
+			warn("if this is the rest of the previous value, put both in quotes.");
+		previousSource = [first, ...lines.slice(index + 1, index + 1 + span)].join("\n").trim();
 		if (values.has(key)) warn(`${key} appears again, and this value replaces the earlier one.`);
 		if (/^\s*[“”‘’„]/.test(first)) warn(`the typographic quotes are part of the value of ${key}.`);
-		if (/^(?!\s*')(.*[^\\])?\$\{\w/.test(first)) warn(`the variable in ${key} is not expanded.`);
+		if (hasSubstitution(previousSource, value))
+			warn(`a variable, command or escape in ${key} is not expanded. If it is literal text, use single quotes.`);
 		if (/^\s*"[A-Za-z]:\\(?!\\)/.test(first) && /[\n\r\t]/.test(value))
 			warn(`\\n, \\r or \\t in ${key} became a control character. Put a Windows path in single quotes.`);
 		values.set(key, value);
@@ -58,7 +108,7 @@ export function parseDotenv(lines) {
 
 /** Return the text that a `.env` file has for a JSON value. */
 export const formatVariable = (/** @type {unknown} */ value) =>
-	typeof value === "string" ? value : JSON.stringify(value);
+	typeof value === "string" ? value : value === null ? "" : JSON.stringify(value);
 
 /** Return whether some quoting makes a shell, python-dotenv and this module all read `text` unchanged. */
 export const isPortable = (/** @type {string} */ text) =>

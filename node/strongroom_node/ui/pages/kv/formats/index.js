@@ -2,6 +2,7 @@
 
 import { isObject } from "../../../diff.js";
 import { parseObject } from "../../../field_values.js";
+import { listRepeatedKeys } from "../../../repeated_keys.js";
 import { formatDotenv, isAssignment, parseDotenv } from "./dotenv.js";
 import { isManifest, parseManifest } from "./kubernetes.js";
 import { formatYAML, parseYAML } from "./yaml.js";
@@ -13,12 +14,13 @@ export const FORMATS = [
 ];
 
 function parseJSONFile(text) {
-	const data = parseObject(text);
-	if (!("request_id" in data && "lease_duration" in data && isObject(data.data))) return { data, warnings: [] };
+	const data = parseObject(text, { allowsRepeatedKeys: true });
+	const warnings = listRepeatedKeys(text).map((key) => `“${key}” appears again, and its last value is used.`);
+	if (!("request_id" in data && "lease_duration" in data && isObject(data.data))) return { data, warnings };
 	const isVersioned = isObject(data.data.data) && isObject(data.data.metadata);
 	return {
 		data: isVersioned ? data.data.data : data.data,
-		warnings: ["This is an API response. Only its data is used."],
+		warnings: [...warnings, "This is an API response. Only its data is used."],
 	};
 }
 
@@ -36,9 +38,17 @@ function parseByContent(text, name) {
 	// Tools such as `openssl pkcs12` write attributes above the first block.
 	if (/^(-----BEGIN |Bag Attributes|Certificate:$)/.test(first) && /^-----BEGIN /m.test(text))
 		return parsePEM(text, name);
+	if (/^\s*\[[A-Za-z][\w .-]*\]\s*$/.test(first))
+		throw new Error("INI and TOML sections are not supported. Use KEY=value lines, JSON or YAML.");
 	if (/^\s*[[{]/.test(first)) return parseJSONFile(text);
 	const isYAML = /\.ya?ml$/i.test(name) || (!isAssignment(first) && /^---|^[^=]*:(\s|$)/.test(first));
-	return isYAML ? { data: parseYAML(lines), warnings: [] } : parseDotenv(lines);
+	try {
+		return isYAML ? { data: parseYAML(lines), warnings: [] } : parseDotenv(lines);
+	} catch (error) {
+		// Throw the error in the terms of the intended format.
+		if (/\.json[c5]?$/i.test(name) || /^\s*\/[/*].*([\r\n]|\*\/)[ \t]*\{/s.test(text)) parseObject(text);
+		throw error;
+	}
 }
 
 /**
@@ -50,7 +60,7 @@ export function parseSecret(text, name = "") {
 	if (text.includes("\0")) throw new Error("This is not UTF-8 text. Save the file as UTF-8.");
 	// DOS tools end a file with Ctrl+Z.
 	const parsed = parseByContent(text.replace(/^\uFEFF+|\x1a$/g, ""), name);
-	const result = isManifest(parsed.data) ? parseManifest(parsed.data) : parsed;
+	const result = isManifest(parsed.data) ? parseManifest(parsed.data) : { ...parsed, warnings: [] };
 	if (!Object.keys(result.data).length) throw new Error("There are no keys in it.");
-	return result;
+	return { data: result.data, warnings: [...parsed.warnings, ...result.warnings] };
 }

@@ -3,6 +3,7 @@
 
 import { parseJSON } from "../../../api.js";
 import { quoteJSON } from "../../../copy_as.js";
+import { parseStrictly } from "../../../field_values.js";
 
 /** @typedef {{lines: string[], index: number}} Reader */
 
@@ -29,9 +30,9 @@ function skipBlankLines(reader) {
 
 function parseFlow(reader, text, what) {
 	try {
-		return parseJSON(text.replaceAll("\t", text[0] === '"' ? "\\t" : " "), true);
-	} catch {
-		throw buildUnsupported(reader, what);
+		return parseStrictly(text.replaceAll("\t", text[0] === '"' ? "\\t" : " "));
+	} catch (error) {
+		throw error instanceof SyntaxError ? buildUnsupported(reader, what) : buildError(reader, error.message);
 	}
 }
 
