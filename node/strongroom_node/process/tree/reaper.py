@@ -21,6 +21,8 @@ from strongroom_node.process.tree.table import ProcessEntry, find_subtrees, is_s
 
 SCAN_INTERVAL_SECONDS: Final = 0.1
 """How often the process table is read during a stop. The kernel does not report an adoption."""
+SHELL_GRACE_SECONDS: Final = 2.0
+"""How long a script with a trap may stop its own children. The trap does not run during a foreground command."""
 KILL_TIMEOUT_SECONDS: Final = 10.0
 """A process that outlasts SIGKILL for this long belongs to another user, or hangs in the kernel."""
 _READ_BYTES: Final = 65536
@@ -78,6 +80,8 @@ class _Reaper:
         self._group_id: int | None = None
         self._stop_signal = 0
         self._kill_deadline = math.inf
+        self._shell_deadline = math.inf
+        self._shell_members: list[ProcessEntry] = []
         self._members: list[ProcessEntry] = []
         self._signalled: set[tuple[int, str]] = set()
 
@@ -182,7 +186,7 @@ class _Reaper:
         self._members = find_subtrees(list_processes(), is_root=is_root)
 
     def _start_stop(self, number: int) -> None:
-        """Signal the program, each shell and its children, because a shell forwards no signal.
+        """Signal the program now, and each shell and its children later, because a shell forwards no signal.
 
         Any other parent may stop its children in its own way, as a server does that drains its workers.
         """
@@ -192,6 +196,7 @@ class _Reaper:
         if number == signal.SIGKILL:
             self._kill_deadline = time.monotonic() + KILL_TIMEOUT_SECONDS
         self._scan_members()
+        self._shell_deadline = time.monotonic() + SHELL_GRACE_SECONDS
         shell_pids = {entry.pid for entry in self._members if is_shell(entry)}
         self._signal_program(number)
         for entry in self._members:
@@ -199,7 +204,7 @@ class _Reaper:
                 self._signalled.add(entry.identity)
             # A shell comes before its children, or it would run its next command when they exit.
             elif entry.pid in shell_pids or entry.parent_pid in shell_pids:
-                self._signal_once(entry)
+                self._shell_members.append(entry)
             signal_process(entry, signal.SIGCONT)  # a suspended process handles no signal
 
     def _continue_stop(self) -> None:
@@ -211,6 +216,11 @@ class _Reaper:
                 signal_process(entry, signal.SIGKILL)
             elif entry.parent_pid not in pids:
                 self._signal_once(entry)
+        if time.monotonic() >= self._shell_deadline:
+            identities = {entry.identity for entry in self._members}
+            for entry in self._shell_members:
+                if entry.identity in identities:
+                    self._signal_once(entry)
 
     def _signal_once(self, entry: ProcessEntry) -> None:
         if entry.identity not in self._signalled:  # many servers skip their cleanup after a second signal
