@@ -25,7 +25,7 @@ PREVIOUS_FORMAT = 5
 LIMIT = f"max_storage_format = {PREVIOUS_FORMAT}\n"
 RAISE_SECONDS = 4 * ECHO_INTERVAL_SECONDS  # longer than a cluster without the limit takes to raise its format
 SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
-FALSE_ALARM = re.compile(r".*(?:corrupt|cannot be compared|checkpoint failed|Traceback).*")
+FALSE_ALARM = re.compile(r".*(?:corrupt\b|cannot be compared|checkpoint failed|Traceback).*")
 
 
 def prepare(drill: Drill, commit: str = FIRST) -> None:
@@ -95,8 +95,7 @@ def prepare_rollback(drill: Drill) -> None:
     folder = drill.cluster.folder
     (folder / "bucket").mkdir()
     drill.cluster.extra += f'snapshot_dirs = ["{folder}/bucket"]\naudit_file_dirs = ["{folder}"]\n'
-    for node in drill.cluster:
-        node.extra += f'audit "file" "main" {{ options {{ file_path = "{node.folder}/audit.log" }} }}\n'
+    drill.cluster.extra += f'audit "file" "main" {{ options {{ file_path = "{folder}/audit.log" }} }}\n'
 
 
 async def rollback(drill: Drill) -> None:
@@ -165,6 +164,8 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
     if binary == BINARY:
         await _require_previous_format(cluster, len(cluster.nodes))
+    else:
+        assert "storage_format" not in await asyncio.to_thread(_read_status, cluster), "this version still runs"
 
 
 async def _require_previous_format(cluster: Cluster, limit_count: int) -> None:

@@ -194,7 +194,7 @@ class ClusterComponents(ABC):
         }
 
     def _has_usable_store(self, node_id: str) -> bool:
-        return (
+        return bool(
             self.statuses.describe(node_id)["disk_status"] != "full"
             and self.replica_checks.describe_node(node_id)["replica_state"] != ReplicaState.CORRUPT
         )
