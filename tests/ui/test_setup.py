@@ -8,6 +8,16 @@ from support.harness.clients.browser import API
 from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL, Cluster
 from support.harness.clusters.ui_cluster import submit_share
 
+INITIALIZE = """
+initialize "administrator" {{
+  request "token" {{
+    operation = "update"
+    path      = "auth/token/create-orphan"
+    data      = {{ id = "administrator", policies = ["root"] }}
+  }}
+}}
+"""
+
 
 def download(tab, button):
     with tab.page.expect_download() as started:
@@ -62,6 +72,7 @@ def test_init_keys_stay_visible_after_auto_unseal_and_a_downloaded_snapshot_is_r
     expect(tab.page.get_by_role("button", name="Download root token")).to_be_visible()
     assert not tab.page.evaluate("import('/ui/session.js').then((module) => module.refreshSeal())")["sealed"]
     api = API(cluster.leader().address, download(tab, "Download root token").read_text().strip())
+    assert api.send("GET", "sys/seal-status")[1]["recovery_unseal"]
     tab.click("Continue to log in")
     tab.click("Continue")
     expect(tab.page.get_by_label("Token", exact=True)).to_be_visible()
@@ -104,3 +115,28 @@ def test_recovery_keys_unseal_a_node_whose_seal_has_failed(start_node):
     tab.expect_text("1 of 2 shares")
     submit_share(tab, shares[1])
     tab.expect_text("This node is now unsealed")
+
+
+def test_home_page_leads_to_the_first_recovery_keys(start_node):
+    tab, cluster = start_node(STATIC_SEAL + INITIALIZE)
+    node = cluster.leader()
+    tab.page.goto("about:blank")
+    tab.log_in("administrator")
+    tab.expect_text("Production checklist")
+    expect(tab.page.locator(".home-checklist li:not(.ok):not(:has(a))")).to_have_count(0)
+    tab.page.locator(".home-findings").get_by_role("link", name="The cluster has no recovery keys").click()
+    tab.fill("Key shares", "3")
+    tab.fill("Threshold", "2")
+    tab.check_accessibility()
+    tab.click("Create recovery keys")
+    shares = [download(tab, f"Download share {number}").read_text().strip() for number in (1, 2, 3)]
+    assert not any(share in tab.page.content() for share in shares)
+    tab.go("")
+    tab.expect_text("No snapshots are scheduled")
+    expect(tab.page.locator(".home-findings")).not_to_contain_text("recovery keys")
+    tab.go("sys/rotate/recovery/init")
+    tab.expect_text("Replacing them needs 2 of the 3 shares")
+    tab.page.goto("about:blank")
+    assert node.request("GET", "sys/seal-status").body["recovery_unseal"]
+    API(node.address, "administrator").write("sys/seal")
+    assert [node.request("PUT", "sys/unseal", {"key": share}).body["sealed"] for share in shares[:2]] == [True, False]

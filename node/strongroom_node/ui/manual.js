@@ -32,6 +32,7 @@ const BY_PAGE = {
 	pki: "reference/engines/pki",
 	plugins: "reference/plugins",
 	policies: "policies",
+	"recovery-keys": "concepts/seals-and-keys",
 	search: "operations/secret-tools#find-a-secret",
 	share: "operations/web-ui",
 	sites: "operations/site-failover",
@@ -81,10 +82,13 @@ const BY_MOUNT = {
 	transit: "reference/engines/transit",
 };
 
+/** Return the address of a page of the manual, which may have an anchor. */
+export const buildManualURL = (page) => `/ui/manual/${page.replace(/#|$/, ".html$&")}`;
+
 /** Draw the link from a page to the manual. */
 export function ManualLink(pageID, path) {
 	const mount = ["generic", "kv"].includes(pageID) && findMount(path);
 	const type = mount && `${path.startsWith("auth/") ? "auth/" : ""}${mount.type}`;
-	const href = `/ui/manual/${(BY_MOUNT[type] ?? BY_PAGE[pageID] ?? "index").replace(/#|$/, ".html$&")}`;
+	const href = buildManualURL(BY_MOUNT[type] ?? BY_PAGE[pageID] ?? "index");
 	return Button({ kind: "quiet", icon: "help", label: "Manual", href, target: "_blank", rel: "noopener" });
 }

@@ -168,6 +168,13 @@ export const PAGES = [
 		load: () => import("./backups/index.js"),
 	},
 	{
+		id: "recovery-keys",
+		path: "sys/rotate/recovery/init",
+		endpoint: "sys/rotate/recovery/init",
+		needs: ["sys/rotate/recovery/init", "update", "sudo"],
+		load: () => import("./setup/recovery_keys.js"),
+	},
+	{
 		id: "usage",
 		path: "sys/usage/callers",
 		matches: (path) => /^sys\/usage\/(denials|growth|stale)$/.test(path),

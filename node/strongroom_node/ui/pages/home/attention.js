@@ -31,10 +31,10 @@ function Finding(finding) {
  * @param {boolean} isOperator
  */
 export const openAttention = (facts, isOperator) => () => {
-	const isOnHold = isOperator && !currentNamespace() && session.seal?.on_hold;
+	const seal = isOperator && !currentNamespace() ? session.seal : null;
 	const findings = facts.isBusy
 		? []
-		: listFindings({ ...facts.values, cluster: getClusterHealth(), isOnHold }, Date.now());
+		: listFindings({ ...facts.values, cluster: getClusterHealth(), seal, isOnHold: seal?.on_hold }, Date.now());
 	if (!findings.length && !isOperator) return null;
 	if (facts.failed.length) {
 		const text = `Reload to check ${facts.failed.toSorted().join(", ")} again.`;

@@ -2,6 +2,7 @@
 
 import { catalog } from "../../catalog.js";
 import { Icon, Muted } from "../../components/basics.js";
+import { buildManualURL } from "../../manual.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { dependsOnOneKey } from "../backups/recovery.js";
@@ -17,27 +18,49 @@ function listItems(values) {
 	const urls = nodes?.length ? nodes.map((node) => node.api_address) : [location.origin];
 	return [
 		{ title: "Run at least three nodes", isDone: nodes?.length >= 3, page: "cluster" },
-		{ title: "Use TLS on the API port", isDone: urls.every((url) => url.startsWith("https:")) },
+		{
+			title: "Use TLS on the API port",
+			isDone: urls.every((url) => url.startsWith("https:")),
+			manual: "operations/configure#tls",
+		},
 		{ title: "Enable an audit device", isDone: Object.keys(audit).length > 0, path: "sys/audit" },
 		{
 			title: "Set up an auth method",
 			isDone: catalog.mounts.some((mount) => mount.isAuth && mount.type !== "token"),
 			path: "sys/auth",
 		},
-		{ title: "Create recovery keys", isDone: session.seal?.recovery_seal ? session.seal.n > 0 : undefined },
+		{
+			title: "Create recovery keys",
+			isDone: session.seal?.recovery_seal ? session.seal.n > 0 : undefined,
+			page: "recovery-keys",
+		},
 		{ title: "Depend on more than one key", isDone: seals && !dependsOnOneKey(seals), page: "backups" },
-		{ title: "Work without a root token", isDone: !session.token.policies.includes("root") },
+		{
+			title: "Work without a root token",
+			isDone: !session.token.policies.includes("root"),
+			manual: "tutorials/single-sign-on",
+		},
 		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
 		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups" },
 		{ title: "Archive the log to a bucket", isDone: backups?.statuses.some(isArchivedInBucket), page: "backups" },
-		{ title: "Set undo_window on each node", isDone: trash && trash.undo_window > 0 },
+		{
+			title: "Set undo_window on each node",
+			isDone: trash && trash.undo_window > 0,
+			manual: "operations/secret-tools#the-undo-window",
+		},
 		{ title: "Run a failover drill", isDone: drill && drill.latest?.state === "completed", page: "backups" },
 		{ title: "Run a recovery drill", isDone: recoveryDrill && Boolean(recoveryDrill.latest?.passed), page: "backups" },
 	].filter(({ isDone }) => isDone !== undefined && isDone !== null);
 }
 
+/** Link to the page that completes an item, or to the manual if the token has no such page. */
+function ItemLink(item) {
+	const href = findLink(item);
+	const manual = buildManualURL(item.manual ?? "operations/production-checklist");
+	return h("a", href ? { href } : { href: manual, target: "_blank", rel: "noopener" }, item.title);
+}
+
 function Item(item) {
-	const href = !item.isDone && findLink(item);
 	return h(
 		"li",
 		{ class: item.isDone ? "ok muted" : null },
@@ -46,7 +69,7 @@ function Item(item) {
 			{ class: "home-check", role: "img", "aria-label": item.isDone ? "Done" : "To do" },
 			item.isDone && Icon("ok"),
 		),
-		h(href ? "a" : "span", { href }, item.title),
+		item.isDone ? h("span", null, item.title) : ItemLink(item),
 	);
 }
 

@@ -68,6 +68,12 @@ function* assessRecoveryDrill({ latest }) {
 		yield { tone: "danger", title: "The last recovery drill failed", text: latest.problems[0], page: "backups" };
 }
 
+function* assessRecoveryKeys({ recovery_seal: isAutoUnseal, n: shares }) {
+	const text = "Without them, no root token can replace a lost login.";
+	if (isAutoUnseal && shares === 0)
+		yield { tone: "danger", title: "The cluster has no recovery keys", text, page: "recovery-keys" };
+}
+
 function* assessSeals({ backends }) {
 	for (const { name } of backends.filter((backend) => backend.unhealthy_since))
 		yield { tone: "warning", title: `The seal ${name} is unhealthy`, text: "It cannot unseal.", page: "backups" };
@@ -143,6 +149,7 @@ const ASSESSMENTS = {
 	audit: assessAudit,
 	backups: assessBackups,
 	recoveryDrill: assessRecoveryDrill,
+	seal: assessRecoveryKeys,
 	seals: assessSeals,
 	certificates: assessCertificates,
 	leases: assessLeases,

@@ -2,20 +2,19 @@
 
 import { write } from "../../api.js";
 import { Button, Notice, Standalone } from "../../components/basics.js";
-import { download } from "../../components/files.js";
 import { JobForm, TextField } from "../../components/job_form.js";
 import { CodeBlock } from "../../components/page.js";
-import { SecretValue } from "../../components/secret_value.js";
 import { createShownOnce } from "../../components/shown_once.js";
 import { Steps } from "../../components/steps.js";
 import { Properties } from "../../components/table.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { isSealed, refreshSeal, session, sessionEvents } from "../../session.js";
+import { KeyRow, RecoveryUnsealField, SHARES_MAX } from "./key_shares.js";
 
-const SHARES_MAX = 255;
 const PGP_FLAGS = "-key-shares=3 -key-threshold=2 \\\n  -pgp-keys=a.asc,b.asc,c.asc";
-const RECOVERY_PGP_FLAGS = "-recovery-shares=3 -recovery-threshold=2 \\\n  -recovery-pgp-keys=a.asc,b.asc,c.asc";
+const RECOVERY_PGP_FLAGS =
+	"-recovery-shares=3 -recovery-threshold=2 -recovery-unseal \\\n  -recovery-pgp-keys=a.asc,b.asc,c.asc";
 
 const isShamir = () => session.seal.type === "shamir";
 const listSteps = () => ["Initialize", "Save the keys", isShamir() ? "Unseal" : "Log in"];
@@ -28,7 +27,7 @@ async function initialize(state, once) {
 	// A node with auto-unseal is unsealed before the response arrives. The login would then replace the keys.
 	session.isScreenPinned = true;
 	try {
-		const response = await write("sys/init", body);
+		const response = await write("sys/init", isShamir() ? body : { ...body, recovery_unseal: state.canUnseal });
 		const shares = isShamir() ? response.keys_base64 : response.recovery_keys_base64;
 		state.keys = {
 			shares,
@@ -65,6 +64,7 @@ function Form(state, once) {
 					? "This many key holders must unseal each node after every start."
 					: "This many key holders can generate a root token. The node unseals itself.",
 			}),
+			!isShamir() && RecoveryUnsealField(state),
 		),
 		h("p", { class: "help" }, "You will see all shares. To encrypt each one for its holder, use the CLI:"),
 		CodeBlock(`strongroom operator init ${isShamir() ? PGP_FLAGS : RECOVERY_PGP_FLAGS}`, "command"),
@@ -79,23 +79,6 @@ async function leaveKeys(once) {
 }
 
 function Keys({ keys, downloaded }, once) {
-	function Row(title, value) {
-		const name = title.toLowerCase();
-		function onclick() {
-			download(`strongroom-${name.replaceAll(" ", "-")}.txt`, `${value}\n`, "text/plain");
-			downloaded.add(name);
-		}
-		const icon = downloaded.has(name) ? "ok" : "download";
-		return [
-			title,
-			h(
-				"div",
-				{ class: "value" },
-				SecretValue(name, value),
-				Button({ kind: "quiet", icon, label: `Download ${name}`, onclick }),
-			),
-		];
-	}
 	const loss = isShamir() ? "the data is lost" : "no new root token can be generated";
 	return Frame(
 		"Save the keys",
@@ -107,8 +90,8 @@ function Keys({ keys, downloaded }, once) {
 		),
 		keys.warnings?.map((warning) => Notice("danger", warning)),
 		Properties([
-			...keys.shares.map((share, index) => Row(`Share ${index + 1}`, share)),
-			keys.token && Row("Root token", keys.token),
+			...keys.shares.map((share, index) => KeyRow(`Share ${index + 1}`, share, downloaded)),
+			keys.token && KeyRow("Root token", keys.token, downloaded),
 		]),
 		Button(
 			{ kind: "primary", onclick: () => leaveKeys(once) },
@@ -119,7 +102,15 @@ function Keys({ keys, downloaded }, once) {
 
 /** Create the flow. It `isActive()` from the request until the user has saved the keys. */
 export function createInitialization(page) {
-	const state = { shares: "5", threshold: "3", keys: null, downloaded: new Set(), isBusy: false, error: null };
+	const state = {
+		shares: "5",
+		threshold: "3",
+		canUnseal: true,
+		keys: null,
+		downloaded: new Set(),
+		isBusy: false,
+		error: null,
+	};
 	const once = createShownOnce(page);
 	const isActive = () => session.isScreenPinned;
 	addEventListener("beforeunload", (event) => isActive() && event.preventDefault(), { signal: page.signal });
