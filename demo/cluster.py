@@ -19,7 +19,7 @@ seal "static" {
 }
 
 audit "file" "main" {
-  options { file_path = "NODE_DIRECTORY/audit.log" }
+  options { file_path = "NODE_DIRECTORY/audit.log", max_bytes = "268435456", max_duration = "24h", max_files = "30" }
 }
 
 initialize "administrator" {
@@ -71,7 +71,7 @@ def log_in(nodes: Nodes) -> str:
     client.auth.userpass.login("admin", (nodes.run / "password").read_text())
     nodes.write_private("token", client.token)
     if not (nodes.run / "recovery-key").exists():
-        response = client.write("sys/rotate/recovery/init", secret_shares=1, secret_threshold=1)
+        response = client.write("sys/rotate/recovery/init", secret_shares=1, secret_threshold=1, recovery_unseal=True)
         nodes.write_private("recovery-key", response["data"]["keys_base64"][0])
     return str(client.token)
 

@@ -14,6 +14,7 @@ x-node: &node
   restart: unless-stopped
   ulimits: {memlock: -1, core: 0, nofile: 65536}
   stop_grace_period: 60s
+  logging: {driver: json-file, options: {max-size: 50m, max-file: "5"}}  # Docker's default has no limit
   depends_on: {database: {condition: service_healthy}}
 
 x-configuration: &configuration |
@@ -22,6 +23,7 @@ x-configuration: &configuration |
     "storage": {"postgresql": {"connection_url": "postgres://vault:vault_password@database:5432/vault?sslmode=disable"}},
     "listener": {"tcp": {"address": "0.0.0.0:8200", "tls_disable": true}},
     "enable_unauthenticated_access": [],
+    "undo_window": "72h",
     "log_level": "info",
     "default_lease_ttl": "168h",
     "max_lease_ttl": "720h"

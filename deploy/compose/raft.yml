@@ -17,6 +17,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   ulimits: {memlock: -1, core: 0, nofile: 65536}
   stop_grace_period: 60s
+  logging: {driver: json-file, options: {max-size: 50m, max-file: "5"}}  # Docker's default has no limit
 
 services:
   one:
@@ -42,6 +43,7 @@ services:
     networks: {cluster: {ipv4_address: 172.30.82.2}}
 
 networks:
-  cluster: {ipam: {config: [{subnet: 172.30.82.0/24}]}}
+  # The nodes get addresses from ip_range, so none can take the balancer's.
+  cluster: {ipam: {config: [{subnet: 172.30.82.0/24, ip_range: 172.30.82.128/25}]}}
 
 volumes: {one: {}, two: {}, three: {}, one-logs: {}, two-logs: {}, three-logs: {}}

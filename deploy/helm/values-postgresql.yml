@@ -48,8 +48,12 @@ server:
   ha:
     enabled: true
     replicas: 3
+    # The default is the pod's IP address, which no certificate has. The chart expands no template here, so this sets
+    # an empty VAULT_API_ADDR, and api_addr below applies.
+    apiAddr: '""'
     config: |
-      ui = true
+      ui       = true
+      api_addr = "https://HOSTNAME.{{ include "vault.fullname" $ }}-internal:8200"
 
       storage "postgresql" {
         path = "/vault/data"
@@ -80,7 +84,8 @@ server:
       }
 
       # The first start creates the user `admin`. Log in with `vault login -method=userpass username=admin`, change the
-      # password, and create recovery keys with `vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3`.
+      # password, and create recovery keys:
+      #   vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3 recovery_unseal=true
       initialize "administrator" {
         request "policy" {
           operation = "update"
@@ -104,5 +109,11 @@ server:
             token_policies = ["admin"]
             token_ttl      = "8h"
           }
+        }
+        # Each client address may send ten requests a second to this auth method.
+        request "quota" {
+          operation = "update"
+          path      = "sys/quotas/rate-limit/userpass"
+          data      = { path = "auth/userpass/", rate = 10 }
         }
       }

@@ -4,6 +4,7 @@
 #   helm install vault hashicorp/vault -f values-raft.yml
 # The certificate needs SANs for vault, vault-active, 127.0.0.1 and each pod (vault-0.vault-internal and so on). Do not use
 # *.vault-internal: OpenSSL rejects a wildcard before a single label, so the pods could not join.
+# Another release name changes these names: `helm install secrets` has secrets-vault-0.secrets-vault-internal.
 global:
   tlsDisable: false
 
@@ -50,26 +51,24 @@ server:
   ha:
     enabled: true
     replicas: 3
+    # The default is the pod's IP address, which no certificate has. The chart expands no template here, so this sets
+    # an empty VAULT_API_ADDR, and api_addr below applies.
+    apiAddr: '""'
     raft:
       enabled: true
       setNodeId: true
       config: |
-        ui = true
+        ui       = true
+        api_addr = "https://HOSTNAME.{{ include "vault.fullname" $ }}-internal:8200"
 
         storage "raft" {
           path = "/vault/data"
+          {{- range until (int .Values.server.ha.replicas) }}
           retry_join {
-            leader_api_addr     = "https://vault-0.vault-internal:8200"
+            leader_api_addr     = "https://{{ include "vault.fullname" $ }}-{{ . }}.{{ include "vault.fullname" $ }}-internal:8200"
             leader_ca_cert_file = "/vault/userconfig/vault-tls/ca.crt"
           }
-          retry_join {
-            leader_api_addr     = "https://vault-1.vault-internal:8200"
-            leader_ca_cert_file = "/vault/userconfig/vault-tls/ca.crt"
-          }
-          retry_join {
-            leader_api_addr     = "https://vault-2.vault-internal:8200"
-            leader_ca_cert_file = "/vault/userconfig/vault-tls/ca.crt"
-          }
+          {{- end }}
         }
 
         listener "tcp" {
@@ -93,12 +92,19 @@ server:
           current_key    = "env://SEAL_KEY"
         }
 
+        # Retains 30 files of a day or 256 MiB each, so at most 8 GiB. Older records are deleted.
         audit "file" "main" {
-          options { file_path = "/vault/audit/audit.log" }
+          options {
+            file_path    = "/vault/audit/audit.log"
+            max_bytes    = "268435456"
+            max_duration = "24h"
+            max_files    = "30"
+          }
         }
 
         # The first start creates the user `admin`. Log in with `vault login -method=userpass username=admin`, change the
-        # password, and create recovery keys with `vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3`.
+        # password, and create recovery keys:
+        #   vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3 recovery_unseal=true
         initialize "administrator" {
           request "policy" {
             operation = "update"
@@ -122,5 +128,11 @@ server:
               token_policies = ["admin"]
               token_ttl      = "8h"
             }
+          }
+          # Each client address may send ten requests a second to this auth method.
+          request "quota" {
+            operation = "update"
+            path      = "sys/quotas/rate-limit/userpass"
+            data      = { path = "auth/userpass/", rate = 10 }
           }
         }

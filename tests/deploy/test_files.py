@@ -1,14 +1,17 @@
 """The configurations in `deploy/` are valid for this version, and the files that they reference exist."""
 
 import json
+import os
 import re
 import subprocess
 from contextlib import closing
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import pytest
 import yaml
 from support.harness.clusters.cluster import Cluster
+from support.servers.conda import find_program
 from support.servers.debian import package
 
 from strongroom_node.config.load import merge_sources
@@ -24,8 +27,9 @@ def read(file):
 
 
 def helm(name):
+    """Return the configuration with a name in place of each template expression, and without the loop."""
     ha = read(f"helm/values-{name}.yml")["server"]["ha"]
-    return ha["raft"]["config"] if "raft" in ha else ha["config"]
+    return re.sub(r"\{\{.*?\}\}", "vault", re.sub(r"\{\{-.*", "", ha.get("raft", ha)["config"]))
 
 
 def service(name, file="postgresql"):
@@ -49,8 +53,11 @@ def test_shipped_configuration_has_no_unexpected_warning(name):
     addresses = {"VAULT_API_ADDR": "http://one:8200", "VAULT_CLUSTER_ADDR": "https://one:8201"}
     loaded = merge_sources(sources, {**addresses, "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"})
     assert [str(notice) for notice in loaded.notices if "TLS disabled" not in str(notice)] == []
-    assert [request.name for request in loaded.config.initialize] == ["policy", "method", "user"]
-    assert loaded.config.audit_devices
+    assert [request.name for request in loaded.config.initialize] == ["policy", "method", "user", "quota"]
+    (device,) = loaded.config.audit_devices
+    options = device.sink_options
+    assert options["file_path"] == "stdout" or options.keys() >= {"max_bytes", "max_duration", "max_files"}
+    assert loaded.config.undo_window
     assert loaded.config.ui
     assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
@@ -142,10 +149,38 @@ def test_nodes_trust_the_proxy_protocol_from_the_balancer_address():
     assert f'proxy_protocol_authorized_addrs = ["{address}/32"]' in (COMPOSE / "config/node.hcl").read_text()
 
 
-def test_helm_values_list_every_replica_as_a_join_address():
-    values = read("helm/values-raft.yml")["server"]
-    ordinals = re.findall(r'leader_api_addr\s*=\s*"https://vault-(\d)\.vault-internal:8200"', helm("raft"))
-    assert ordinals == [str(number) for number in range(values["ha"]["replicas"])]
+def test_no_node_can_get_the_balancer_address():
+    address = ip_address(service("balancer", "raft")["networks"]["cluster"]["ipv4_address"])
+    (pool,) = read("compose/raft.yml")["networks"]["cluster"]["ipam"]["config"]
+    assert address in ip_network(pool["subnet"])
+    assert address not in ip_network(pool["ip_range"])
+
+
+def test_every_example_creates_recovery_keys_that_can_unseal():
+    files = [*DEPLOY.rglob("*.hcl"), *DEPLOY.rglob("*.yml"), *(DEPLOY.parent / "docs").rglob("*.md")]
+    pattern = re.compile(r"(?:recovery/init secret_shares|operator init -recovery-shares).*")
+    examples = [example for file in files for example in pattern.findall(file.read_text())]
+    assert len(examples) > 5
+    assert [example for example in examples if not re.search("recovery_unseal=true|-recovery-unseal", example)] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["raft", "postgresql"])
+@pytest.mark.parametrize(("release", "replicas"), [("vault", 3), ("strongroom", 5)])
+def test_helm_values_advertise_and_join_the_pods_of_any_release(name, release, replicas):
+    if not (chart := os.environ.get("STRONGROOM_CHART")):
+        pytest.skip("NOT TESTED: STRONGROOM_CHART does not name the directory of Vault's chart")
+    command = [find_program("helm", "helm"), "template", release, chart, f"--values={DEPLOY}/helm/values-{name}.yml"]
+    output = subprocess.check_output([*command, f"--set=server.ha.replicas={replicas}"])
+    manifests = {manifest["kind"]: manifest for manifest in yaml.safe_load_all(output) if manifest}
+    spec = manifests["StatefulSet"]["spec"]
+    pods = [f"{manifests['StatefulSet']['metadata']['name']}-{number}" for number in range(replicas)]
+    addresses = [f"https://{pod}.{spec['serviceName']}:8200" for pod in pods]
+    text = manifests["ConfigMap"]["data"]["extraconfig-from-values.hcl"].replace("HOSTNAME", pods[1])
+    variables = {entry["name"]: entry.get("value") for entry in spec["template"]["spec"]["containers"][0]["env"]}
+    environment = {"VAULT_API_ADDR": variables["VAULT_API_ADDR"], "VAULT_PG_CONNECTION_URL": "postgres://database"}
+    assert merge_sources([ConfigSource(name, parse_source(name, text))], environment).config.api_addr == addresses[1]
+    assert re.findall(r'leader_api_addr += "(.*)"', text) == (addresses if name == "raft" else [])
 
 
 def test_containerfile_provides_the_required_files_and_directories():
