@@ -64,6 +64,10 @@ full-database: $(READY) ## Run the database engine's tests at full scale: rotati
 full-deploy: $(READY) ## Test deploy/ on real clusters: rolling restarts behind load balancers, alerts and runbooks
 	@$(BIN)/pytest -m "slow or not slow" -rs $(ARGS) tests/deploy
 
+.PHONY: full-new-cluster
+full-new-cluster: $(READY) ## Run "Deploy a cluster" as printed on three isolated hosts, and `new-cluster -local` (needs root, Chromium)
+	@$(BIN)/pytest -m slow -rs $(ARGS) tests/deploy/test_new_cluster.py
+
 .PHONY: full-disaster
 full-disaster: $(READY) ## Recover three nodes from S3 without one key or both, on Raft and PostgreSQL (needs micromamba)
 	@$(BIN)/pytest -m "interop and slow" -rs $(ARGS) tests/interop/test_disaster.py
@@ -86,7 +90,8 @@ full-faults: $(READY) ## Test killed processes, full disks and corrupt journals
 
 .PHONY: full-image
 full-image: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap, helm)
-	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py tests/deploy/test_helm_takeover.py
+	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py tests/deploy/test_helm_takeover.py \
+	  tests/deploy/test_files.py::test_helm_values_advertise_and_join_the_pods_of_any_release
 
 .PHONY: full-import
 full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes

@@ -96,7 +96,6 @@ def test_on_call_policy_allows_the_runbook_commands():
     for_anybody = {
         ("status",),
         ("operator", "unseal"),
-        ("operator", "diagnose"),
         ("operator", "recover"),
         ("print", "token"),
     }

@@ -35,10 +35,12 @@ class Command(NamedTuple):
         """List the HTTP client flags, then the command's own flags.
 
         A command without a client accepts the client's flags too, as in Vault, because wrapper scripts pass the same
-        connection flags to every command. Its help omits them.
+        connection flags to every command. Its help omits them, and a flag of its own replaces one of the same name.
         """
-        http_flags = HTTP_FLAGS if self.uses_api_client else (flag._replace(is_hidden=True) for flag in HTTP_FLAGS)
-        return (*http_flags, *self.flags)
+        if self.uses_api_client:
+            return (*HTTP_FLAGS, *self.flags)
+        own_names = {flag.name for flag in self.flags}
+        return (*(flag._replace(is_hidden=True) for flag in HTTP_FLAGS if flag.name not in own_names), *self.flags)
 
     def describe_argument_count(self) -> str:
         """Return the expected number of arguments, formatted for error messages."""

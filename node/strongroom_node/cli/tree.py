@@ -171,6 +171,7 @@ _OPERATOR = CommandGroup(
         "key-status": _create_leaf("keys:KEY_STATUS", "Shows the status of the active encryption key"),
         "members": _create_leaf("members:MEMBERS", "Lists the nodes of the cluster"),
         "migrate": _create_leaf("migrate:MIGRATE", "Migrates data between storage backends"),
+        "new-cluster": _create_leaf("new_cluster:NEW_CLUSTER", "Writes the files of a new cluster"),
         "raft": _RAFT,
         "recover": _create_leaf("recover:RECOVER", "Rebuilds a cluster from its backups"),
         "rekey": _create_leaf("rekey:REKEY", "Generates new unseal keys"),

@@ -56,7 +56,7 @@ def run_steps(
     environment = {**environment, "VAULT_DEV_LISTEN_ADDRESS": replace_ports("127.0.0.1:8200")}
     outputs = _run_script(script, directory, clean_environment(directory, environment)).split(SEPARATOR)
     for step, output in zip(steps, outputs[:-1], strict=True):
-        assert _matches(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
+        assert matches_output(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
 
 
 def run_on_dev_server(steps: Sequence[Step], directory: Path) -> None:
@@ -71,7 +71,7 @@ def drop_progress(output: str) -> str:
     return re.sub(r"(?m)^Step \d+ of \d+: .*\n", "", output)
 
 
-def _matches(expected: str, output: str) -> bool:
+def matches_output(expected: str, output: str) -> bool:
     pattern = ".*".join(re.escape(part) for part in "".join(expected.split()).split("..."))
     return re.fullmatch(pattern, "".join(output.split())) is not None
 

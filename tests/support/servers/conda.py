@@ -24,6 +24,7 @@ ENVIRONMENTS = {
     "openssl": ("openssl=3.5",),
     "redis": ("redis-server=8",),
     "seaweedfs": ("seaweedfs=4.18",),
+    "shellcheck": ("shellcheck",),
     "valkey": ("valkey-server=9",),
     "postgresql-13": ("postgresql=13",),
     "postgresql-18": ("postgresql=18",),

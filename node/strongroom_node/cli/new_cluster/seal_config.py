@@ -1,0 +1,49 @@
+"""Check the file of `-seal-config`, whose text becomes part of each node's configuration."""
+
+from importlib import import_module
+from typing import NamedTuple
+
+from strongroom_node import hcl
+from strongroom_node.cli.errors import UsageFailed
+
+
+class SealStanzas(NamedTuple):
+    """The text of a seal's file. It may hold credentials."""
+
+    text: str = ""
+    is_auto_unseal: bool = False
+
+    def __repr__(self) -> str:
+        """Omit the text."""
+        return "<seal stanzas>"
+
+
+def parse_seal_config(content: bytes, name: str, server_template: str) -> SealStanzas:
+    """Check that a file has only valid seals. Raises UsageFailed."""
+    try:
+        text = content.decode("utf-8-sig")
+        tree = hcl.parse(text)
+        types = {block.labels[0].lower() if block.labels else "" for block in hcl.blocks(tree, "seal")}
+    except UnicodeDecodeError:
+        raise UsageFailed(f"{name} is not UTF-8") from None
+    except hcl.HCLError as error:
+        raise UsageFailed(f"{name}: {error}") from None
+    has_other_settings = any(item.name not in {"seal", "enable_multiseal"} for item in tree.items)
+    if not types or has_other_settings or text.lstrip().startswith("{"):
+        raise UsageFailed(f"{name} must be HCL with one or more seal stanzas, and no setting but enable_multiseal")
+    _check_like_server(name, tree, server_template)
+    return SealStanzas(text.rstrip() + "\n", is_auto_unseal=types != {"shamir"})
+
+
+def _check_like_server(name: str, tree: hcl.ObjectValue, server_template: str) -> None:
+    try:
+        load = import_module("strongroom_node.config.load")
+    except ImportError:  # a laptop lacks the server; install.sh checks the configuration on the node
+        return
+    sources = [load.ConfigSource("server.hcl", hcl.parse(server_template)), load.ConfigSource(name, tree)]
+    try:
+        notices = load.merge_sources(sources, {}).notices
+    except load.ConfigInvalid as error:
+        raise UsageFailed(str(error)) from None
+    if problems := [str(notice) for notice in notices if f"{name}:" in str(notice)]:
+        raise UsageFailed("; ".join(problems))

@@ -1,0 +1,341 @@
+"""`operator new-cluster` writes valid files, and never damages those that exist."""
+
+import itertools
+import json
+import os
+import shlex
+import socket
+import ssl
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_network
+from pathlib import Path
+
+import bcrypt
+import pytest
+import yaml
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+from support.harness.manual import PROJECT
+
+from strongroom_cluster.network.join import _NODE_ID
+from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.new_cluster import certificates, directory
+from strongroom_node.cli.new_cluster.settings import ClusterSettings
+from strongroom_node.config.load import load_config
+
+HOSTS = ["one.example.com", "two.example.com", "three.example.com"]
+SEAL = 'seal "static" {\n  current_key_id = "1"\n  current_key = "%s"\n}\n' % ("ab" * 32)
+OUT = Path("out")
+
+
+@pytest.fixture
+def generate(strongroom, tmp_path, monkeypatch):
+    """Run the command in an empty directory, offline. With `error`, it must fail and change nothing."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delattr(socket, "getaddrinfo")
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+
+    def run(*words, error=""):
+        files = read_tree(tmp_path)
+        outcome = strongroom("operator", "new-cluster", "-out=out", *words, VAULT_CACERT="unrelated.pem")
+        assert (outcome.code, error in outcome.err) == (int(bool(error)), True), outcome.err
+        assert not error or read_tree(tmp_path) == files
+        return outcome
+
+    return run
+
+
+def read_tree(root=OUT):
+    return {str(path.relative_to(root)): path.read_bytes() if path.is_file() else b"" for path in root.rglob("*")}
+
+
+def list_changes(files):
+    current = read_tree()
+    return {name for name in files if current[name] != files[name]} - {"cluster.json"}
+
+
+def load_node(host, root=OUT):
+    loaded = load_config([root / host / "server.hcl"], {})
+    assert loaded.notices == ()
+    return loaded.config
+
+
+def handshake(host, name="", ca_file=OUT / "ca.pem"):
+    """Verify a node's certificate and key with OpenSSL, in memory."""
+    server_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_context.load_cert_chain(OUT / host / "tls.pem", OUT / host / "tls.key")
+    client_context = ssl.create_default_context(cafile=ca_file)
+    client_context.verify_flags |= ssl.VERIFY_X509_STRICT
+    buffers = (ssl.MemoryBIO(), ssl.MemoryBIO())
+    client = client_context.wrap_bio(*buffers, server_hostname=name or host)
+    for peer in (client, server_context.wrap_bio(*reversed(buffers), server_side=True)):
+        with suppress(ssl.SSLWantReadError):
+            peer.do_handshake()
+    client.do_handshake()
+
+
+def write_intermediate(*extensions, days=90, is_ca=True, path_length=None):
+    """Write `root.pem`, `issuer.pem`, and `bundle.pem` with the issuer's key and chain. Return the flags."""
+    pems = {name: certificates.generate_key() for name in ("root", "issuer")}
+    keys = {name: certificates.parse_key(pem, name) for name, pem in pems.items()}
+    now = datetime.now(UTC)
+    for name, own_extensions in {
+        "root": [x509.BasicConstraints(ca=True, path_length=path_length)],
+        "issuer": [x509.BasicConstraints(ca=is_ca, path_length=None), *extensions],
+    }.items():
+        names = [x509.Name.from_rfc4514_string(f"CN={text}") for text in ("root", name)]
+        builder = x509.CertificateBuilder(*names, keys[name].public_key(), x509.random_serial_number())
+        builder = builder.not_valid_before(now - timedelta(9)).not_valid_after(now + timedelta(days))
+        for extension in (*own_extensions, x509.KeyUsage(*(bit == 5 for bit in range(9)))):
+            builder = builder.add_extension(extension, critical=True)
+        for extension in (
+            x509.SubjectKeyIdentifier.from_public_key(keys[name].public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(keys["root"].public_key()),
+        ):
+            builder = builder.add_extension(extension, critical=False)
+        Path(f"{name}.pem").write_bytes(builder.sign(keys["root"], hashes.SHA256()).public_bytes(Encoding.PEM))
+    Path("bundle.pem").write_bytes(pems["issuer"] + Path("issuer.pem").read_bytes() + Path("root.pem").read_bytes())
+    return "-ca-cert=bundle.pem", "-ca-key=bundle.pem"
+
+
+def test_example_hosts_get_the_files_of_deploy_with_the_checklists_settings(generate):
+    outcome = generate("-balancer=lb.example.com", "-balancer-source=192.0.2.10", *HOSTS)
+    for name in ("server.hcl", "install.sh", "strongroom.service", "sysusers.conf"):
+        assert (OUT / HOSTS[0] / name).read_text() == (PROJECT / "deploy/systemd" / name).read_text()
+    config = load_node(HOSTS[1])
+    assert (config.ui, bool(config.undo_window), config.enable_unauthenticated_access) == (True, True, ())
+    assert config.audit_devices[0].sink_options.keys() >= {"max_bytes", "max_duration", "max_files"}
+    assert (outcome.err, outcome.out.count("operator unseal"), outcome.out.count("install.sh")) == ("", 3, 3)
+    assert "send-proxy" in (OUT / "haproxy.cfg").read_text()
+    handshake(HOSTS[1], "lb.example.com")
+    with pytest.raises(ssl.SSLCertVerificationError):
+        handshake(HOSTS[1], HOSTS[0])
+
+
+def test_proxy_protocol_is_off_at_both_ends_without_a_balancer_source(generate):
+    assert "Without -balancer-source" in generate("-balancer=lb", "a").err
+    assert "send-proxy" not in (OUT / "haproxy.cfg").read_text()
+    assert not load_node("a").listeners[0].proxy_protocol_behavior
+
+
+def test_every_kind_of_host_stays_text_in_every_file(generate):
+    long_name = ".".join(["a" * 60] * 4)
+    names = {"No": "no", "1e3": "1e3", "X.One.Example.com.": "x.one.example.com", long_name: long_name}
+    names |= {"10.0.0.1": "10.0.0.1", "[2001:DB8:0::]": "2001:db8::", "::1": "::1"}
+    generate(*names)
+    endpoints = [f"[{name}]:8200" if ":" in name else f"{name}:8200" for name in names.values()]
+    for name, endpoint in zip(names.values(), endpoints, strict=True):
+        config = load_node(name)
+        assert config.api_addr == f"https://{endpoint}"
+        assert _NODE_ID.fullmatch(config.storage.raft.node_id)
+        assert [join.leader_api_addr.removeprefix("https://") for join in config.storage.raft.retry_join] == endpoints
+        assert f" {endpoint}\n" in (OUT / "haproxy.cfg").read_text()
+        handshake(name)
+    (job,) = yaml.safe_load((OUT / "prometheus.yml").read_text())["scrape_configs"]
+    assert job["static_configs"] == [{"targets": endpoints}]
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        "", ".", "..", "../a", "a/b", "a b", "a\n", 'a"b', "$(id)", "${a}", "{{a}}", "a;b", "-a", "a-", "a..b", "a_b",
+        "*.a", "a:8200", "https://a", "[10.0.0.1]", "10.1", "010.0.0.1", "10.0.0.256", "0x7f", "::", "224.0.0.1",
+        "fe80::1", 'fd00::1%a"b', "\N{KELVIN SIGN}", "a" * 64, "a." * 127 + "a", "CA.pem", "haproxy.cfg",
+    ],
+)  # fmt: skip
+def test_invalid_host_is_rejected_and_nothing_is_written(generate, host):
+    generate("--", "good", host, error="invalid host")
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("", "specify the hosts"),
+        ("a A.", "listed twice"),
+        ("fd00::1 [FD00:0::1]", "listed twice"),
+        ("10.0.0.1 ::ffff:10.0.0.1", "listed twice"),
+        ("-out= a", "-out"),
+        ("-balancer=A a", "both a node and"),
+        ("-balancer=b/c a", "invalid host"),
+        ("-balancer-source=lb a", "invalid -balancer-source"),
+        ("-balancer-source=::/0 a", "invalid -balancer-source"),
+        ("-initialize a", "needs auto-unseal"),
+        ("-seal-config= a", "is empty"),
+        ("-seal-config=missing a", "No such file"),
+        ("-ca-key=/dev/null a", "needs -ca-cert"),
+        ("-ca-cert=/dev/null a", "no certificate"),
+        ("-ca-cert=/dev/zero a", "larger than"),
+    ],
+)
+def test_invalid_flags_are_rejected_and_nothing_is_written(generate, words, message):
+    generate(*words.split(), error=message)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["", SEAL[:-2], SEAL + "ui = false", SEAL * 2, 'seal "other" {}', 'seal "static" { typo = 1 }', '{"seal": {"static": {}}}'],
+)  # fmt: skip
+def test_invalid_seal_file_is_rejected_without_showing_its_key(generate, text):
+    Path("my-seal").write_text(text)
+    assert "abab" not in generate("-seal-config=my-seal", "a", error="my-seal").err
+
+
+@pytest.mark.parametrize("umask", [0o000, 0o077])
+def test_secrets_are_private_and_no_node_gets_the_ca_key_or_the_password(generate, umask):
+    Path("seal").write_text(SEAL)
+    previous_umask = os.umask(umask)
+    try:
+        outcome = generate("-seal-config=seal", "-initialize", "a")
+    finally:
+        os.umask(previous_umask)
+    files = read_tree()
+    for name in (".", "a", "ca.key", "admin-password", "seal.hcl", "cluster.json", "a/tls.key", "a/server.hcl"):
+        assert (OUT / name).stat().st_mode & 0o077 == 0
+    assert not [name for name in files if (OUT / name).stat().st_mode & 0o022]
+    for secret in ("ca.key", "admin-password"):
+        assert [name for name in files if files[secret] in files[name] + outcome.out.encode()] == [secret]
+    password_hash = json.loads(files["cluster.json"])["settings"]["password_hash"].encode()
+    assert password_hash in files["a/server.hcl"]
+    assert bcrypt.checkpw(files["admin-password"], password_hash)
+    assert [request.name for request in load_node("a").initialize] == ["policy", "method", "user", "quota"]
+
+
+@pytest.mark.parametrize("name", ["my cluster", "a\"b\\1 ${c 'é", "one.example.com/etc/strongroom"])
+def test_local_node_binds_its_own_address_and_stays_in_its_directory(generate, name):
+    outcome = generate("-local", f"-out={name}", "127.0.0.11")
+    home = Path(name, "127.0.0.11").absolute()
+    config = load_node("127.0.0.11", Path(name))
+    (listener,) = config.listeners
+    assert (listener.address, listener.cluster_address) == ("127.0.0.11:8200", "127.0.0.11:8201")
+    paths = [listener.tls_key_file, config.storage.raft.path, config.audit_devices[0].sink_options["file_path"]]
+    assert [str(Path(path).relative_to(home)) for path in paths] == ["tls.key", "data", "logs/audit.log"]
+    assert f"-config={home}/server.hcl" in shlex.split(next(line for line in outcome.out.splitlines() if "&" in line))
+    assert "bind 127.0.0.1:8200" in Path(name, "haproxy.cfg").read_text()
+
+
+@pytest.mark.parametrize("hosts", [["c"], ["c", "B", "a"]])
+def test_second_run_adds_a_host_with_the_earlier_flags(generate, hosts):
+    Path("seal").write_text(SEAL)
+    generate("-seal-config=seal", "-balancer=lb", "a", "b")
+    files = read_tree()
+    assert "Nothing was changed" in generate("a", "b").out
+    assert read_tree() == files
+    assert "operator init" not in generate(*hosts).out
+    assert list_changes(files) == {"a/server.hcl", "b/server.hcl", "haproxy.cfg", "prometheus.yml"}
+    assert (load_node("c").seals[0].type, len(load_node("a").storage.raft.retry_join)) == ("static", 3)
+    handshake("c", "lb")
+
+
+def test_renewal_replaces_only_the_certificates_of_the_listed_hosts(generate):
+    generate("a", "b")
+    files = read_tree()
+    generate("-renew", "B")
+    assert list_changes(files) == {"b/tls.pem"}
+    generate("-balancer=lb", error="add -renew")
+    generate("-balancer=lb", "-renew")
+    assert list_changes(files) == {"a/tls.pem", "b/tls.pem"}
+    handshake("a", "lb")
+
+
+@pytest.mark.parametrize("name", ["a/server.hcl", "a/tls.pem", "a/install.sh", "haproxy.cfg", "ca.pem"])
+def test_edited_file_is_reported_and_never_overwritten(generate, name):
+    generate("a")
+    text = (OUT / name).read_text() + "# edited\n"
+    (OUT / name).write_text(text)
+    for word in ("b", "-renew"):
+        assert f"{name} was edited" in generate(word).err
+        assert (OUT / name).read_text() == text
+
+
+def test_deleted_node_key_is_replaced_but_a_deleted_ca_is_not(generate):
+    generate("a")
+    ca = (OUT / "ca.pem").rename("ca.pem")
+    (OUT / "ca.key").rename("offline.key")
+    (OUT / "a/tls.key").unlink()
+    generate(error="specify -ca-key")
+    generate("-ca-key=offline.key")
+    handshake("a", ca_file=ca)
+    assert not (OUT / "ca.key").exists()
+
+
+def test_second_run_cannot_change_the_seal_the_root_ca_or_the_mode(generate):
+    Path("seal").write_text(SEAL)
+    generate("-seal-config=seal", "a")
+    Path("seal").write_text(SEAL.replace("ab", "cd"))
+    generate("-seal-config=seal", "b", error="differs from")
+    generate("-local", error="without -local")
+    generate(*write_intermediate(), "b", error="another root CA")
+    (OUT / "seal.hcl").unlink()
+    generate("b", error="seal.hcl is missing")
+
+
+@pytest.mark.parametrize("name", ["a", "a/tls.key", "ca.key", "haproxy.cfg", "cluster.json"])
+def test_symbolic_link_in_the_directory_is_rejected(generate, tmp_path, name):
+    (OUT / name).parent.mkdir(parents=True)
+    (OUT / name).symlink_to(tmp_path if name == "a" else tmp_path / "target")
+    generate("a", error="symbolic link")
+
+
+def test_readable_key_and_corrupt_state_are_rejected(generate):
+    generate("a")
+    (OUT / "ca.key").chmod(0o640)
+    generate("b", error="mode 0600")
+    state = (OUT / "cluster.json").read_text()
+    for replacement, message in (('"../a"', "invalid host"), ("1", "corrupt"), ("{", "corrupt")):
+        (OUT / "cluster.json").write_text(state.replace('"a"', replacement))
+        generate("b", error=message)
+
+
+def test_concurrent_run_does_not_replace_the_keys_of_the_first(generate):
+    slower_run = directory.OutputDirectory(OUT)
+    slower_run.stage_secret("ca.key", b"another key")
+    generate("a")
+    with pytest.raises(UsageFailed, match="changed while"):
+        slower_run.commit(ClusterSettings())
+
+
+@pytest.mark.parametrize("writes", range(15))
+def test_interrupted_run_is_completed_by_the_next(generate, strongroom, monkeypatch, writes):
+    counter = itertools.count()
+    replace = os.replace
+
+    def fail_once(*paths):
+        if next(counter) == writes:
+            raise OSError("No space left on device")
+        replace(*paths)
+
+    monkeypatch.setattr(os, "replace", fail_once)
+    assert strongroom("operator", "new-cluster", "-out=out", "a").code == 1
+    files = read_tree()
+    outcome = generate("a", "b")
+    assert ("edited" in outcome.err, "operator init" in outcome.out) == (False, True)
+    assert list_changes(files) <= {"a/server.hcl", "haproxy.cfg", "prometheus.yml"}
+    handshake("a")
+
+
+def test_intermediate_ca_issues_a_chain_within_its_lifetime_and_its_key_is_not_copied(generate):
+    flags = write_intermediate(x509.NameConstraints([x509.DNSName("example.com")], None), days=20)
+    generate("-ca-cert=issuer.pem", flags[1], "a", error="up to the root")
+    generate("-ca-cert=root.pem", flags[1], "a", error="does not match")
+    generate(*flags, "badexample.com", error="do not permit")
+    assert "valid only until" in generate(*flags, HOSTS[0]).err
+    generate(flags[1], "10.0.0.1")
+    for host in (HOSTS[0], "10.0.0.1"):
+        handshake(host, ca_file="root.pem")
+    assert {Path(name).name for name, content in read_tree().items() if b"PRIVATE KEY" in content} == {"tls.key"}
+
+
+@pytest.mark.parametrize(
+    ("extensions", "options", "message"),
+    [
+        ([], {"days": -1}, "expired"),
+        ([], {"is_ca": False}, "not a CA"),
+        ([], {"path_length": 0}, "not a CA"),
+        ([x509.ExtendedKeyUsage([x509.OID_CLIENT_AUTH])], {}, "not a CA"),
+        ([x509.NameConstraints(None, [x509.IPAddress(ip_network("10.0.0.0/8"))])], {}, "do not permit"),
+    ],
+)
+def test_ca_whose_certificates_clients_would_reject_is_an_error(generate, extensions, options, message):
+    generate(*write_intermediate(*extensions, **options), "10.0.0.1", error=message)
