@@ -141,9 +141,9 @@ PARAMETER_TYPE: Final = Difference(
 )
 
 OVERRIDING_FIELD: Final = Difference(
-    request="A field that [overrides a constrained one](policies.md#parameter-constraints), such as `url_lease_id`",
+    request="A field that [overrides a constrained one](policies.md#parameter-constraints), such as `not_before`",
     strongroom="Rejected",
-    vault="Accepted",
+    vault="Accepted: it ignores most such fields",
     openbao="Accepted",
     takeover=Effect(Action.REPORT, "constraints also apply to the fields that override their parameters: {rules}"),
     handback=Effect(

@@ -107,8 +107,9 @@ def prepare_acl_parameter_type(source):
 
 @probe(policies.OVERRIDING_FIELD, PREFIX + "acl-field")
 def prepare_acl_overriding_field(source):
-    text = rule("sys/leases/revoke", "update", "denied_parameters = { lease_id = [] }")
-    return write_policy(source, "acl-field", text, "POST", "sys/leases/revoke", url_lease_id="acl-field/a")
+    source.post("sys/mounts/acl-field", type="pki")
+    text = rule("acl-field/roles/a", "create update", "denied_parameters = { not_before_duration = [] }")
+    return write_policy(source, "acl-field", text, "POST", "acl-field/roles/a", not_before="2020-01-01T00:00:00Z")
 
 
 @probe(policies.UNLIMITED_PAGE, PREFIX + "acl-page")

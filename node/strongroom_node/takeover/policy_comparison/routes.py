@@ -53,7 +53,8 @@ class NamedRoute:
         """Yield the spellings of a request that two patterns match here."""
         routes = [self.pattern]
         if self.declaration.pattern in _MOUNT_ROUTES:
-            routes.append(self.pattern.replace("*", "+/tune"))
+            depth = max(first.count("/"), second.count("/")) - self.pattern.count("/")  # a mount path may have slashes
+            routes += [self.pattern.replace("*", "+/" * count + "tune") for count in (depth, depth + 1) if count > 0]
         paths = (
             build_common_path(route, one, other)
             for route in routes

@@ -57,6 +57,7 @@ def compare(target, *texts):
         ("sys/*", "sys/namespaces/team", rows.TRAILING_SLASH),
         ("sys/*", "sys/mounts/kv/tune", rows.INNER_TUNE_PATH),
         ("sys/*", "sys/auth/eu/people/tune", rows.INNER_TUNE_PATH),
+        ("sys/mounts/eu/kv/*", "sys/mounts/eu/kv/+", rows.INNER_TUNE_PATH),
         ("kv/metadata/*", "kv/metadata/hr/*", rows.WITHHELD_LISTING),
         ("*", f"kv/+/{TEAM}/*", rows.WITHHELD_LISTING),
         ("pki/*", "pki/roles/*", rows.WITHHELD_LISTING),
