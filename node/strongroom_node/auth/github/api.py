@@ -94,7 +94,7 @@ async def _fetch_page(
 ) -> tuple[T, bool]:
     """Return one decoded response, and whether there is a next page."""
     headers = {
-        "Accept": "application/vnd.github+json",
+        "Accept": "application/vnd.github.v3+json",
         "User-Agent": "strongroom",  # GitHub rejects requests without a User-Agent
         "X-GitHub-Api-Version": "2022-11-28",
     }

@@ -109,11 +109,12 @@ class ConsulEngine(Engine):
         is_socket = config.address.startswith(UNIX_PREFIX)
         parameters = urlencode({name: value for name, value in query.items() if value})
         url = f"{config.base_url}/v1/{path}?{parameters}".removesuffix("?")
+        headers = {"Content-Type": "application/json"} | ({"X-Consul-Token": config.token} if config.token else {})
         try:
             response = await self._client.send_request(
                 method,
                 url,
-                headers={"X-Consul-Token": config.token} if config.token else {},
+                headers=headers,
                 body=None if body is None else msgspec.json.encode(body),
                 tls=await self._get_tls_context(config) if is_https(url) else None,
                 unix_socket=config.address.removeprefix(UNIX_PREFIX) if is_socket else "",

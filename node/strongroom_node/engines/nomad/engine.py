@@ -100,11 +100,12 @@ class NomadEngine(Engine):
 
     async def _send_once(self, config: Config, method: str, path: str, body: Any) -> WebResponse:
         url = f"{parse_base_url(config.address)}/v1/{path}"
+        headers = {"Content-Type": "application/json"} | ({"X-Nomad-Token": config.token} if config.token else {})
         try:
             response = await self._client.send_request(
                 method,
                 url,
-                headers={"X-Nomad-Token": config.token} if config.token else {},
+                headers=headers,
                 body=None if body is None else msgspec.json.encode(body),
                 tls=await self._get_tls_context(config) if is_https(url) else None,
                 is_idempotent=method != "PUT",  # each PUT creates a token

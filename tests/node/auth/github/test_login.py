@@ -179,3 +179,4 @@ async def test_login_requests_exactly_the_urls_that_vault_requests(mount, github
         "/user/teams?per_page=100",
         "/user/teams?page=2&per_page=100",
     ]
+    assert {request.headers["Accept"] for request in github.requests} == {"application/vnd.github.v3+json"}
