@@ -122,6 +122,7 @@ class LoginProcessor:
         user = LoginUser(self._require_identity(entity_id), pending_login.address, scope, pending_login.new_secrets)
         enforcements = await self._find_enforcements(mount, entity_id)
         method_ids = await self.mfa_validator.validate(enforcements, user, factors)
+        components.takeover_hold.catch_up.require_not_running()  # its state may lack the used passcode
         if await self._pending_logins.consume(login_id) is None:
             raise BadRequest("invalid request ID")
         if entity_id and not components.identity.is_current(entity_id, generation):

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 import uuid
+from contextlib import ExitStack
 
 import pytest
 from multidict import CIMultiDict
@@ -12,6 +13,7 @@ from support.takeover.catch_up import LiveSource, convert_in_this_process, held_
 from support.takeover.storage import encode_protobuf
 from support.takeover.tokens import put_token
 
+from strongroom_node.identity.mfa.validator import MFAValidator
 from strongroom_node.sdk.crypto.totp import TOTP
 from strongroom_node.sdk.errors import InvalidToken, PermissionDenied, Unavailable
 
@@ -179,3 +181,17 @@ async def test_token_use_in_a_ceremony_is_restored_only_with_consent(node, sourc
     with pytest.raises(PermissionDenied):
         await node.request("read", "sys/generate-root/attempt", token=source.limited_token)
     assert not (await node.catch_up(source.save_snapshot()))["applied"]
+
+
+async def test_second_phase_of_a_login_fails_if_a_catch_up_starts_before_its_passcode_is_stored(node, monkeypatch):
+    request_id = (await log_in(node, 0, "team/", "mfa")).auth.mfa_requirement["mfa_request_id"]
+    payload = {METHOD_ID: [build_mfa_header(node)["X-Vault-MFA"].partition(":")[2]]}
+    validate = MFAValidator.validate
+
+    def start_catch_up_and_validate(*arguments):
+        stack.enter_context(node.core.components.takeover_hold.catch_up.block_writes())
+        return validate(*arguments)
+
+    monkeypatch.setattr(MFAValidator, "validate", start_catch_up_and_validate)
+    with ExitStack() as stack, pytest.raises(Unavailable, match="a catch-up is replacing"):
+        await node.request("update", "team/sys/mfa/validate", token="", mfa_request_id=request_id, mfa_payload=payload)
