@@ -102,7 +102,9 @@ def describe_catch_up(data: dict[str, Any], duration: str) -> Iterator[str]:
     yield ""
     if data["applied"]:
         yield f"Success! The cluster caught up in {duration}, and is still on hold. {reuse}."
-        if data["own_leases"]:
+        if queued_count := data.get("queued_revocations"):
+            yield f"Of the {leases}, {queued_count:,} could not be revoked yet. The cluster retries with the new data."
+        elif data["own_leases"]:
             yield f"It revoked {leases}."
         return
     yield f"Planning took {duration} and changed nothing. {reuse}."

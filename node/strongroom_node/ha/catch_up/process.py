@@ -50,6 +50,8 @@ class CatchUpTask(Struct, frozen=True, kw_only=True):
     settings: NodeSettings
     token: bytes
     storage_format: int = LATEST_FORMAT
+    unrevoked_leases: list[tuple[str, str]] = []
+    """Namespace IDs and lease IDs. If set, the process only adds these leases to the state that it built before."""
 
     def __repr__(self) -> str:
         """Omit the keys."""
@@ -64,6 +66,8 @@ class CatchUpResult(Struct, frozen=True, kw_only=True):
     state_directory: str = ""
     reused_record_count: int = 0
     error: str = ""
+    orphaned_lease_ids: list[str] = []
+    """The unrevoked leases whose mounts the new state lacks."""
 
 
 async def run_conversion(task: CatchUpTask, require_wanted: Callable[[], None]) -> CatchUpResult:

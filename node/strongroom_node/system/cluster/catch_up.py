@@ -30,8 +30,10 @@ _WRITES_REASON: Final = (
     "a client or a plugin on trial has written here, or used a credential whose uses are limited, and the catch-up"
     " would discard that: repeat the writes on the source (the audit log lists a client's), or accept their loss"
 )
+_SECOND_REVOCATION_CAUSE: Final = "its creation was interrupted, and it is revoked once more later"
 _TOKENS_WARNING: Final = (
-    "a catch-up discards the tokens that this cluster has issued, except the caller's, and its renewals of tokens"
+    "a catch-up discards the tokens that this cluster has issued, except the caller's, and its renewals of tokens;"
+    " certificates, identity tokens and cloud access tokens that it has issued stay valid until they expire"
 )
 
 
@@ -65,9 +67,13 @@ class _CatchUp:
         if result.error:
             raise BadRequest(f"{result.error}; nothing was changed")
         own_leases = self._list_own_leases()
-        if not await self._prepare_response(result, task.source, len(own_leases)):
+        data = await self._prepare_response(result, task.source, len(own_leases))
+        if not data["applied"]:
             return None
-        await self._revoke_leases(own_leases)
+        if causes := await self._revoke_leases(own_leases):
+            unrevoked_leases = [(namespace_id, lease_id) for namespace_id, lease_id in own_leases if lease_id in causes]
+            await self._move_unrevoked_leases(replace(task, unrevoked_leases=unrevoked_leases), job, causes)
+            data["queued_revocations"] = len(causes)
         return FilePath(result.state_directory)
 
     def _create_task(self, job: RebuildJob) -> CatchUpTask:
@@ -116,23 +122,40 @@ class _CatchUp:
             and namespaces.open(namespace_id).components.leases.get_stored(lease_id) is not None
         ]
 
-    async def _revoke_leases(self, leases: list[tuple[str, str]]) -> None:
-        """Revoke the credentials that were issued on hold, because nothing would revoke them in the new state."""
+    async def _revoke_leases(self, leases: list[tuple[str, str]]) -> dict[str, str]:
+        """Revoke the credentials that were issued on hold. Return why each remaining lease remains, by its ID."""
+        causes: dict[str, str] = {}
+        system_errors: dict[tuple[str, str], str] = {}
         for namespace_id, lease_id in leases:
             with self._engine.core.namespaces.keep_open(namespace_id) as runtime:
-                cause = "its creation was interrupted, and it is revoked once more later"
-                try:
-                    await runtime.components.leases.revoke(lease_id)
-                except (RequestError, OSError) as error:
-                    cause = str(error)
-                if runtime.components.leases.get_stored(lease_id) is not None:
-                    raise Unavailable(
-                        f"the lease {lease_id} was issued on hold and cannot be revoked now ({cause}): retry, or remove"
-                        " its credential by hand and use revoke-force. No data was replaced"
-                    )
+                store = runtime.components.leases
+                if (lease := store.get_stored(lease_id)) is None:
+                    continue
+                system = lease.mount_accessor, lease.system
+                if system not in system_errors:  # more attempts would prolong the cutover, and could lock an account
+                    try:
+                        await store.revoke(lease_id)
+                    except (RequestError, OSError) as error:
+                        system_errors[system] = str(error)
+                if store.get_stored(lease_id) is not None:
+                    causes[lease_id] = system_errors.get(system, _SECOND_REVOCATION_CAUSE)
+        return causes
 
-    async def _prepare_response(self, result: CatchUpResult, source: CatchUpSource, lease_count: int) -> bool:
-        """Set the response, and return whether this is no plan and every omission is accepted."""
+    async def _move_unrevoked_leases(self, task: CatchUpTask, job: RebuildJob, causes: dict[str, str]) -> None:
+        """Leave the revocation to the new state, which has the source's current credentials. Raises Unavailable."""
+        result = await run_conversion(task, job.require_wanted)
+        if result.error:
+            raise Unavailable(f"{result.error}; no data was replaced")
+        if result.orphaned_lease_ids:
+            lease_id = result.orphaned_lease_ids[0]
+            raise Unavailable(
+                f"the lease {lease_id} was issued on hold and cannot be revoked now ({causes[lease_id]}), and the"
+                " snapshot lacks its mount: retry, or remove its credential by hand and use revoke-force."
+                " No data was replaced"
+            )
+
+    async def _prepare_response(self, result: CatchUpResult, source: CatchUpSource, lease_count: int) -> dict[str, Any]:
+        """Set the response, and return its data. It is `applied` if this is no plan and every omission is accepted."""
         report = result.report
         areas = self._ledger.list_written_areas()
         report["omitted"] += [{"path": _WRITES_PATH + area, "reason": _WRITES_REASON} for area in areas]
@@ -145,10 +168,11 @@ class _CatchUp:
             "unaccepted_omissions": [entry["path"] for entry in report["omitted"] if entry["path"] in unaccepted],
             "reused_records": result.reused_record_count,
             "own_leases": lease_count,
+            "queued_revocations": 0,
             "authenticated": bool(source.unseal_key),
         }
         self.response = Response(data=data, warnings=warnings)
-        return is_applied
+        return data
 
 
 async def catch_up(engine: "SystemEngine", request: Request) -> Response:

@@ -12,17 +12,17 @@ import msgspec
 from strongroom_node.ha.catch_up.process import CatchUpResult, CatchUpTask
 from strongroom_node.process import hardening
 from strongroom_node.process.tuning import GC_THRESHOLDS
-from strongroom_node.takeover.catch_up.rebuild import rebuild_state
+from strongroom_node.takeover.catch_up.rebuild import add_unrevoked_leases, rebuild_state
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.run import translate_errors
 from strongroom_storage import process_memory
 
 
 def run_task(task: CatchUpTask) -> CatchUpResult:
-    """Build the new state, or return why that has failed."""
+    """Build or amend the new state, or return why that has failed."""
     try:
         with translate_errors():
-            return rebuild_state(task)
+            return add_unrevoked_leases(task) if task.unrevoked_leases else rebuild_state(task)
     except TakeoverFailed as error:
         return CatchUpResult(error=str(error))
 

@@ -32,6 +32,7 @@ from strongroom_node.recovery.verification.scratch import RejectingLog, ScratchS
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.takeover.catch_up.changes import copy_changed_records, iter_batches, select_intact_items
 from strongroom_node.takeover.catch_up.mfa_attempts import Attempts, read_attempts, restore_attempts
+from strongroom_node.takeover.catch_up.own_leases import move_own_leases
 from strongroom_node.takeover.context import Conversion
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.manifest import ManifestWriter, ReusableItem, read_manifest
@@ -56,6 +57,7 @@ _CONSENT_BYTES_MAX: Final = 64 << 20
 """A million paths of 64 bytes."""
 
 _APPEND_RECORDS: Final = 8192
+_STATE_STORE: Final = "state"
 
 Devices = Mapping[str, AuditDevice]
 
@@ -91,6 +93,28 @@ def rebuild_state(task: CatchUpTask) -> CatchUpResult:
                 return result
 
 
+def add_unrevoked_leases(task: CatchUpTask) -> CatchUpResult:
+    """Add the task's unrevoked leases to the state that `rebuild_state` has built."""
+    with (
+        closing(LMDBBackend(Path(task.live_directory), read_only=True)) as live,
+        closing(ScratchDirectory(Path(task.scratch_directory))) as scratch,
+        asyncio.Runner() as runner,
+    ):
+        barrier = Barrier(live, RejectingLog())
+        barrier.unseal(task.root_key)
+        state = scratch.create_store(_STATE_STORE)
+        with closing(
+            TargetStore(state, CoreConfig(), lambda: task.now, runner, task.index, task.storage_format)
+        ) as target:
+            target.barrier.unseal(task.root_key)
+            orphaned_lease_ids = move_own_leases(task, barrier, target)
+            runner.run(target.barrier.keyring.persist_counts())
+            target.finish()
+        barrier.seal()
+        _renumber_records(state.backend, {}, task.index)
+    return CatchUpResult(orphaned_lease_ids=orphaned_lease_ids)
+
+
 class _Rebuild:
     """One attempt, which assumes that the mounts of the unchanged items are unchanged too."""
 
@@ -111,7 +135,7 @@ class _Rebuild:
     ) -> CatchUpResult:
         task = self._task
         accepted_omissions, source, reused = self._read_upload(candidates)
-        state = self._scratch.create_store()
+        state = self._scratch.create_store(_STATE_STORE)
         self._copy_reused_records(reused, state.backend)
         config = _build_config(task.settings)
         core_config = CoreConfig(config.default_lease_ttl, config.max_lease_ttl, api_addr=config.api_addr)
