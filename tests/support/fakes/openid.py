@@ -19,7 +19,7 @@ from authlib.integrations.flask_oauth2 import AuthorizationServer, ResourceProte
 from authlib.oauth2.rfc6749 import AuthorizationCodeMixin, ClientMixin, TokenMixin
 from authlib.oauth2.rfc6749.grants import AuthorizationCodeGrant
 from authlib.oauth2.rfc6750 import BearerTokenValidator
-from authlib.oauth2.rfc7636 import CodeChallenge
+from authlib.oauth2.rfc7636 import CodeChallenge, create_s256_code_challenge
 from authlib.oauth2.rfc8628 import DeviceAuthorizationEndpoint, DeviceCodeGrant, DeviceCredentialDict
 from authlib.oidc.core import OpenIDCode, UserInfo
 from flask import Flask, jsonify, request
@@ -130,6 +130,7 @@ class OpenIDProvider:
         self.decisions: dict[str, bool] = {}
         """Whether the user has allowed or denied each user code."""
         self.demands_slow_down = False
+        self.requires_device_pkce = False
         self.client_auth_method = "client_secret_basic"
         self.requires_public_device_client = False
         """Whether the device flow rejects a client that sends its secret, as in Entra ID."""
@@ -255,11 +256,15 @@ class OpenIDProvider:
             def save_device_credential(self, client_id, scope, data):
                 expires_at = time.time() + data["expires_in"]
                 credential = DeviceCredentialDict(data, client_id=CLIENT_ID, scope=scope, expires_at=expires_at)
+                credential["challenge"] = request.form["code_challenge"] if provider.requires_device_pkce else None
                 provider.devices[data["device_code"]] = credential
 
         class Grant(DeviceCodeGrant):
             def query_device_credential(self, device_code):
-                return provider.devices.get(device_code)
+                credential = provider.devices.get(device_code)
+                verifier = request.form.get("code_verifier")
+                challenge = verifier and create_s256_code_challenge(verifier)
+                return credential if credential and credential["challenge"] == challenge else None
 
             def query_user_grant(self, user_code):
                 return (provider.user, provider.decisions[user_code]) if user_code in provider.decisions else None
@@ -277,6 +282,8 @@ class OpenIDProvider:
 
         @app.post("/device")
         def device():
+            if provider.requires_device_pkce and request.form.get("code_challenge_method") != "S256":
+                return jsonify(error="invalid_request"), 400
             return server.create_endpoint_response(Endpoint.ENDPOINT_NAME)
 
         @app.get("/activate")

@@ -1,7 +1,6 @@
 """The paths of an OIDC login, and the `client` callback mode, in which the client relays the provider's redirect."""
 
 from dataclasses import replace
-from hashlib import sha256
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -10,10 +9,10 @@ import structlog
 
 from strongroom_node.auth.jwt import exchange, polling, state
 from strongroom_node.auth.jwt.engine import JWTEngine
+from strongroom_node.auth.jwt.provider import build_pkce_challenge
 from strongroom_node.auth.jwt.record import CALLBACK_MODE_CLIENT, CALLBACK_MODE_DEVICE, CALLBACK_MODE_DIRECT
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, UnsupportedOperation
 from strongroom_node.sdk.fields import Field, Ignored, Text
-from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import EncodedResponse, Response
@@ -55,10 +54,7 @@ async def create_auth_url(engine: JWTEngine, request: Request) -> Response | Non
         data = polling.build_polling_fields(issuer, pending_login, role.poll_interval)
     parameters = {
         "client_id": config.oidc_client_id,
-        "code_challenge": encode_base64url(
-            sha256(exchange.derive_pkce_verifier(issuer, pending_login).encode()).digest()
-        ),
-        "code_challenge_method": "S256",
+        **build_pkce_challenge(exchange.derive_pkce_verifier(issuer, pending_login)),
         "nonce": exchange.derive_nonce(issuer, pending_login),
         "redirect_uri": redirect_uri,
         "response_type": " ".join(config.oidc_response_types) or "code",

@@ -48,14 +48,15 @@ async def start_device_login(issuer: TokenIssuer, pending_login: OAuthState, rol
     metadata = await issuer.metadata.get()
     if not metadata.device_authorization_endpoint:
         raise BadRequest("the provider does not support the device flow: it has no device_authorization_endpoint")
+    verifier = exchange.derive_pkce_verifier(issuer, pending_login)
     try:
         async with issuer.exchange_semaphore:
-            device = await issuer.provider.authorize_device(metadata, role.scope)
+            device, uses_pkce = await issuer.provider.authorize_device(metadata, role.scope, verifier)
     except WebRequestFailed as error:
         raise UpstreamFailed(f"error authorizing device: {error}") from error
     pending_login = state.attach_device_code(issuer.config.state_key, pending_login, device.device_code)
     interval_seconds = role.poll_interval or min(max(device.interval, 0), state.STATE_TTL_SECONDS)
-    pending_login = msgspec.structs.replace(pending_login, poll_interval=interval_seconds)
+    pending_login = msgspec.structs.replace(pending_login, poll_interval=interval_seconds, uses_device_pkce=uses_pkce)
     polling = build_polling_fields(issuer, pending_login, interval_seconds)
     return Response(data={"auth_url": device.url, "user_code": device.user_code, **polling})
 
@@ -136,9 +137,10 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
         raise BadRequest(SLOW_DOWN)
     metadata = await issuer.metadata.get()
     device_code = state.read_device_code(issuer.config.state_key, pending_login)
+    verifier = exchange.derive_pkce_verifier(issuer, pending_login) if pending_login.uses_device_pkce else ""
     async with issuer.exchange_semaphore:
         try:
-            tokens = await issuer.provider.poll_device(metadata, device_code)
+            tokens = await issuer.provider.poll_device(metadata, device_code, verifier)
         except WebRequestFailed as error:
             raise UpstreamFailed(f"error polling for device authorization: {error}") from error
         if error_code := str(tokens.get("error") or ""):

@@ -3,6 +3,7 @@
 import re
 import ssl
 from base64 import b64encode
+from hashlib import sha256
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -13,6 +14,7 @@ from joserfc.jwk import Key
 from strongroom_node.auth.jwt.record import Config
 from strongroom_node.sdk.jwt.jws import parse_jwks
 from strongroom_node.sdk.jwt.provider import request_json
+from strongroom_node.sdk.parsing.encoding import encode_base64url
 from strongroom_node.sdk.web import WebRequestFailed, create_tls_context, send_request
 from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 
@@ -34,6 +36,7 @@ _BASIC_WITH_ID: Final = "client_secret_basic with client_id"
 _INVALID_CLIENT: Final = "invalid_client"
 _CLIENT_ERRORS: Final = (_INVALID_CLIENT, "invalid_request", "unauthorized_client")
 """The codes with which providers reject a client that authenticates in another way than they expect."""
+_OUTAGE_ERRORS: Final = ("server_error", "temporarily_unavailable")
 _ERROR_CODE: Final = re.compile(r"\w{1,40}", re.ASCII)
 
 
@@ -80,6 +83,11 @@ class DeviceAuthorization(msgspec.Struct, frozen=True, kw_only=True):
         return "<DeviceAuthorization>"
 
 
+def build_pkce_challenge(verifier: str) -> dict[str, str]:
+    """Return the parameters that bind an authorization request to a code verifier (RFC 7636, section 4.3)."""
+    return {"code_challenge": encode_base64url(sha256(verifier.encode()).digest()), "code_challenge_method": "S256"}
+
+
 class ProviderClient:
     """A client for the provider of one configuration. Every method may raise WebRequestFailed.
 
@@ -91,6 +99,7 @@ class ProviderClient:
         """Prepare the discovery URL and the TLS context, without sending a request."""
         self._config = config
         self._device_auth_method = ""  # the one that the provider last accepted
+        self._uses_device_pkce = False
         self._discovery_url = (
             config.oidc_discovery_url.rstrip("/") + DISCOVERY_PATH if config.oidc_discovery_url else ""
         )
@@ -135,9 +144,20 @@ class ProviderClient:
         document = await self._fetch_json("POST", metadata.token_endpoint, *self._encode_form(form, auth_method))
         return document if isinstance(document, dict) else {}
 
-    async def authorize_device(self, metadata: DiscoveryDocument, scope: str) -> DeviceAuthorization:
-        """Request a device code, and the user code and verification URL (RFC 8628, section 3.1)."""
-        document = await self._post_device_form(metadata, metadata.device_authorization_endpoint, {"scope": scope})
+    async def authorize_device(
+        self, metadata: DiscoveryDocument, scope: str, verifier: str
+    ) -> tuple[DeviceAuthorization, bool]:
+        """Request a device code and a user code (RFC 8628, section 3.1). Also return whether polls need `verifier`.
+
+        RFC 8628 has no PKCE, and a provider that ignores the challenge may reject the verifier. The challenge is
+        therefore sent only to a provider that rejects a request without one, as Keycloak does if it enforces PKCE.
+        """
+        for uses_pkce in (self._uses_device_pkce, not self._uses_device_pkce):
+            form = {"scope": scope} | (build_pkce_challenge(verifier) if uses_pkce else {})
+            document = await self._post_device_form(metadata, metadata.device_authorization_endpoint, form)
+            if document.get("error") not in _CLIENT_ERRORS:
+                self._uses_device_pkce = uses_pkce
+                break
         if error_code := document.get("error"):
             raise WebRequestFailed(self.describe_device_error(error_code))
         try:
@@ -148,11 +168,13 @@ class ProviderClient:
         is_safe = device.url.startswith(("https://", "http://")) and (device.url + device.user_code).isprintable()
         if not is_safe or len(device.device_code.encode()) > DEVICE_CODE_BYTES_MAX:
             raise WebRequestFailed("the device authorization response has an invalid verification URI or code")
-        return device
+        return device, uses_pkce
 
-    async def poll_device(self, metadata: DiscoveryDocument, device_code: str) -> dict[str, Any]:
+    async def poll_device(self, metadata: DiscoveryDocument, device_code: str, verifier: str = "") -> dict[str, Any]:
         """Return the tokens for a device code, or a document with `error` (RFC 8628, section 3.5)."""
-        form = {"device_code": device_code, "grant_type": _DEVICE_GRANT}
+        form = {"device_code": device_code, "grant_type": _DEVICE_GRANT} | (
+            {"code_verifier": verifier} if verifier else {}
+        )
         return await self._post_device_form(metadata, metadata.token_endpoint, form)
 
     def describe_device_error(self, code: object) -> str:
@@ -210,6 +232,8 @@ class ProviderClient:
             raise error_type(str(error)) from None
         if not isinstance(document, dict) or not (document.get("error") or response.status == HTTPStatus.OK):
             raise error_type(f"the provider returned status {response.status}")
+        if document.get("error") in _OUTAGE_ERRORS:
+            raise WebRequestFailed(f"the provider reported {document['error']}")
         return document
 
     def _encode_form(self, form: dict[str, str], auth_method: str) -> tuple[dict[str, str], bytes]:

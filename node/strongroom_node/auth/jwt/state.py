@@ -50,6 +50,7 @@ class OAuthState(msgspec.Struct, frozen=True, array_like=True):
     encrypted_device_code: bytes = b""
     poll_interval: int = 0
     """The seconds between polls that the client of a device login was told; 0 for the default."""
+    uses_device_pkce: bool = False
 
     @property
     def result_key(self) -> str:

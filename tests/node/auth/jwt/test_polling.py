@@ -114,7 +114,7 @@ async def test_device_flow_finds_where_the_provider_reads_the_client(monkeypatch
     metadata = DiscoveryDocument(issuer="", jwks_uri="", token_endpoint="token", **methods)
     config = Config(oidc_client_id="id", oidc_client_secret="secret", state_key=b"")
     client = ProviderClient(config)
-    assert (await client.authorize_device(metadata, "openid")).user_code == "u"
+    assert (await client.authorize_device(metadata, "openid", "verifier"))[0].user_code == "u"
     assert await client.poll_device(metadata, "d") == {"error": "authorization_pending"}
     assert attempts.count("token") == 1
     client_on_another_node = ProviderClient(config)
@@ -319,3 +319,27 @@ async def test_adding_previous_alias_requires_storage_format_6(mount, monkeypatc
     await write_role(mount, "client", claim_mappings={"sub": "other"})
     with pytest.raises(BadRequest, match=r"requires storage format 6.*max_storage_format"):
         await write_role(mount, "client", claim_mappings={"sub": "previous_alias"})
+
+
+@pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
+async def test_device_login_uses_pkce_once_the_provider_enforces_it(oidc_mount, provider, method):
+    provider.client_auth_method = method
+    logins = []
+    for provider.requires_device_pkce in (False, True, True):
+        provider.requests.clear()
+        logins.append(await start(oidc_mount, "device"))
+    assert provider.requests.count("/device") == 1
+    for started in logins:
+        provider.decisions[started["user_code"]] = True
+        assert (await poll(oidc_mount, started)).alias == "ann@example.org"
+
+
+@pytest.mark.parametrize("code", [b"server_error", b"temporarily_unavailable"])
+async def test_error_code_of_an_outage_is_not_reported_as_a_denial(oidc_mount, monkeypatch, code):
+    async def respond(*_arguments, **_options):
+        return WebResponse(400, {}, b'{"error":"%b"}' % code)
+
+    started = await start(oidc_mount, "device")
+    monkeypatch.setattr("strongroom_node.auth.jwt.provider.send_request", respond)
+    with pytest.raises(UpstreamFailed, match=code.decode()):
+        await poll(oidc_mount, started)
