@@ -1,5 +1,6 @@
 """The cgroups whose limits apply to this process."""
 
+import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -19,7 +20,11 @@ def walk_up_cgroups(v1_controller: str = "") -> Iterator[Path]:
     except OSError:
         groups = []
     hierarchies = [line.split(":", 2)[1:] for line in groups if line.count(":") >= 2]
-    own_path = next((path for controllers, path in hierarchies if v1_controller in controllers.split(",")), "/")
+    controllers, own_path = next(
+        (hierarchy for hierarchy in hierarchies if v1_controller in hierarchy[0].split(",")), (v1_controller, "/")
+    )
+    # Controllers that share a hierarchy are mounted at a name like `cpu,cpuacct`, not always with a link for each.
+    mount = _CGROUP_ROOT / (v1_controller if os.path.isdir(_CGROUP_ROOT / v1_controller) else controllers)  # noqa: PTH112 -- never raises
     group = PurePosixPath("/", own_path)
     for ancestor in (group, *group.parents):
-        yield _CGROUP_ROOT / v1_controller / str(ancestor).lstrip("/")
+        yield mount / str(ancestor).lstrip("/")

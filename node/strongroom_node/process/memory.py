@@ -52,7 +52,17 @@ def read_memory_limit() -> int:
     files = [directory / name for directory in walk_up_cgroups() for name in ("memory.max", "memory.high")]
     files += [directory / "memory.limit_in_bytes" for directory in walk_up_cgroups("memory")]
     machine_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return min(machine_bytes, *(_read_bytes(file) or machine_bytes for file in files))
+    limits = [*map(_read_bytes, files), *map(_read_inherited_bytes, walk_up_cgroups("memory"))]
+    return min(machine_bytes, *(limit or machine_bytes for limit in limits))
+
+
+def _read_inherited_bytes(directory: Path) -> int:
+    """Return a v1 cgroup's effective limit, or 0. It covers ancestors outside the container, such as an ECS task."""
+    try:
+        fields = (directory / "memory.stat").read_text().split()
+        return max(0, int(fields[fields.index("hierarchical_memory_limit") + 1]))
+    except (OSError, ValueError, IndexError):
+        return 0
 
 
 def _read_bytes(file: Path) -> int:

@@ -36,6 +36,11 @@ def write_cgroups(tmp_path, monkeypatch):
         ({"own": "0::/a/b", "a/b/memory.max": "max", "a/memory.max": 300 * MIB, "c/memory.max": MIB}, 300 * MIB),
         ({"own": "0::/a/b", "a/b/memory.high": 200 * MIB, "a/memory.max": 300 * MIB}, 200 * MIB),
         ({"own": "4:memory:/a/b\n3:cpu:/c", "memory/a/memory.limit_in_bytes": 300 * MIB}, 300 * MIB),
+        ({"own": "4:memory:/ecs/a/b", "memory/memory.stat": f"rss 1\nhierarchical_memory_limit {MIB}\nswap 2"}, MIB),
+        ({"own": "4:memory:/a", "memory/a/memory.stat": f"hierarchical_memory_limit {MIB}"}, MIB),
+        ({"own": "4:memory:/", "memory/memory.stat": "hierarchical_memory_limit 9223372036854771712"}, MACHINE_BYTES),
+        ({"own": "4:memory:/", "memory/memory.stat": "rss 1"}, MACHINE_BYTES),
+        ({"own": "4:cpu,memory:/a", "cpu,memory/a/memory.limit_in_bytes": MIB}, MIB),
         ({"own": "4:memory:/", "memory/memory.limit_in_bytes": 9223372036854771712}, MACHINE_BYTES),
     ],
 )
