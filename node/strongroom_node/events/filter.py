@@ -178,10 +178,12 @@ def _compile_regex(pattern: str) -> tuple[Callable[[str], bool], int]:
     """Return a pattern's test and its number of instructions. RE2 has Go's syntax and matches in linear time."""
     import re2  # noqa: PLC0415 -- few servers need it
 
+    from strongroom_node.gotemplate.regex_syntax import translate_unicode_classes  # noqa: PLC0415 -- imports re2
+
     options = re2.Options()
     options.max_mem, options.log_errors, options.never_capture = _REGEX_BYTES_MAX, False, True
     try:
-        regex = re2.compile(pattern.encode(errors="replace"), options)
+        regex = re2.compile(translate_unicode_classes(pattern).encode(errors="replace"), options)
     except re2.error:
         raise _build_error(f"the regular expression {pattern!r} is invalid or too large") from None
     return (lambda text: regex.search(text.encode()) is not None), regex.programsize

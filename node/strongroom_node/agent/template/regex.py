@@ -10,13 +10,15 @@ import re2
 
 from strongroom_node.gotemplate.errors import Excerpt, FunctionError
 from strongroom_node.gotemplate.limits import COPIED_BYTES_PER_STEP, EvaluationBudget, check_size, replace_matches
+from strongroom_node.gotemplate.regex_syntax import map_group_names, translate_unicode_classes
 
 _OPERATIONS_PER_STEP: Final = 256
 """RE2 operations per budget step. An operation (one instruction on one byte) takes about 10 ns."""
 _NANOSECONDS_PER_STEP: Final = 3000
 
 _Spans = list[tuple[int, int]]
-"""The start and end of a match, then of each group. A group that did not participate in the match is empty."""
+"""The start and end of a match, then of each group. A group that did not participate in the match is `_UNMATCHED`."""
+_UNMATCHED: Final = (-1, -1)
 
 _REFERENCE: Final = re.compile(r"\$(?:\$|\{(\w+)\}|(\w+))")
 _INVALID_BYTE: Final = re.compile("[\ud800-\udfff]")
@@ -40,7 +42,7 @@ class Regex:
     def __init__(self, pattern: str, budget: EvaluationBudget) -> None:
         budget.spend(len(pattern))
         self._compiled = _compile(pattern)
-        self._group_numbers = {name.decode(): number for name, number in self._compiled.groupindex.items()}
+        self._group_numbers = map_group_names(pattern)
         self._budget = budget
         budget.spend(self._compiled.programsize // 16)
 
@@ -79,9 +81,11 @@ class Regex:
             byte_offset = start
             previous_end = end
             yield [
-                (
-                    character_offset + _count_characters(encoded[start : max(low, start)]),
-                    character_offset + _count_characters(encoded[start : max(high, start)]),
+                _UNMATCHED
+                if low < 0
+                else (
+                    character_offset + _count_characters(encoded[start:low]),
+                    character_offset + _count_characters(encoded[start:high]),
                 )
                 for low, high in map(match.span, range(self._compiled.groups + 1))
             ]
@@ -110,11 +114,12 @@ class Regex:
             name = reference[1] or reference[2]
             if name is None:
                 return "$"
-            index = int(name) if re.fullmatch("0|[1-9][0-9]{0,8}", name) else self._group_numbers.get(name)
-            if index is None or index >= len(spans):
-                return ""
-            start, end = spans[index]
-            return text[start:end]
+            numbers = [int(name)] if re.fullmatch("0|[1-9][0-9]{0,8}", name) else self._group_numbers.get(name, [])
+            for number in numbers:
+                if number < len(spans) and spans[number] != _UNMATCHED:
+                    return text[slice(*spans[number])]
+                self._budget.spend(1)
+            return ""
 
         return replace_matches(_REFERENCE, lookup, replacement)
 
@@ -129,8 +134,10 @@ def _compile(pattern: str) -> Any:
     options = re2.Options()
     options.log_errors = False  # RE2 would print the pattern, which may be a secret
     try:
-        return re2.compile(pattern.encode(), options)
+        return re2.compile(translate_unicode_classes(pattern).encode(), options)
     except re2.error as error:
         problem, _, part = error.args[0].decode(errors="replace").partition(": ")
+    if part not in pattern:  # RE2 quotes the translated pattern
+        part = pattern
     message = f"error parsing regexp: {_GO_MESSAGES.get(problem, problem)}: `{{}}`"
     raise FunctionError(message, Excerpt(pattern, part))
