@@ -7,6 +7,9 @@ from strongroom_client.errors import ResponseInvalid
 from strongroom_client.json_text import read_json
 
 Body = dict[str, Any]
+RESPONSE_HEAD_BYTES_MAX = 1 << 20
+"""The limit on all headers of a response. Gateways add cookies and security policies of tens of kilobytes."""
+
 RESPONSE_BYTES_MAX = 128 * 1024 * 1024
 REDIRECTS = frozenset({301, 302, 307, 308})
 _WRAPPED_RESPONSE_MESSAGE = (

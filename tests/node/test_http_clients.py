@@ -21,12 +21,14 @@ from strongroom_client.session import Session
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import follow_redirect
+from strongroom_node.audit.devices.http import HTTPSink
 from strongroom_node.backup.object_stores.address import open_bucket
 from strongroom_node.backup.object_stores.buckets import S3Bucket
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.sdk import web
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_node.seals.transit.client import TransitClient
 from strongroom_node.seals.transit.settings import read_settings
@@ -204,3 +206,41 @@ def test_plaintext_webhook_url_has_a_loopback_host_for_the_transport_too():
                     validate_url(url)
                     hosts.add(URL(url).host)
     assert hosts == {"localhost", "127.0.0.1", "::1"}
+
+
+@every_client
+async def test_client_accepts_large_response_headers(call, secured, ca_file):
+    secured.script(
+        PATH, respond(200, {"initialized": True}, Connection="close", **{f"X_{name}": "a" * 60_000 for name in "abcde"})
+    )
+    await call(f"https://{HOST}:{secured.port}", ca_file)
+    assert len(secured.requests) == 1
+
+
+async def test_aws_sdk_of_the_seal_accepts_large_response_headers():
+    async with ScriptedServer() as server:
+        server.script("", respond(400, {"__type": "DisabledException"}, Set_Cookie="a" * 9000))
+        settings = {"region": "eu-west-1", "kms_key_id": "k", "access_key": "a", "secret_key": "s"}
+        seal = create_seal("awskms", settings | {"endpoint": server.address})
+        assert "the key is disabled" in (await seal.health()).reason
+
+
+@pytest.mark.parametrize("start", [b"", b"Transfer-Encoding: chunked\r\n\r\n0\r\n"], ids=["headers", "trailers"])
+async def test_total_size_of_headers_is_limited_for_each_response(start):
+    client = web.WebClient()
+    async with ScriptedServer() as server:
+        large = respond(200, bytes(1 << 20), **{f"X_{number}": "a" * 3000 for number in range(300)})
+        server.script(PATH, large, large, b"HTTP/1.1 200 OK\r\n" + start + b"X: %b\r\n" % (b"a" * 9000) * 200 + b"\r\n")
+        for _ in range(2):
+            assert len((await client.send_request("GET", f"{server.address}/v1/{PATH}")).body) == 1 << 20
+        with pytest.raises(web.WebRequestFailed, match="headers are too large"):
+            await client.send_request("GET", f"{server.address}/v1/{PATH}")
+        await client.close()
+    assert server.accepted == 1
+
+
+async def test_audit_collector_that_returns_a_large_body_has_accepted_the_records():
+    async with ScriptedServer() as server:
+        server.script("", respond(200, bytes(2 << 20)))
+        await asyncio.to_thread(HTTPSink(server.address, {}, "", b"").write, b"{}\n")
+    assert [request.body for request in server.requests] == [b"{}\n"]

@@ -13,7 +13,7 @@ import h11
 
 from strongroom_client.errors import ConnectionFailed, ContentInvalid
 from strongroom_client.request import Request
-from strongroom_client.response import RESPONSE_BYTES_MAX, Response
+from strongroom_client.response import RESPONSE_BYTES_MAX, RESPONSE_HEAD_BYTES_MAX, Response
 from strongroom_client.settings import Settings
 from strongroom_client.transports.connection_errors import describe_failure
 from strongroom_client.transports.endpoint import PORTS, Target, build_basic_auth, find_proxy
@@ -66,7 +66,7 @@ class _Connection:
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
-        self.protocol = h11.Connection(h11.CLIENT)
+        self.protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=RESPONSE_HEAD_BYTES_MAX)
         self.idle_since = 0.0
 
     @property

@@ -61,7 +61,7 @@ class KubernetesRegistration:
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/merge-patch+json"}
         try:
             response = await web.send_request(
-                "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls
+                "PATCH", self._url, headers=headers, body=msgspec.json.encode(changes), tls=tls, is_body_ignored=True
             )
         except web.WebRequestFailed as error:
             raise PublishFailed(f"the Kubernetes API is unreachable: {error}") from error

@@ -73,7 +73,13 @@ async def post_event(
     headers = build_headers(logged_event.event.id, int(now), body, settings.list_signing_keys(now))
     try:
         response = await client.send_request(
-            "POST", settings.url, headers=headers, body=body, tls=webhook.tls, timeout_seconds=TIMEOUT_SECONDS
+            "POST",
+            settings.url,
+            headers=headers,
+            body=body,
+            tls=webhook.tls,
+            timeout_seconds=TIMEOUT_SECONDS,
+            is_body_ignored=True,
         )
     except WebRequestFailed as error:
         return DeliveryAttempt(0, str(error))

@@ -242,3 +242,16 @@ async def test_deposed_leader_sends_nothing(hook, monkeypatch):
     with pytest.raises(NotActive):
         await sender.post_event(node, WebClient(is_pooled=False), webhook, store.create_synthetic_event("t", "m", 0))
     assert hook.receiver.accepted == 0
+
+
+@pytest.mark.parametrize(
+    "response",
+    [respond(200, bytes(2 << 20)), respond(202, b"ok")[:-1], respond(200, b"ok", Connection="close")[:-1]],
+    ids=["large", "endless", "truncated"],
+)
+async def test_successful_status_is_a_delivery_whatever_the_body(hook, response):
+    hook.receiver.respond_with(response, respond(200))
+    await hook.create()
+    await hook.write_secrets("a", "b")
+    await hook.wait_for_status(delivered=2)
+    assert hook.receiver.list_subjects() == ["a", "b"]

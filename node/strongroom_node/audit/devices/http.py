@@ -109,6 +109,7 @@ class HTTPSink:
                 body=body,
                 tls=self._tls,
                 timeout_seconds=RESPONSE_TIMEOUT_SECONDS,
+                is_body_ignored=True,
                 is_idempotent=True,  # delivery is at least once, and would repeat these lines anyway
             )
             return asyncio.run_coroutine_threadsafe(request, self._loop).result(RESPONSE_TIMEOUT_SECONDS + 1).status

@@ -108,6 +108,7 @@ class WebClient:
         bytes_max: int = RESPONSE_BYTES_MAX,
         unix_socket: str = "",
         is_idempotent: bool | None = None,
+        is_body_ignored: bool = False,
     ) -> WebResponse:
         """Send one request through the environment's proxy. Redirects are not followed.
 
@@ -115,10 +116,8 @@ class WebClient:
         or be `https` and public, so that an outsider cannot reach the internal network through this node. With
         `unix_socket`, the request goes to that socket instead of the URL's host.
 
-        A server may close an idle connection just as it is reused. If the server disconnects without a response, an
-        idempotent request is therefore retried once, on a new connection. `is_idempotent` defaults to the method's
-        meaning in HTTP.
-
+        If the server disconnects without a response, as it may on an idle connection, an idempotent request is retried
+        once. `is_idempotent` defaults to the method's meaning. With `is_body_ignored`, a faulty body is no error.
         Raises WebRequestFailed if there is no response, or if it exceeds `timeout_seconds` or `bytes_max`.
         """
         server = CURRENT_NAMESPACE_ID.get(), url.split("/")[2] if "://" in url else ""
@@ -147,6 +146,7 @@ class WebClient:
                 unix_socket=unix_socket,
                 pool=self._pool,
                 is_idempotent=is_idempotent,
+                is_body_ignored=is_body_ignored,
             )
         finally:
             _in_flight_by_server[server] -= 1

@@ -17,6 +17,7 @@ from yarl import URL
 from strongroom_client.common.proxies import select_proxy
 from strongroom_cluster.write_tracker import record_external_call
 from strongroom_node.sdk.deprecation import renamed_parameters
+from strongroom_node.sdk.web._header_limits import HeadersTooLarge, apply_header_limits
 from strongroom_node.sdk.web.response import (
     INTERNAL_ADDRESS_MESSAGE,
     WebDisconnected,
@@ -28,6 +29,9 @@ from strongroom_node.sdk.web.response import (
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than 5 seconds, the shortest common keep-alive timeout."""
+
+_DRAIN_TIMEOUT_SECONDS: Final = 0.25
+"""How long an ignored body is read so that its connection can be reused: about the cost of a new TLS connection."""
 
 _IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
 _PROXY_VARIABLES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
@@ -88,6 +92,7 @@ async def _create_connector(url: str, referrer_url: str, proxy: str | None) -> a
 
 def open_session(connector: aiohttp.BaseConnector | None = None) -> aiohttp.ClientSession:
     """Open a session that stores no cookies, decompresses nothing and repeats no request."""
+    connector = apply_header_limits(connector or aiohttp.TCPConnector())
     session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar(), auto_decompress=False)
     # aiohttp would repeat every PUT, even one that creates a token, and possibly on another stale connection.
     session._retry_connection = False  # noqa: SLF001  -- it has no public switch
@@ -114,6 +119,7 @@ async def exchange(
     unix_socket: str = "",
     pool: aiohttp.ClientSession | None = None,
     is_idempotent: bool | None = None,
+    is_body_ignored: bool = False,
 ) -> WebResponse:
     """Send one request and return its response; see `web.send_request`. Raises WebRequestFailed.
 
@@ -139,7 +145,7 @@ async def exchange(
                 server_hostname=server_name or None,
             ) as response,
         ):
-            return await _read_response(response, bytes_max)
+            return await _read_response(response, bytes_max, is_body_ignored=is_body_ignored)
 
     try:
         async with asyncio.timeout(timeout_seconds):
@@ -156,22 +162,34 @@ async def exchange(
         raise (WebDisconnected if reason == _CONNECTION_CLOSED_REASON else WebRequestFailed)(reason) from None
 
 
-async def _read_response(response: aiohttp.ClientResponse, bytes_max: int) -> WebResponse:
+async def _read_body(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
     body = bytearray()
     async for chunk in response.content.iter_chunked(1 << 16):
         body += chunk
         if len(body) > bytes_max:
             raise WebResponseTooLarge("the response is too large")
+    return bytes(body)
+
+
+async def _read_response(response: aiohttp.ClientResponse, bytes_max: int, *, is_body_ignored: bool) -> WebResponse:
+    body = b""
+    if is_body_ignored:
+        with suppress(WebResponseTooLarge, aiohttp.ClientError, OSError):  # includes TimeoutError
+            async with asyncio.timeout(_DRAIN_TIMEOUT_SECONDS):
+                await _read_body(response, bytes_max)
+    else:
+        body = await _read_body(response, bytes_max)
     headers = {name.lower(): value for name, value in response.headers.items()}
     if "link" in headers:  # servers may send each link in a line of its own (RFC 8288, section 3.5)
         headers["link"] = ", ".join(response.headers.getall("link"))
-    return WebResponse(response.status, headers, bytes(body))
+    return WebResponse(response.status, headers, body)
 
 
 _CONNECTION_CLOSED_REASON: Final = "the server closed the connection"
 _REASONS_BY_ERROR_TYPE: Final[tuple[tuple[type[Exception], str], ...]] = (
     (aiohttp.ClientProxyConnectionError, "the proxy in HTTP_PROXY or HTTPS_PROXY cannot be reached"),
     (aiohttp.ClientHttpProxyError, "the proxy in HTTPS_PROXY rejected the connection"),
+    (HeadersTooLarge, "the response's headers are too large"),
     (aiohttp.InvalidURL, "the address is not a URL"),
     (
         aiohttp.ClientConnectorCertificateError,

@@ -35,7 +35,8 @@ ADDRESSES_MAX: Final = 32
 The limit is needed because the domain's owner can publish any number of addresses.
 """
 BODY_BYTES_MAX: Final = 512
-_HEADER_BYTES_MAX: Final = 16 << 10
+_HEADER_BYTES_MAX: Final = 128 << 10
+"""Fits a site's cookies and security policies, and takes 8 MiB for all validations of a namespace."""
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
 """Maximum concurrent validations in a namespace, in total and per client address.
@@ -239,7 +240,7 @@ async def _fetch_url(url: str, config: Config) -> _HTTPResponse:
     tls = _create_unverified_context() if url_parts.scheme == "https" else None
     async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
         host_header = f"[{host}]" if ":" in host else host
-        connection = h11.Connection(h11.CLIENT)
+        connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=_HEADER_BYTES_MAX)
         try:
             headers = [(b"Host", host_header.encode("idna")), *_REQUEST_HEADERS]
             writer.write(connection.send(h11.Request(method="GET", target=path, headers=headers)))
