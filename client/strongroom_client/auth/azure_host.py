@@ -131,10 +131,17 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
             token = credential.get_token(scope)
     except (exceptions.AzureError, ValueError, OSError) as error:
         transport_errors = (exceptions.ServiceRequestError, exceptions.ServiceResponseError)
-        is_transient = any(isinstance(cause, transport_errors) for cause in (error, error.__cause__))
+        is_transient = any(
+            isinstance(cause, transport_errors) or _has_outage_status(cause) for cause in (error, error.__cause__)
+        )
         error_type = AzureIdentityUnreachable if is_transient else CredentialsUnavailable
         raise error_type(f"cannot obtain an Azure token with {source}: {_shorten(error)}") from None
     return token.token, token.expires_on - time.time()
+
+
+def _has_outage_status(error: BaseException | None) -> bool:
+    status = getattr(error, "status_code", None) or 0
+    return status in {408, 429} or status >= 500
 
 
 def _shorten(reason: object) -> str:

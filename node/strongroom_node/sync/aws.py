@@ -15,7 +15,7 @@ from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud.aws import client as aws
 from strongroom_node.sdk.cloud.aws.partitions import REGION, build_service_host
-from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable, UpstreamFailed
 from strongroom_node.sdk.system import SystemView
 from strongroom_node.sync.client import OWNER_TAG, ForeignSecret, ProviderState
 from strongroom_node.sync.store import compute_digest
@@ -164,7 +164,10 @@ class SecretsManager:
         if settings.get("access_key_id"):
             keys = AWSKeys(settings["access_key_id"], settings["secret_access_key"])
         else:
-            keys = await aws.load_node_credentials(self._system)
+            try:
+                keys = await aws.load_node_credentials(self._system)
+            except UpstreamFailed as error:  # the SDK does not distinguish a missing role from an outage
+                raise SystemUnreachable(*error.messages) from None
         if not settings.get("role_arn"):
             return keys
         parameters = {"RoleArn": settings["role_arn"], "RoleSessionName": "strongroom-secrets-sync"}

@@ -34,7 +34,9 @@ INVALID_TLS_MESSAGE: Final = "ca_cert is not a certificate, or client_key does n
 UNIX_PREFIX: Final = "unix://"
 
 _OUTAGE_MESSAGE_PATTERN: Final = re.compile(
-    r"leader|no known consul servers|no path to datacenter|failed to get conn|connection|timed? ?out|EOF|legacy mode",
+    r"leader|no known consul servers|no path to datacenter|failed to get conn|connection|timed? ?out|EOF|legacy mode"
+    r"|deadline (?:exceeded|reached)|context canceled|broken pipe|no route to host|network is unreachable"
+    r"|(?:session|already) shutdown|stream closed",
     re.IGNORECASE,
 )
 """Error texts that indicate an outage. Consul also responds with 500 to an invalid request; only the text differs."""

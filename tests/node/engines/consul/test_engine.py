@@ -1,6 +1,7 @@
 """Settings of the `consul` engine, and responses that the real Consul in `tests/interop` cannot produce."""
 
 import pytest
+from support.fakes.scripted_http import ScriptedServer, respond
 from support.fakes.vault import running_fake
 from support.harness.node import running_node
 from support.samples.certificates import SampleCA
@@ -102,3 +103,12 @@ async def test_stored_token_is_not_sent_to_a_new_address(node):
     sent = "".join(str(request.headers) for request in second.requests)
     assert "other-token" in sent
     assert "marked-token" not in sent
+
+
+@pytest.mark.parametrize("cause", [b"i/o deadline reached", b"write: broken pipe", b"session shutdown"])
+async def test_failed_rpc_of_the_agent_is_an_outage(node, cause):
+    async with ScriptedServer() as server:
+        server.script("acl/token", respond(500, b"rpc error making call: " + cause))
+        await node.request("update", "consul/config/access", "root", {"address": server.address, "token": "marked"})
+        await node.request("update", "consul/roles/app", consul_policies="a")
+        assert isinstance(await node.expect_error("read", "consul/creds/app"), SystemUnreachable)

@@ -11,6 +11,8 @@ from contextlib import ExitStack, suppress
 from typing import Any, Final
 from urllib.parse import quote
 
+from dns.exception import Timeout as DNSTimeout
+from dns.resolver import NoNameservers, NoResolverConfiguration
 from pymongo import AsyncMongoClient
 from pymongo.errors import ConfigurationError, InvalidName, OperationFailure, PyMongoError
 
@@ -84,6 +86,7 @@ class MongoDBSession:
             _require_write_concern(error.details or {})
             raise _translate_failure(error, next(iter(command)), database, change or UserChange("")) from None
         except ConfigurationError as error:
+            _require_dns_response(error)
             raise SystemRejected(str(error)[:REDACTED_CHARACTERS_MAX]) from None
         except PyMongoError as error:
             raise SystemUnreachable(
@@ -191,6 +194,12 @@ class MongoDBSession:
 
 def _read_mark(user: Mapping[str, Any]) -> str:
     return str(user.get("customData", {}).get(MARK_FIELD, ""))
+
+
+def _require_dns_response(error: ConfigurationError) -> None:
+    """Raise SystemUnreachable if the lookup of an SRV or TXT record failed, which the driver blames on the URL."""
+    if isinstance(error.__context__, DNSTimeout | NoNameservers | NoResolverConfiguration | OSError):
+        raise SystemUnreachable(f"the DNS lookup failed: {str(error)[:REDACTED_CHARACTERS_MAX]}") from None
 
 
 def _require_write_concern(reply: Mapping[str, Any]) -> None:

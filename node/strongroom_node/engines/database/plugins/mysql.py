@@ -35,9 +35,13 @@ from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavai
 from strongroom_storage.mysql_driver import TLSEnforcingConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
-_UNREACHABLE_CODES: Final = frozenset({1021, 1040, 1053, 1114, 1152, 1290, 1836, 1927, 2003, 2006, 2013, 2014})
-"""Disk or table full, too many connections, read-only, shutting down, or connection lost."""
-_BUSY_CODES: Final = frozenset({1205, 1213, 1969, 3024})
+_UNREACHABLE_CODES: Final = frozenset({
+    1021, 1037, 1040, 1041, 1114, 1135,  # out of disk space, memory, connections or threads
+    1047, 1053, 1290, 1836, 3032, 3100, 3168,  # read-only, offline, shutting down, or cut off from its cluster
+    1042, 1152, 1158, 1159, 1160, 1161, 1927, 2002, 2003, 2005, 2006, 2013, 2014, 2055, 4031,  # network failures
+    9001, 9002,  # ProxySQL or TiDB cannot reach a server
+})  # fmt: skip
+_BUSY_CODES: Final = frozenset({1205, 1213, 1317, 1969, 3024, 3101})
 _ACCESS_DENIED_CODES: Final = frozenset({1142, 1143, 1227})
 _WRONG_PASSWORD: Final = 1045
 _USER_LIMIT_CODES: Final = frozenset({1203, 1226})
@@ -391,7 +395,7 @@ def _convert_error(error: Error, change: UserChange | None, username: str) -> Ex
     context = change or UserChange(username)
     message = redact_message(detail, context.original_text, (context.username, username), context.secrets)
     text = f"Error {code}: {message}"
-    if code in _UNREACHABLE_CODES:
+    if code in _UNREACHABLE_CODES or (username and code in _BUSY_CODES):
         return SystemUnreachable(text)
     if code in _USER_LIMIT_CODES:
         return ConnectionLimitReached(text)

@@ -30,10 +30,11 @@ from strongroom_node.engines.database.statements import POSTGRESQL, Statement, q
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
 
 # Classes and codes of https://www.postgresql.org/docs/current/errcodes-appendix.html
-_UNREACHABLE_CODES: Final = ("08", "53", "57P0", "25P03")
-"""Connection lost, insufficient resources, shutting down or starting up, or session terminated."""
+_UNREACHABLE_CODES: Final = ("08", "53", "57P0", "25P03", "25P04", "58000", "58030")
+"""Connection lost, insufficient resources, shutting down or starting up, session terminated, or I/O failed."""
 _LOGIN_REJECTED_CODES: Final = ("28", "3D", "42501")
 """Login errors: wrong password, unknown database, or no CONNECT privilege."""
+_NOT_ACCEPTING_CONNECTIONS: Final = "55000"
 _CODES_WITH_SAFE_DETAIL: Final = frozenset({"2BP01", "42501"})
 """Dependent objects and missing privileges. The details of other errors may contain parts of values."""
 _ROW_TOO_LARGE: Final = "54000"
@@ -47,8 +48,8 @@ _TOO_MANY_CONNECTIONS: Final = "53300"
 _ROLE_LIMIT_FUNCTION: Final = "InitializeSessionUserId"
 """The server function that reports a role's connection limit, after authentication. Its name is never localized."""
 _INTERNAL_ERROR: Final = "XX000"
-_BUSY_CODES: Final = frozenset({"57014", "55P03", "40P01", "40001", "XX000"})
-"""A statement timed out or conflicted with another one."""
+_BUSY_CODES: Final = frozenset({"57014", "55P03", "40P01", "40001", "40003", "25006", "XX000"})
+"""A statement timed out, conflicted with another one, or ran on a server that has become read-only."""
 
 _TRANSACTION_END_COMMANDS: Final = ("COMMIT ", "END ", "PREPARE ", "ROLLBACK ", "ABORT ")
 """Commands that end the transaction. If an operator's statements contain one, a change may be partly committed."""
@@ -381,4 +382,4 @@ def _classify_login_error(error: PostgresError, message: str) -> type[Exception]
         return SystemRejected
     if code == _TOO_MANY_CONNECTIONS and error.server_source_function == _ROLE_LIMIT_FUNCTION:
         return ConnectionLimitReached
-    return None
+    return SystemUnreachable if code == _NOT_ACCEPTING_CONNECTIONS else None

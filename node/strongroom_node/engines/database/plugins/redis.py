@@ -29,7 +29,8 @@ from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import PLAIN_TEXT, Statement
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
 
-_TRANSIENT_ERROR_CODES: Final = frozenset({"BUSY", "LOADING", "MASTERDOWN", "OOM", "TRYAGAIN"})
+_NOT_READY_CODES: Final = frozenset({"BUSY", "LOADING", "OOM", "TRYAGAIN"})
+_TRANSIENT_ERROR_CODES: Final = _NOT_READY_CODES | {"CLUSTERDOWN", "MASTERDOWN", "MISCONF", "NOREPLICAS", "READONLY"}
 _MAX_CLIENTS_ERROR_TEXT: Final = "max number of clients"
 _NO_ACL_FILE_ERROR_TEXT: Final = "not configured to use an ACL file"
 _SAVE_FAILED: Final = "ACL SAVE failed; see the Redis log"
@@ -67,7 +68,7 @@ class RedisSession:
             await self._connection.execute("PING")
         except RedisError as error:
             # A replica that has lost its primary may reject PING, but it still accepts ACL commands.
-            if error.code in _TRANSIENT_ERROR_CODES and error.code != "MASTERDOWN":
+            if error.code in _NOT_READY_CODES:
                 raise SystemUnreachable(f"Redis is not ready: {error.code}") from None
         return True
 

@@ -94,6 +94,9 @@ async def test_a_pod_uses_its_workload_identity(azure, monkeypatch, tmp_path):
         await find_groups(connect())
     (tmp_path / "token").write_text("pod-token")
     assert await find_groups(connect()) == []
+    azure.inject("/token", status=503, times=2)
+    with pytest.raises(SystemUnreachable):
+        await find_groups(connect())
     azure.is_down = True
     with pytest.raises(SystemUnreachable):
         await find_groups(connect())
