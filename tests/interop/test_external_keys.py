@@ -3,18 +3,22 @@
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pkcs11
 import pytest
-from pkcs11 import Attribute, KeyType
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+from pkcs11 import Attribute, KeyType, ObjectClass
 from pkcs11.util.ec import encode_named_curve_parameters
+from pkcs11.util.x509 import decode_x509_certificate
 from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
 from support.harness.clusters.sites import DR, running_sites
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.node import running_node
 from support.servers.softhsm import PIN, running_softhsm
-from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, register
+from support.suites.external_key_suite import CONFIG, SCHEMES, Driver, ExternalKeySuite, generate_key, register
 
 from strongroom_node.external_keys.providers import pkcs11 as provider
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
@@ -107,6 +111,39 @@ class TestSoftHSM(ExternalKeySuite):
                 await keys.sign("hsm:card", public_key, b"data", SCHEMES["rsa"])
             assert await keys.sign("hsm:k", public_key, b"data", SCHEMES["rsa"])
             monkeypatch.setattr(provider, "_needs_login_per_operation", lambda _key: False)  # a token that hides it
+
+    async def test_rsa_key_without_a_public_object_signs_encrypts_and_seals(self, node, hsm):
+        keys = await register(node, hsm, "rsa")
+        with hsm.softhsm.open() as session:
+            session.get_key(ObjectClass.PUBLIC_KEY, label="k").destroy()
+        await node.request("update", f"{CONFIG}/keys/k", label="k", rsa_oaep_hash="sha1")
+        assert await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
+        assert await keys.decrypt("hsm:k", await keys.encrypt("hsm:k", b"data")) == b"data"
+        assert (await hsm.softhsm.create_seal(key_label="k").health()).is_healthy
+        with hsm.softhsm.open() as session:
+            assert len(list(session.get_objects())) == 1
+
+    @pytest.mark.parametrize("kind", ["p256", "ed25519"])
+    async def test_certificates_replace_a_missing_public_object(self, node, hsm, kind):
+        keys = await register(node, hsm, kind)
+        public_key = await keys.fetch_public_key("hsm:k")
+        with hsm.softhsm.open() as session:
+            session.get_key(ObjectClass.PUBLIC_KEY, label="k").destroy()
+        with pytest.raises(ObjectUnusable, match="no public key or certificate"):
+            await keys.fetch_public_key("hsm:k")
+        name = x509.Name.from_rfc4514_string("CN=k")
+        date = datetime(2020, 1, 1, tzinfo=UTC)
+        for serial in (1, 2):
+            builder = x509.CertificateBuilder(name, name, public_key, serial, date, date)
+            der = builder.sign(generate_key("ed25519"), None).public_bytes(Encoding.DER)
+            with hsm.softhsm.open() as session:
+                session.create_object(decode_x509_certificate(der) | {Attribute.ID: b"k", Attribute.TOKEN: True})
+            assert await keys.fetch_public_key("hsm:k") == public_key
+
+    async def test_key_that_only_wraps_is_rejected_at_once(self, node, hsm):
+        await node.request("update", CONFIG, "root", hsm.config)
+        label = hsm.softhsm.add_key("OAEP", capabilities=pkcs11.MechanismFlag.WRAP | pkcs11.MechanismFlag.UNWRAP)
+        assert "do not allow it to sign" in str(await node.expect_error("update", f"{CONFIG}/keys/k", label=label))
 
     async def test_input_that_the_hsm_rejects_interrupts_no_other_call(self, node, hsm):
         keys = await register(node, hsm, "rsa")

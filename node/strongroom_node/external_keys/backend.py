@@ -140,6 +140,10 @@ class KeyBackend:
         except _RESPONSE_ERRORS as error:
             error_type = next(kind for kind in _RESPONSE_ERRORS if isinstance(error, kind))
             raise error_type(self._format_error(error.messages[0])) from None
+        except Unavailable as error:
+            if type(error) is not Unavailable:  # the health tracker names the configuration in an outage
+                raise
+            raise Unavailable(self._format_error(error.messages[0])) from None
         finally:
             self._slots.release()
 

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from strongroom_node.external_keys.shared_login import SharedLogin
 from strongroom_node.external_keys.signatures import SigningInput
 from strongroom_node.sdk.cloud.rest import CloudError
-from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, SystemUnreachable, Unavailable
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Field, coerce_fields
 from strongroom_node.sdk.system import SystemView
@@ -98,4 +98,6 @@ def translate_client_errors() -> Iterator[None]:
     except CloudError as error:
         if error.status == 404 or _KEY_STATE_PATTERN.search(error.messages[0]):
             raise ObjectUnusable(*error.messages) from None
+        if error.code in {"ABORTED", "CANCELLED"} or "checksum" in error.reason:  # or corrupted in transit
+            raise Unavailable(*error.messages) from None
         raise (SystemRejected if error.is_access_denied else BadRequest)(*error.messages) from None

@@ -134,7 +134,9 @@ def _classify_error(method: str, error: RequestError) -> SealError:
     """
     if isinstance(error, CloudThrottled):
         return SealUnavailable(f"GCP throttled the call to {method}")
-    if isinstance(error, SystemUnreachable):
+    if isinstance(error, SystemUnreachable) or (
+        isinstance(error, CloudError) and error.code in {"ABORTED", "CANCELLED"}
+    ):
         return SealUnavailable(f"GCP or its metadata server is unreachable, or failed the call to {method}")
     if not isinstance(error, CloudError):
         return SealRefused("GCP rejected the credentials, or none were found")

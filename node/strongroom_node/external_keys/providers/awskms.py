@@ -7,7 +7,7 @@ environment and files even for a tenant's configuration.
 import re
 from typing import Any, Final
 
-from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography.hazmat.primitives.asymmetric import ed25519, mldsa
 
 from strongroom_client.common.aws_signature import AWSKeys
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
@@ -23,6 +23,7 @@ from strongroom_node.sdk.cloud.aws.client import (
 )
 from strongroom_node.sdk.cloud.aws.partitions import REGION
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
+from strongroom_node.sdk.crypto.mldsa import MLDSAPublicKey
 from strongroom_node.sdk.errors import (
     BadRequest,
     ObjectUnusable,
@@ -84,10 +85,14 @@ class AWSKeyClient:
             raise ObjectUnusable(f"the key's state is {str(state)[:64]}")
         if metadata.get("KeySpec") == "SYMMETRIC_DEFAULT":
             return None
+        if (usage := metadata.get("KeyUsage", "SIGN_VERIFY")) != "SIGN_VERIFY":
+            raise BadRequest(
+                f"the key's usage is {str(usage)[:64]}; use a SIGN_VERIFY key, or a symmetric encryption key"
+            )
         return load_der_public_key(_decode_field(await self._call("GetPublicKey", key), "PublicKey"))
 
     async def sign(self, key: Settings, signing_input: SigningInput) -> bytes:
-        """Sign the digest. An Ed25519 key signs the whole message instead."""
+        """Sign the digest. An Ed25519 or ML-DSA key signs the whole message instead."""
         if isinstance(signing_input.public_key, ed25519.Ed25519PublicKey):
             algorithm = "ED25519_SHA_512"
             message = signing_input.message or b""
@@ -97,6 +102,13 @@ class AWSKeyClient:
                     f"AWS KMS signs at most {MESSAGE_BYTES_MAX} bytes with an Ed25519 key, and this message has "
                     f"{len(message)}; RSA and ECDSA keys have no such limit"
                 )
+        elif isinstance(signing_input.public_key, MLDSAPublicKey):
+            algorithm = "ML_DSA_SHAKE_256"
+            message = signing_input.message or b""
+            message_type = "RAW"
+            if not 0 < len(message) <= MESSAGE_BYTES_MAX:
+                message = await self._system.run_blocking(_compute_mu, signing_input.public_key, message)
+                message_type = "EXTERNAL_MU"
         else:
             padding = "RSASSA_PKCS1_V1_5" if signing_input.pss_salt_bytes is None else "RSASSA_PSS"
             algorithm = f"{padding if signing_input.is_rsa else 'ECDSA'}_SHA_{signing_input.require_kms_digest_bits()}"
@@ -137,8 +149,6 @@ class AWSKeyClient:
         except AWSUnavailable as error:
             raise error.classify() from None
         except AWSErrorResponse as error:
-            if error.code == "DependencyTimeoutException":
-                raise SystemUnreachable(*error.messages) from None
             if error.code == "LimitExceededException":
                 raise SystemThrottled(*error.messages) from None
             if error.code in _KEY_ERRORS:
@@ -147,8 +157,15 @@ class AWSKeyClient:
                 raise SystemRejected(*error.messages) from None
             # A validation error may quote the plaintext.
             raise BadRequest(error.messages[0] if action == "Encrypt" else describe_aws_error(error)) from None
-        except UpstreamFailed as error:  # the node has no credentials
-            raise SystemRejected(*error.messages) from None
+        except UpstreamFailed as error:  # the SDK does not distinguish a missing role from an outage
+            raise SystemUnreachable(*error.messages) from None
+
+
+def _compute_mu(public_key: MLDSAPublicKey, message: bytes) -> bytes:
+    """Return the 64 bytes that represent a message of any size in its signature (FIPS 204, section 6.2)."""
+    hasher = mldsa.MLDSAMuHasher(public_key)
+    hasher.update(message)
+    return hasher.finalize()
 
 
 def _build_encryption_context(associated_data: bytes) -> dict[str, object]:

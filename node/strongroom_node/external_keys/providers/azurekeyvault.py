@@ -58,6 +58,9 @@ class AzureKeyClient:
         jwk = response.get("key")
         if not isinstance(jwk, dict):
             raise UpstreamFailed(_INVALID_RESPONSE)
+        operations = jwk.get("key_ops")
+        if isinstance(operations, list) and not any(name in operations for name in ("sign", "encrypt", "decrypt")):
+            raise BadRequest("the key's permitted operations include none of sign, encrypt and decrypt")
         try:
             if jwk.get("kty") in {"RSA", "RSA-HSM"}:
                 return rsa.RSAPublicNumbers(*(int.from_bytes(_decode_field(jwk, name)) for name in "en")).public_key()

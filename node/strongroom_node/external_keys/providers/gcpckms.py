@@ -17,6 +17,7 @@ from strongroom_node.seals.gcpckms import KMS
 DATA_BYTES_MAX: Final = 65 << 10
 """Cloud KMS accepts 64 KiB, and adds less than 1 KiB to a ciphertext. The limit bounds the CPU time of a checksum."""
 
+_SIGNING_ALGORITHMS: Final = ("EC_SIGN_", "RSA_SIGN_PKCS1_", "RSA_SIGN_PSS_")
 _CORRUPTED_MESSAGE: Final = "a call to Cloud KMS was corrupted in transit, or its response is invalid"
 
 
@@ -45,6 +46,11 @@ class CloudKMSKeyClient:
             raise ObjectUnusable(f"the key version's state is {str(state)[:64]}")
         if version.get("algorithm") in {"GOOGLE_SYMMETRIC_ENCRYPTION", "EXTERNAL_SYMMETRIC_ENCRYPTION"}:
             return None
+        if not (algorithm := str(version.get("algorithm"))).startswith(_SIGNING_ALGORITHMS):
+            raise BadRequest(
+                f"the algorithm {algorithm[:64]} is not supported; use {'*, '.join(_SIGNING_ALGORITHMS)}*, or a"
+                " symmetric encryption key"
+            )
         response = await self._gcp.call("GET", f"{url}/publicKey", operation="read the public key")
         pem = str(response.get("pem", ""))
         if response.get("pemCrc32c") != str(compute_crc32c(pem.encode())) or not (blocks := parse_pem_blocks(pem)):

@@ -11,6 +11,8 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 import pkcs11
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, ObjectClass, Session
 from pkcs11.util.ec import encode_ec_public_key
@@ -18,9 +20,10 @@ from pkcs11.util.rsa import encode_rsa_public_key
 
 from strongroom_node.external_keys.provider import Provider, ProviderContext, Settings
 from strongroom_node.external_keys.signatures import SigningInput, encode_ecdsa_signature, load_der_public_key
-from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected
+from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemRejected, Unavailable
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Text
+from strongroom_node.seals.pkcs11.public_keys import create_rsa_public_key, read_optional_attribute, read_rsa_numbers
 from strongroom_node.seals.pkcs11.sessions import (
     DECRYPTION_ERRORS,
     MECHANISM_ERRORS,
@@ -29,6 +32,7 @@ from strongroom_node.seals.pkcs11.sessions import (
     PKCS11LoginSettings,
     TokenSessions,
     get_error_name,
+    require_responsive,
 )
 from strongroom_node.seals.pkcs11.settings import OAEP_HASHES
 from strongroom_storage.crypto.entropy import random_bytes
@@ -40,8 +44,8 @@ _TAG_BYTES: Final = 16
 _INPUT_ERRORS: Final = (*MECHANISM_ERRORS, *DECRYPTION_ERRORS, pkcs11.FunctionRejected, pkcs11.KeySizeRange)
 """The errors that are attributed to the caller's input.
 
-They include unspecific PKCS#11 errors, because invalid input can cause those too. If the HSM has really failed, the
-next login reports the failure.
+They include unspecific PKCS#11 errors, because invalid input can cause those too. `_use_key` then checks whether
+the HSM itself has failed.
 """
 _TOKEN_ERRORS: Final = (
     pkcs11.DeviceError,
@@ -53,6 +57,10 @@ _TOKEN_ERRORS: Final = (
     pkcs11.TokenNotPresent,
 )
 """The errors after a successful login that concern all keys. Any other error fails only the key that caused it."""
+_UNSPECIFIC_ERRORS: Final = (pkcs11.FunctionCancelled, pkcs11.FunctionFailed, pkcs11.GeneralError)
+_RAW_POINT_PREFIXES: Final = {65: b"\x04\x41", 97: b"\x04\x61", 133: b"\x04\x81\x85"}
+"""The header of an OCTET STRING by the length of an uncompressed point on P-256, P-384 and P-521."""
+_UNSUPPORTED_KEY: Final = "the key is not an RSA, ECDSA, Ed25519 or AES key"
 _INVALID_CIPHERTEXT: Final = "the ciphertext was not encrypted with this key, or was modified"
 _DIGEST_INFO_PREFIXES: Final = {
     "sha1": "3021300906052b0e03021a05000414",
@@ -145,8 +153,13 @@ def _use_key(work: Callable[[Session, Settings], T], key_settings: Settings, ses
         return work(session, key_settings)
     except _TOKEN_ERRORS:
         raise
+    except BadRequest:
+        require_responsive(session)
+        raise
     except pkcs11.PKCS11Error as error:
-        raise ObjectUnusable(f"the HSM cannot use the key: {get_error_name(error)}") from None
+        require_responsive(session)
+        error_type = Unavailable if isinstance(error, _UNSPECIFIC_ERRORS) else ObjectUnusable
+        raise error_type(f"the HSM cannot use the key: {get_error_name(error)}") from None
 
 
 def _find_key(session: Session, key_settings: Settings) -> Any:
@@ -179,11 +192,22 @@ def _needs_login_per_operation(key_object: Any) -> bool:
         return False
 
 
-def _find_public_key(session: Session, private_key: Any) -> Any:
-    """Return the public key with the private key's ID, or else its label. The labels of a pair may differ."""
+def _find_related_objects(session: Session, private_key: Any, template: dict[Attribute, Any]) -> list[Any]:
+    """Return the objects with the private key's ID, or else its label. The labels of a pair may differ."""
     identifier = {Attribute.ID: private_key.id} if private_key.id else {Attribute.LABEL: private_key.label}
-    query: dict[Attribute, Any] = {Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.KEY_TYPE: private_key.key_type}
-    return _require_single_match(list(session.get_objects(query | identifier)), "public key for the private key")
+    return list(session.get_objects(template | identifier))
+
+
+def _find_public_keys(session: Session, private_key: Any) -> list[Any]:
+    template = {Attribute.CLASS: ObjectClass.PUBLIC_KEY, Attribute.KEY_TYPE: private_key.key_type}
+    return _find_related_objects(session, private_key, template)
+
+
+def _find_rsa_encryption_key(session: Session, private_key: Any) -> Any:
+    public_keys = _find_public_keys(session, private_key)
+    if len(public_keys) != 1 and (numbers := read_rsa_numbers(private_key)):
+        return create_rsa_public_key(session, numbers)
+    return _require_single_match(public_keys, "public key for the private key")
 
 
 def _require_single_match(matches: list[Any], description: str) -> Any:
@@ -194,18 +218,47 @@ def _require_single_match(matches: list[Any], description: str) -> Any:
 
 def _read_public_key(session: Session, key_settings: Settings) -> ExternalPublicKey | None:
     private_key = _find_key(session, key_settings)
-    match private_key.key_type:
-        case KeyType.AES:
-            return None
-        case KeyType.RSA:
-            return load_der_public_key(encode_rsa_public_key(_find_public_key(session, private_key)))
-        case KeyType.EC:
-            return load_der_public_key(encode_ec_public_key(_find_public_key(session, private_key)))
-        case KeyType.EC_EDWARDS:
-            point = _find_public_key(session, private_key)[Attribute.EC_POINT]
-            if len(point) in {32, 34}:  # raw, or in an OCTET STRING
-                return ed25519.Ed25519PublicKey.from_public_bytes(point[-32:])
-    raise BadRequest("the key is not an RSA, ECDSA, Ed25519 or AES key")
+    if private_key.key_type == KeyType.AES:
+        return None
+    if private_key.key_type not in {KeyType.RSA, KeyType.EC, KeyType.EC_EDWARDS}:
+        raise BadRequest(_UNSUPPORTED_KEY)
+    if not (hasattr(private_key, "sign") or hasattr(private_key, "decrypt")):
+        raise BadRequest("the key's attributes do not allow it to sign or decrypt")
+    try:
+        candidates = _list_public_keys(session, private_key)
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        raise BadRequest("the public key or certificate is invalid, or of an unsupported type") from None
+    distinct_keys = [key for position, key in enumerate(candidates) if key not in candidates[:position]]
+    public_key = _require_single_match(distinct_keys, "public key or certificate for the private key")
+    if not isinstance(public_key, ExternalPublicKey):
+        raise BadRequest(_UNSUPPORTED_KEY)
+    return public_key
+
+
+def _list_public_keys(session: Session, private_key: Any) -> list[object]:
+    """Read the public key from an RSA private key, or else from the public keys or certificates that belong to it."""
+    if private_key.key_type == KeyType.RSA and read_rsa_numbers(private_key):
+        return [_decode_public_key(private_key)]
+    if public_keys := _find_public_keys(session, private_key):
+        return [_decode_public_key(key) for key in public_keys]
+    if read_optional_attribute(private_key, Attribute.EC_POINT):  # an extension of some vendors
+        return [_decode_public_key(private_key)]
+    certificates = _find_related_objects(session, private_key, {Attribute.CLASS: ObjectClass.CERTIFICATE})
+    return [x509.load_der_x509_certificate(each[Attribute.VALUE]).public_key() for each in certificates]
+
+
+def _decode_public_key(key_object: Any) -> ExternalPublicKey:
+    """Decode a key's public attributes. Tokens return a point either raw or in an OCTET STRING."""
+    if key_object.key_type == KeyType.RSA:
+        return load_der_public_key(encode_rsa_public_key(key_object))
+    point = key_object[Attribute.EC_POINT]
+    if key_object.key_type == KeyType.EC:
+        point = _RAW_POINT_PREFIXES.get(len(point), b"") + point
+        attributes: Any = {Attribute.EC_PARAMS: key_object[Attribute.EC_PARAMS], Attribute.EC_POINT: point}
+        return load_der_public_key(encode_ec_public_key(attributes))
+    if len(point) not in {32, 34}:
+        raise BadRequest(_UNSUPPORTED_KEY)
+    return ed25519.Ed25519PublicKey.from_public_bytes(point[-32:])
 
 
 def _run_operation(
@@ -226,6 +279,8 @@ def _run_operation(
     try:
         return bytes(getattr(key_object, operation)(data, mechanism=mechanism, mechanism_param=parameter))
     except _INPUT_ERRORS as error:
+        if operation == "sign" and data and isinstance(error, _UNSPECIFIC_ERRORS):
+            raise  # any digest is valid input
         if operation == "decrypt" and not isinstance(error, MECHANISM_ERRORS):
             raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct messages would be a padding oracle
         raise BadRequest(f"the key does not support this input or mechanism: {get_error_name(error)}") from None
@@ -248,7 +303,7 @@ def _sign(signing_input: SigningInput, session: Session, key_settings: Settings)
 def _encrypt(plaintext: bytes, associated_data: bytes, session: Session, key_settings: Settings) -> bytes:
     key_object = _find_key(session, key_settings)
     if key_object.key_type == KeyType.RSA:
-        public_key = _find_public_key(session, key_object)
+        public_key = _find_rsa_encryption_key(session, key_object)
         parameter = _build_oaep_parameter(key_settings, associated_data)
         return _run_operation(public_key, "encrypt", key_settings, plaintext, Mechanism.RSA_PKCS_OAEP, parameter)
     nonce = random_bytes(_NONCE_BYTES)

@@ -14,7 +14,14 @@ from strongroom_node.external_keys.provider import Provider, ProviderContext, Se
 from strongroom_node.external_keys.signatures import SigningInput, load_der_public_key
 from strongroom_node.sdk.concurrency._throttling import retry_throttled
 from strongroom_node.sdk.crypto.certificates import load_certificate, parse_pem_blocks, trust_certificates
-from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, SystemThrottled, UpstreamFailed
+from strongroom_node.sdk.errors import (
+    BadRequest,
+    ObjectUnusable,
+    RequestError,
+    SystemThrottled,
+    Unavailable,
+    UpstreamFailed,
+)
 from strongroom_node.sdk.external_keys import ExternalPublicKey
 from strongroom_node.sdk.fields import Bool, Int, Text
 from strongroom_node.sdk.names.validation import is_name
@@ -39,8 +46,16 @@ _RAW_KEY_TYPES: Final[dict[str, Callable[[bytes], ExternalPublicKey]]] = {
     "mldsa-65": mldsa.MLDSA65PublicKey.from_public_bytes,
     "mldsa-87": mldsa.MLDSA87PublicKey.from_public_bytes,
 }
-_KEY_STATE_PATTERN: Final = re.compile(r"key not found|soft.deleted|too old|minimum encryption (?:key )?version")
+_KEY_STATE_PATTERN: Final = re.compile(
+    r"key not found|soft.deleted|too old|minimum encryption (?:key )?version|not contain a private"
+)
 """Matches the errors about the key or its configured version. They have the same statuses as invalid input."""
+_INPUT_PATTERN: Final = re.compile(
+    r"rsa|ecdsa|ed25519|ml-?dsa|cipher|salt|hash|digest|nonce|padding|deriv|support"
+    r"|too (?:long|large|short)|key version",
+    re.IGNORECASE,
+)
+"""Matches the errors about the input that have status 500."""
 _INVALID_RESPONSE: Final = "the response is not a valid transit response"
 
 
@@ -86,6 +101,8 @@ class TransitKeyClient:
             data = await self._call("export/public-key", key, suffix=f"/{version}")
         if data.get("soft_deleted"):
             raise ObjectUnusable(f'the key "{key["name"]}" is soft-deleted')
+        if data.get("derived") or data.get("type") == "hmac":
+            raise BadRequest("derived keys and HMAC keys are not supported")
         versions = data.get("keys")
         if not isinstance(versions, dict) or version not in versions:
             raise ObjectUnusable(f'the key "{key["name"]}" has no version {version}')
@@ -148,9 +165,17 @@ class TransitKeyClient:
         except TransitThrottled as error:
             raise SystemThrottled(str(error)) from None
         except (TransitOperationFailed, TransitRequestRejected) as error:
-            is_key_error = body is None or _KEY_STATE_PATTERN.search(str(error))  # a read has no input
-            raise (ObjectUnusable if is_key_error else BadRequest)(str(error)) from None
+            raise _classify_error(error, has_input=body is not None)(str(error)) from None
         return response.data or {}
+
+
+def _classify_error(error: TransitOperationFailed | TransitRequestRejected, *, has_input: bool) -> type[RequestError]:
+    if _KEY_STATE_PATTERN.search(str(error)):
+        return ObjectUnusable
+    if isinstance(error, TransitRequestRejected) or _INPUT_PATTERN.search(str(error)):
+        return BadRequest if has_input else ObjectUnusable
+    # Not SystemUnreachable: if the input or the key is the cause, one caller could make all calls fail fast.
+    return Unavailable
 
 
 def _build_version_prefix(key: Settings) -> str:

@@ -7,14 +7,14 @@ from typing import Final
 
 from botocore import exceptions
 
+from strongroom_node.sdk.cloud.aws._codes import OUTAGE_CODES
 from strongroom_node.sdk.web._status import is_outage_status, is_throttling_status
 from strongroom_storage.seal.errors import SealConfigInvalid, SealError, SealRefused, SealUnavailable, UnwrapFailed
 
 _WRONG_KEY_CODES: Final = frozenset({"IncorrectKeyException", "InvalidCiphertextException"})
 _RETRYABLE_CODES: Final = frozenset({
-    "DependencyTimeoutException", "InternalFailure", "KMSInternalException", "KeyUnavailableException",
-    "LimitExceededException", "RequestLimitExceeded", "ServiceUnavailable", "Throttling", "ThrottlingException",
-    "TooManyRequestsException",
+    *OUTAGE_CODES, "KeyUnavailableException", "LimitExceededException", "RequestLimitExceeded", "Throttling",
+    "ThrottlingException", "TooManyRequestsException",
 })  # fmt: skip
 _REASONS: Final = {
     "AccessDenied": "the credentials lack the required permission",

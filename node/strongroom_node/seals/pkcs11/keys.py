@@ -5,7 +5,14 @@ from typing import Any, Final
 
 from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, MechanismFlag, ObjectClass, Session
 
-from strongroom_node.seals.pkcs11.sessions import DECRYPTION_ERRORS, PKCS11LoginSettings, TokenSessions, get_error_name
+from strongroom_node.seals.pkcs11.public_keys import create_rsa_public_key, read_rsa_numbers
+from strongroom_node.seals.pkcs11.sessions import (
+    DECRYPTION_ERRORS,
+    PKCS11LoginSettings,
+    TokenSessions,
+    get_error_name,
+    require_responsive,
+)
 from strongroom_node.seals.pkcs11.settings import AES_GCM, RSA_OAEP, KeyReference, PKCS11Settings
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.seal.errors import SealError, SealRefused, UnwrapFailed
@@ -57,6 +64,11 @@ class HSMKeyService:
             keys = [_generate_key(session, configured_key)]
         if self._settings.generates_key:  # nodes that start together may each have generated one
             keys = [min(keys, key=lambda key: bytes(key.id))]
+        if not keys:
+            private_keys = _find_keys(session, configured_key, ObjectClass.PRIVATE_KEY)
+            keys = [
+                create_rsa_public_key(session, numbers) for numbers in map(read_rsa_numbers, private_keys) if numbers
+            ]
         key = _select_key(keys, SealRefused("the token has no key with this key_label and key_id for the mechanism"))
         mechanism = _choose_mechanism(configured_key, key)
         reference = replace(configured_key, mechanism=mechanism)
@@ -78,6 +90,7 @@ def _decrypt(session: Session, reference: KeyReference, ciphertext: bytes) -> by
     try:
         return bytes(key.decrypt(ciphertext[nonce_size:], **_build_parameters(reference, ciphertext[:nonce_size])))
     except DECRYPTION_ERRORS as error:
+        require_responsive(session)
         raise UnwrapFailed(
             f"the stored key was wrapped by another key, or was modified: {get_error_name(error)}"
         ) from None

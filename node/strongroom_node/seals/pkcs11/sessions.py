@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import pkcs11
-from pkcs11 import PKCS11Error, Session, TokenFlag
+from pkcs11 import Attribute, ObjectClass, PKCS11Error, Session, TokenFlag
 
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
@@ -212,6 +212,11 @@ def _finalize_library(library: Any, path: str) -> None:
         functions.contents.C_Finalize(None)
     with suppress(PKCS11Error):
         library.finalize()  # returns at once, and marks the object as uninitialized
+
+
+def require_responsive(session: Session) -> None:
+    """Raise PKCS11Error if the token fails a search. Tokens report an outage and invalid input with the same errors."""
+    list(session.get_objects({Attribute.CLASS: ObjectClass.SECRET_KEY, Attribute.LABEL: "strongroom health check"}))
 
 
 def get_error_name(error: PKCS11Error) -> str:

@@ -1,6 +1,7 @@
 """An HTTP client for the transit server, with limits on time, response size and redirects."""
 
 import asyncio
+import re
 from typing import Any, Final
 
 import msgspec
@@ -19,7 +20,15 @@ RESPONSE_BYTES_MAX: Final = 64 << 10
 
 _ERROR_CHARACTERS_MAX: Final = 200
 _REDIRECT_STATUSES: Final = frozenset({301, 302, 307, 308})
-_RETRYABLE_STATUSES: Final = frozenset({412, 472, 473})
+_RETRYABLE_STATUSES: Final = frozenset({412, 472, 473, 474, *_REDIRECT_STATUSES})
+"""A second redirect means that the nodes disagree about the active one, as they do during an election."""
+_OUTAGE_PATTERN: Final = re.compile(
+    r"node (?:is )?not (?:active|the leader)|no active |leadership (?:lost|transfer)|is sealed|standby mode"
+    r"|context (?:canceled|deadline exceeded)|timed out|i/o timeout|connection (?:refused|reset)|broken pipe"
+    r"|error (?:during )?forwarding|rpc error|read-?only storage|shutting down|internal error",
+    re.IGNORECASE,
+)
+"""Matches the failures of the server itself. Vault reports them with the status of the step that they interrupt."""
 
 
 class TransitResponse(msgspec.Struct):
@@ -124,6 +133,13 @@ class TransitClient:
             return response
         details = "" if response is None else self._format_errors(response.errors or [])
         message = f"the server returned {status}{details}"
+        is_ambiguous = status == 500 and details  # a proxy's own error page has no details
+        if (
+            (is_outage_status(status) and not is_ambiguous)
+            or status in _RETRYABLE_STATUSES
+            or _OUTAGE_PATTERN.search(details)
+        ):
+            raise SealUnavailable(message)
         match status:
             case 400:
                 raise TransitRequestRejected(message)
@@ -135,8 +151,6 @@ class TransitClient:
                 raise TransitThrottled(message)
             case 500:
                 raise TransitOperationFailed(message)
-            case _ if is_outage_status(status) or status in _RETRYABLE_STATUSES:
-                raise SealUnavailable(message)
         raise SealRefused(message)
 
     def _format_errors(self, errors: list[str]) -> str:

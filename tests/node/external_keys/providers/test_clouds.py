@@ -19,6 +19,8 @@ from support.suites.external_key_suite import (
 )
 
 from strongroom_node.external_keys import service
+from strongroom_node.sdk.cloud.azure.client import AzureClient
+from strongroom_node.sdk.crypto.mldsa import PRIVATE_KEY_CLASSES
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 from strongroom_node.system.external_keys import probe_configs
 
@@ -113,6 +115,14 @@ class TestAWS(ExternalKeySuite):
         with running_fake(vault=aws_kms.FakeAWSKMS()) as kms:
             yield AWSDriver(kms)
 
+    async def test_mldsa_keys_sign_messages_of_any_size(self, node, hsm):
+        keys = await register(node, hsm, "p256")
+        for key_class in PRIVATE_KEY_CLASSES.values():
+            hsm.kms.keys["alias/k"] = key_class.generate()
+            public_key = await keys.fetch_public_key("hsm:k")
+            for message in (b"", bytes(4096), bytes(4097)):
+                public_key.verify(await keys.sign("hsm:k", public_key, message, SCHEMES["mldsa-44"]), message)
+
     async def test_input_above_4096_bytes_is_rejected_with_the_limit(self, node, hsm):
         keys = await register(node, hsm, "ed25519")
         await register(node, hsm, "cipher", name="aes")
@@ -166,6 +176,16 @@ class TestAzure(ExternalKeySuite):
     def hsm(self, azure):
         return AzureDriver(azure)
 
+    async def test_key_that_only_wraps_is_rejected_at_once(self, node, hsm, monkeypatch):
+        call = AzureClient.call_key_vault
+
+        async def restrict_key(*arguments, **options):
+            return {"key": (await call(*arguments, **options))["key"] | {"key_ops": ["wrapKey", "unwrapKey"]}}
+
+        monkeypatch.setattr(AzureClient, "call_key_vault", restrict_key)
+        with pytest.raises(BadRequest, match="permitted operations"):
+            await register(node, hsm, "rsa")
+
     @pytest.mark.parametrize("fields", [{"resource": "example.com"}, {"vault_name": "example.com/"}])
     async def test_config_that_would_send_the_access_token_outside_azure_is_rejected(self, node, hsm, fields):
         assert f"{next(iter(fields))} must be" in str(
@@ -184,6 +204,12 @@ class TestGCP(ExternalKeySuite):
         keys = await register(node, hsm, "rsa-pss")
         with pytest.raises(UpstreamFailed, match="another hash or padding"):
             await keys.sign("hsm:k", await keys.fetch_public_key("hsm:k"), b"data", SCHEMES["rsa"])
+
+    async def test_key_with_an_unusable_algorithm_is_rejected_at_once(self, node, hsm, monkeypatch):
+        for algorithm in ("RSA_DECRYPT_OAEP_2048_SHA256", "RSA_SIGN_RAW_PKCS1_2048", "HMAC_SHA256", "AES_256_GCM"):
+            monkeypatch.setitem(GCP_ALGORITHMS, "rsa", algorithm)
+            with pytest.raises(BadRequest, match=f"{algorithm} is not supported"):
+                await register(node, hsm, "rsa")
 
     async def test_corrupted_ciphertext_is_not_returned(self, node, hsm, gcp):
         keys = await register(node, hsm, "cipher")

@@ -4,9 +4,12 @@ from types import SimpleNamespace
 
 import pkcs11
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from pkcs11 import Mechanism
+from pkcs11.util.ec import encode_named_curve_parameters
+from support.suites.external_key_suite import generate_key
 
-from strongroom_node.external_keys.providers.pkcs11 import _find_key, _run_operation
+from strongroom_node.external_keys.providers.pkcs11 import _decode_public_key, _find_key, _run_operation
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable
 
 
@@ -35,3 +38,16 @@ def test_decryption_errors_are_indistinguishable(error):
 
     with pytest.raises(BadRequest, match=r"^the ciphertext was not encrypted with this key, or was modified$"):
         _run_operation(SimpleNamespace(decrypt=decrypt), "decrypt", {"mechanism": ""}, b"", Mechanism.AES_GCM, None)
+
+
+@pytest.mark.parametrize("kind", ["p256", "p384", "p521"])
+def test_point_without_an_octet_string_is_decoded(kind):
+    class KeyObject(dict):
+        key_type = pkcs11.KeyType.EC
+
+    public_key = generate_key(kind).public_key()
+    attributes = {
+        pkcs11.Attribute.EC_PARAMS: encode_named_curve_parameters(public_key.curve.name),
+        pkcs11.Attribute.EC_POINT: public_key.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint),
+    }
+    assert _decode_public_key(KeyObject(attributes)) == public_key

@@ -113,7 +113,7 @@ async def test_redirect_is_followed_once_and_only_with_the_same_scheme(server):
     assert (await create_client(server.address).post("x", {"a": 1})).data == {}
     assert server.requests[-1].json == {"a": 1}
     server.add_response("POST", "loop", None, 307, Location=f"{server.address}/v1/loop")
-    with pytest.raises(SealRefused, match="307"):
+    with pytest.raises(SealUnavailable, match="307"):
         await create_client(server.address).post("loop", {})
     for target in ("https://127.0.0.1/v1/y", "/v1/y", "file:///etc/passwd", "http://[", "http://"):
         server.responses.pop(("POST", "away"), None)

@@ -18,6 +18,7 @@ from support.fakes.hsm import sign_digest
 from support.fakes.vault import FakeResponse, FakeVault
 
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
+from strongroom_node.sdk.crypto.mldsa import MLDSAPrivateKey, get_parameter_set
 
 REGION = "eu-west-1"
 CREDENTIALS = AWSKeys("AKIAIOSFODNN7EXAMPLE", "marked-secret")
@@ -28,6 +29,8 @@ class _KMSError(Exception):
 
 
 def _list_algorithms(key):
+    if isinstance(key, MLDSAPrivateKey):
+        return ["ML_DSA_SHAKE_256"]
     if isinstance(key, rsa.RSAPrivateKey):
         return [f"RSASSA_{padding}_SHA_{bits}" for padding in ("PSS", "PKCS1_V1_5") for bits in (256, 384, 512)]
     if isinstance(key, ec.EllipticCurvePrivateKey):
@@ -36,6 +39,8 @@ def _list_algorithms(key):
 
 
 def _get_key_spec(key):
+    if isinstance(key, MLDSAPrivateKey):
+        return f"ML_DSA_{get_parameter_set(key.public_key())}"
     if isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
         return ("RSA_" if isinstance(key, rsa.RSAPrivateKey) else "ECC_NIST_P") + str(key.key_size)
     return "SYMMETRIC_DEFAULT" if isinstance(key, AESGCM) else "ECC_NIST_EDWARDS25519"
@@ -53,6 +58,9 @@ def _sign(key, body):
     algorithm, message = body["SigningAlgorithm"], _decode_limited(body["Message"])
     if algorithm not in _list_algorithms(key):
         raise _KMSError("InvalidKeyUsageException")
+    if algorithm.startswith("ML_DSA"):
+        assert message
+        return {"RAW": key.sign, "EXTERNAL_MU": key.sign_mu}[body["MessageType"]](message)
     if algorithm.startswith("ED25519"):
         assert body["MessageType"] == "RAW"
         return key.sign(message)

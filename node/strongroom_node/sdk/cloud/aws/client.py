@@ -13,6 +13,7 @@ import msgspec
 from strongroom_client.common.aws_signature import AWSKeys, sign_request
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk import web
+from strongroom_node.sdk.cloud.aws._codes import OUTAGE_CODES
 from strongroom_node.sdk.cloud.aws._session import create_session, resolve_keys
 from strongroom_node.sdk.cloud.aws.partitions import build_service_host, find_region_partition
 from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
@@ -267,6 +268,8 @@ async def _send_once(
 def _build_error(action: str, status: int, code: str, reason: str) -> AWSUnavailable | AWSErrorResponse:
     is_throttled = "Throttl" in code or code in _THROTTLING_CODES or is_throttling_status(status)
     is_outage = is_outage_status(status) and code != "KeyUnavailableException"  # that error of KMS concerns one key
+    if code in OUTAGE_CODES and not (is_outage or is_throttled):
+        return AWSUnavailable(f"AWS responded to {action} with {code}", status=status)
     if is_outage or is_throttled or not code.replace(".", "").isalnum() or len(code) > 64:
         message = f"AWS throttled {action}" if is_throttled else f"AWS responded to {action} with status {status}"
         return AWSUnavailable(message, is_throttled=is_throttled, status=status)
