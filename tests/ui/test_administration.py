@@ -93,6 +93,7 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
         admin.fill("Caller", "INTERN")
         admin.click("Search")
         expect(page.locator("tbody tr")).to_have_count(2)
+        admin.expect_text("it has no earlier records")
         page.get_by_label("Result").select_option("Denied")
         admin.click("Search")
         expect(page.locator("tbody tr")).to_have_count(1)
