@@ -5,7 +5,7 @@ to return even if the device has `log_raw`.
 """
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.audit.callers import parse_login_metadata
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
 from strongroom_node.audit.entry import ShareEvent
 from strongroom_node.audit.files.coverage import UncoveredPeriod, clip_periods, format_time
@@ -252,16 +253,3 @@ def _build_access(record: _Record) -> Access:
         namespace=request.namespace.path,
         username=username,
     )
-
-
-def parse_login_metadata(display_name: str, metadata: Mapping[str, str]) -> tuple[str, str]:
-    """Return the role and the user name that an auth method recorded in a token's metadata.
-
-    The creator of a token from the token store can set any metadata, so it has neither. The creator of an AppRole
-    secret ID can set all but `role_name`, so that login has no user name.
-    """
-    if display_name.partition("-")[0] == "token":
-        return "", ""
-    if role := metadata.get("role_name"):
-        return role, ""
-    return metadata.get("role", ""), metadata.get("username") or metadata.get("email", "")

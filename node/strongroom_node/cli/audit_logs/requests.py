@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
-from strongroom_node.audit.search import parse_login_metadata
+from strongroom_node.audit.callers import parse_login_metadata
 from strongroom_node.cli.audit_logs.reader import FileUnreadable, LogReader, format_periods
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
