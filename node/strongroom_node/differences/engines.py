@@ -92,6 +92,15 @@ SSH_CA_PRIVATE_KEY: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+SSH_ZERO_ADDRESS: Final = Difference(
+    request="Request an OTP for an address in `exclude_cidr_list`, from a role in `config/zeroaddress`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=Effect(Action.CORRECT, "{name} is removed, because its exclude_cidr_list would not apply"),
+    is_tested=False,
+)
 PKI_HOST_CASE: Final = Difference(
     request="Request a certificate for a subdomain of `allowed_domains` in another case",
     strongroom="Accepted",
@@ -109,6 +118,50 @@ PKI_TRAILING_DOT: Final = Difference(
     openbao=SAME,
     takeover=Effect(Action.REPORT, "host names with a trailing dot are rejected"),
     handback=NO_EFFECT,
+)
+PKI_BODY_ISSUER: Final = Difference(
+    request="`root/sign-*` or `sign-verbatim` with another `issuer_ref` in the body, without access to that "
+    "issuer's path",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=Effect(
+        Action.REPORT, "an issuer_ref in the body of root/sign-* or sign-verbatim needs access to that issuer's path"
+    ),
+    handback=Effect(
+        Action.CONSENT,
+        "in {product}, access to root/sign-* or sign-verbatim selects any issuer of {mounts} through issuer_ref",
+        "issuers",
+    ),
+)
+ACME_LOCAL_ADDRESS: Final = Difference(
+    request="An ACME challenge for a loopback or link-local address outside `validation_cidrs`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.REPORT, "challenges may reach loopback and link-local addresses, whatever its validation_cidrs"
+    ),
+    is_tested=False,
+)
+PKI_TEMPLATE_GLOB: Final = Difference(
+    request="Request a certificate through a `*` in a template's value",
+    strongroom="Rejected, without `allow_globs_in_identity_templates`",
+    vault="Accepted",
+    openbao=SAME,
+    takeover=NO_EFFECT,
+    handback=Effect(Action.CONSENT, "Vault accepts a * in identity values, which then matches any name", "templates"),
+    is_tested=False,
+)
+AWS_SHARED_USER: Final = Difference(
+    request="An `aws` static role for a user that another role or `config/root` uses",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=Effect(Action.OMIT),
+    handback=MOUNT_OMITTED,
+    is_tested=False,
 )
 KUBERNETES_UNKNOWN_FIELD: Final = Difference(
     request="A `kubernetes` role whose selector or rules have an unknown field",

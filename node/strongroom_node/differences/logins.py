@@ -224,6 +224,15 @@ OCSP_CA: Final = Difference(
     handback=Effect(Action.OMIT, "{product} would trust its ocsp_ca_certificates to issue client certificates"),
     is_tested=False,
 )
+CRL_ISSUER: Final = Difference(
+    request="A `cert` login whose serial number is on another CA's CRL",
+    strongroom="Accepted",
+    vault="Rejected",
+    openbao=NOT_COMPARED,
+    takeover=Effect(Action.CORRECT),
+    handback=Effect(Action.REPORT, "its serial numbers are rejected for every CA, because the target stores no issuer"),
+    is_tested=False,
+)
 KUBERNETES_RENEWAL: Final = Difference(
     request="Renew a `kubernetes` token whose service account or pod is deleted",
     strongroom="Rejected",
@@ -290,6 +299,24 @@ OKTA_LOGIN: Final = Difference(
         "login",
         mount_types=("auth/okta",),
     ),
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
+LDAP_EMPTY_PASSWORD: Final = Difference(
+    request="An empty `ldap` password with `deny_null_bind=false`",
+    strongroom="Rejected",
+    vault="Sent to the directory",
+    openbao=NOT_COMPARED,
+    takeover=Effect(Action.REPORT, "logins with an empty password are now rejected, although deny_null_bind is false"),
+    handback=Effect(Action.CORRECT),
+    is_tested=False,
+)
+RADIUS_AUTHENTICATOR: Final = Difference(
+    request="A `radius` login whose server sends no Message-Authenticator",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=Effect(Action.REPORT, "the RADIUS server must sign its responses with a Message-Authenticator"),
     handback=MOUNT_OMITTED,
     is_tested=False,
 )

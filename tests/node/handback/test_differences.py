@@ -198,3 +198,18 @@ async def test_quota_limits_the_same_requests_or_is_named(node, tmp_path):
     names = ("shadowed", "shadowed-role", "pod/case", "name/case", "policy/case", "gone")
     assert returned.omitted.keys() == {QUOTAS + name for name in names}
     assert list_changed(returned, "count a listing") == {QUOTAS + name for name in ("folder", "glob", "names")}
+
+
+async def test_policy_that_selects_among_several_issuers_needs_consent(node, tmp_path):
+    await write_all(node, {"sys/mounts/single": {"type": "pki"}}, ("pki",))
+    for mount, name in (("pki", "a"), ("pki", "b"), ("single", "a")):
+        await node.request("update", f"{mount}/root/generate/internal", common_name=name, key_type="ec")
+    affected = [("pki/root/*", "update"), ("+/sign-verbatim/web", "update"), ("pki/issuer/b/*", "deny")]
+    others = [("pki/*", "update"), ("pki/root/*", "deny"), ("pki/issuer/b/*", "update"), ("single/root/*", "update")]
+    for index, (path, capability) in enumerate(affected + others):
+        await node.request(
+            "update", f"sys/policies/acl/{index}", policy=f'path "{path}" {{ capabilities = ["{capability}"] }}'
+        )
+    returned = await hand_back_node(node, tmp_path)
+    consents = {path for path in returned.omitted if path.endswith("/issuers")}
+    assert consents == {f"sys/policies/acl/{index}/issuers" for index in range(len(affected))}

@@ -100,3 +100,24 @@ def prepare_pki_host_case(source):
 @probe(engines.PKI_TRAILING_DOT, "pki-dot/roles")
 def prepare_pki_trailing_dot(source):
     return prepare_pki(source, "pki-dot", "shop.test.", allow_any_name=True)
+
+
+@probe(engines.PKI_BODY_ISSUER)
+def prepare_pki_body_issuer(source):
+    source.post("sys/mounts/pki-two", type="pki")
+    for name in ("first", "second"):
+        source.post("pki-two/root/generate/internal", common_name=name, issuer_name=name, key_type="ec", ttl="100h")
+    csr = source.post("pki-two/intermediate/generate/internal", common_name="a", key_type="ec")["data"]["csr"]
+    source.post("sys/policies/acl/pki-two", policy='path "pki-two/root/*" { capabilities = ["update"] }')
+
+    def observe(server):
+        client = server.with_token(server.post("auth/token/create", policies=["pki-two"])["auth"]["client_token"])
+        body = {"csr": csr, "common_name": "a", "ttl": "1h"}
+        default_ca = client.post("pki-two/root/sign-intermediate", **body)["data"]["issuing_ca"]
+        body["issuer_ref"] = "second"
+        if client.status("POST", "pki-two/root/sign-intermediate", **body) == 403:
+            return "Rejected"
+        assert client.post("pki-two/root/sign-intermediate", **body)["data"]["issuing_ca"] != default_ca
+        return "Accepted"
+
+    return observe

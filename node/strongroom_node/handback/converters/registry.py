@@ -36,6 +36,7 @@ STEPS: Final = (
     "core.mounts:write_mount_tables",
     "policies.store:convert_policies",
     "auth.secret_id_metadata:check_templates",
+    "engines.pki.issuer_policies:check_policies",
     "core.quotas:convert_quotas",
     "core.lockouts:convert_lockouts",
     "core.leases:convert_leases",

@@ -41,7 +41,7 @@ def convert(mount: HandbackMount) -> None:
             item.put(f"cert/{record.name}", _encode_role(mount, item, record.name, item.decode(record, _ROLE)))
     for record in mount.scan(CRLS.prefix):
         with mount.item(f"crls/{record.name}", "crls", is_essential=True) as item:
-            item.put(f"crls/{record.name}", _encode_crl(item, item.decode(record, _CRL)))
+            item.put(f"crls/{record.name}", _encode_crl(mount, item, item.decode(record, _CRL)))
     mount.discard(REVOCATION_MARKER_KEY)
 
 
@@ -68,9 +68,9 @@ def _has_other_ocsp_ca(role: Role) -> bool:
     )
 
 
-def _encode_crl(item: HandbackItem, crl: StoredCRL) -> dict[str, Any]:
+def _encode_crl(mount: HandbackMount, item: HandbackItem, crl: StoredCRL) -> dict[str, Any]:
     if crl.issuer and crl.serials:
-        item.report_change("its serial numbers are rejected for every CA, because the target stores no issuer")
+        mount.handback.report_difference(logins.CRL_ISSUER, item)
     return {
         "cdp": {"url": crl.url, "valid_until": format_time(crl.next_update)} if crl.url else None,
         "serials": {str(int.from_bytes(serial)): {} for serial in crl.serials},

@@ -115,7 +115,7 @@ def _convert_zero_address_roles(mount: HandbackMount, item: HandbackItem, names:
     for name in names:
         role = ROLES.get(mount.view, name)
         if isinstance(role, OTPRole) and role.exclude_cidr_list:
-            item.report_change(f"{name} is removed, because its exclude_cidr_list would not apply")
+            mount.handback.report_difference(engines.SSH_ZERO_ADDRESS, item, name=name)
         else:
             returned_names.append(name)
     item.put("config/zeroaddress", {"roles": returned_names})

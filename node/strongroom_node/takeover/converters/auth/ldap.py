@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.ldap import config
 from strongroom_node.auth.ldap.engine import CONFIG, GROUPS, USERS, Config, PolicyMapping
+from strongroom_node.differences import logins
 from strongroom_node.sdk.ldap.settings import USER_FILTER, Settings, check_group_filter
 from strongroom_node.sdk.names.validation import encode_key_segment
 from strongroom_node.sdk.token_fields import sanitize_policies
@@ -72,7 +73,7 @@ def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Co
     if fields.text("groupfilter") and check_group_filter(converted.settings):
         item.report_change("its groupfilter is invalid, so logins fail until it is corrected")
     if not converted.settings.deny_null_bind:
-        item.report_change("logins with an empty password are now rejected, although deny_null_bind is false")
+        corrections.report_difference(logins.LDAP_EMPTY_PASSWORD)
     return converted
 
 

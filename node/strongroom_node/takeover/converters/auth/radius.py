@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from strongroom_node.auth.radius import config
 from strongroom_node.auth.radius.engine import CONFIG, USERS, Config, build_user_key
+from strongroom_node.differences import logins
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_node.takeover.context import MountConverter, SourceLogin, SourceMount
 from strongroom_node.takeover.converters.auth.records import (
@@ -34,8 +35,8 @@ def convert(mount: SourceMount) -> None:
     )
 
 
-def _read_config(item: Item, fields: JSONFields, corrections: Corrections) -> Config:
-    item.report_change("the RADIUS server must sign its responses with a Message-Authenticator")
+def _read_config(_item: Item, fields: JSONFields, corrections: Corrections) -> Config:
+    corrections.report_difference(logins.RADIUS_AUTHENTICATOR)
     token = read_token_params(corrections, fields)
     timeouts: dict[str, Any] = {name: fields.integer(name) or None for name in ("dial_timeout", "read_timeout")}
     build = partial(config.update_config, Config(token=token))

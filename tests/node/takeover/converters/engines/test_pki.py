@@ -95,7 +95,7 @@ async def test_certificate_stays_revoked_even_if_its_revocation_record_or_issuer
         (issuer_id,) = response.data["imported_issuers"]
         assert (await read_crl(node, f"pki/issuer/{issuer_id}/crl/der"))[1] == [2]
         assert (await node.request("read", "pki/cert/02")).data["revocation_time"] == REVOKED_AT
-    assert list(list_reasons(node.report, "changed")) == ["pki/certs/revoked"]
+    assert list(list_reasons(node.report, "changed")) == ["pki/certs/revoked", "pki/issuers"]
 
 
 async def test_revoked_issuer_stays_on_the_crl_if_it_is_omitted_or_shares_its_serial_number(tmp_path):

@@ -3,6 +3,7 @@
 import re
 from typing import Final
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.pki.acme import records
 from strongroom_node.engines.pki.acme.records import ACMEAccount, Config, ExternalAccountBinding
 from strongroom_node.engines.pki.acme.service import NONCE_KEY_PATH
@@ -68,7 +69,7 @@ def _convert_config(mount: HandbackMount, item: HandbackItem, config: Config) ->
         elif config.effective_max_ttl > records.MAX_TTL_DEFAULT_SECONDS:
             report_unless_default(mount, item, config, "max_ttl")
     if config.enabled:
-        item.report_change("challenges may reach loopback and link-local addresses, whatever its validation_cidrs")
+        mount.handback.report_difference(engines.ACME_LOCAL_ADDRESS, item)
     fields = {
         "allowed_issuers=": config.allowed_issuers,  # the name in the target's JSON tag ends with an equals sign
         "max_ttl": to_nanoseconds(config.effective_max_ttl),

@@ -51,7 +51,7 @@ def _check_for_vault(mount: HandbackMount, item: HandbackItem, role: Role) -> No
         role.allowed_domains_template and role.allow_glob_domains
     )
     if has_globbed_templates and not role.allow_globs_in_identity_templates:
-        item.omit_restriction("templates", "Vault accepts a * in identity values, which then matches any name")
+        mount.handback.report_difference(engines.PKI_TEMPLATE_GLOB, item)
     if role.allow_backdating:
         item.report_change("Vault ignores its allow_backdating, and a request's not_before")
 

@@ -2,13 +2,14 @@
 
 from typing import Final
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.pki.paths.revoke import LEASE
 from strongroom_node.takeover.context import ConvertedLease, MountConverter, SourceLease, SourceMount
 from strongroom_node.takeover.converters.engines.pki.acme import convert_acme
 from strongroom_node.takeover.converters.engines.pki.certificates import convert_certificates
 from strongroom_node.takeover.converters.engines.pki.config import convert_config
 from strongroom_node.takeover.converters.engines.pki.crls import convert_crls
-from strongroom_node.takeover.converters.engines.pki.issuers import convert_issuers
+from strongroom_node.takeover.converters.engines.pki.issuers import convert_issuers, has_several_signers
 from strongroom_node.takeover.converters.engines.pki.roles import convert_roles
 from strongroom_node.takeover.items import Item
 
@@ -21,6 +22,8 @@ def convert(mount: SourceMount) -> None:
     convert_certificates(mount)
     convert_crls(mount)
     convert_acme(mount)
+    if has_several_signers(mount.view):
+        mount.report_change("issuers", engines.PKI_BODY_ISSUER.takeover.reason)
 
 
 def convert_lease(_mount: SourceMount, _item: Item, lease: SourceLease) -> ConvertedLease:

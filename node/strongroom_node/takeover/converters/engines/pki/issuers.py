@@ -44,6 +44,7 @@ from strongroom_node.takeover.converters.engines.pki.config import read_urls
 from strongroom_node.takeover.errors import Omitted, omit_on_error
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
+from strongroom_storage.view import StorageView
 
 MIGRATION_LOG: Final = "config/legacyMigrationBundleLog"
 """Vault 1.11 and later write this record when they have imported the legacy bundle, or found none."""
@@ -212,3 +213,9 @@ def _complete_chains(mount: SourceMount, source_chains: dict[str, set[bytes]]) -
         }:
             reason = "its ca_chain is shorter, because it follows one path to a root; set manual_chain to add others"
             mount.report_change(f"issuer/{issuer_id}", reason)
+
+
+def has_several_signers(view: StorageView) -> bool:
+    """Return whether more than one issuer in our storage of a mount has its key."""
+    issuer_ids = load_directory(view, ISSUER_DIRECTORY).names
+    return sum(bool(load_issuer(view, issuer_id).stored.key) for issuer_id in issuer_ids) > 1
