@@ -215,7 +215,7 @@ def token_roles(source):
 
 
 def test_token_role_keeps_its_limits(server, token_roles):
-    assert_converted(server, token_roles)
+    assert_converted(server, {path: role | {"token_type": "service"} for path, role in token_roles.items()})
     auth = server.post("auth/token/create/Strict", policies=["b1"])["auth"]
     assert (auth["lease_duration"], auth["num_uses"], auth["orphan"]) == (900, 4, True)
     for policy in ("bad", "bb1", "c"):
