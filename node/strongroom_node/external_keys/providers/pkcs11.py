@@ -279,8 +279,9 @@ def _run_operation(
     try:
         return bytes(getattr(key_object, operation)(data, mechanism=mechanism, mechanism_param=parameter))
     except _INPUT_ERRORS as error:
-        if operation == "sign" and data and isinstance(error, _UNSPECIFIC_ERRORS):
-            raise  # any digest is valid input
+        has_custom_salt = isinstance(parameter, tuple) and parameter[-1] != len(data)
+        if operation == "sign" and data and not has_custom_salt and isinstance(error, _UNSPECIFIC_ERRORS):
+            raise  # any digest is valid input, but a PSS salt of another length may not be
         if operation == "decrypt" and not isinstance(error, MECHANISM_ERRORS):
             raise BadRequest(_INVALID_CIPHERTEXT) from None  # distinct messages would be a padding oracle
         raise BadRequest(f"the key does not support this input or mechanism: {get_error_name(error)}") from None
