@@ -159,7 +159,9 @@ def format_periods(periods: Sequence[UncoveredPeriod]) -> list[dict[str, Any]]:
 
 
 def warn_uncovered(context: Context, rows: Sequence[dict[str, Any]]) -> None:
-    """Print a warning for each row of an `uncovered` field."""
+    """Print a warning for each row of an `uncovered` field, unless the output has that field."""
+    if context.format != "table":
+        return
     context.streams.flush()
     for row in rows:
         context.streams.print_stderr(escape_controls(f"WARNING! {describe_uncovered(row)}"))

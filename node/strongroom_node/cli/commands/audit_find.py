@@ -44,7 +44,7 @@ def _find_entries(context: Context) -> int:
         context.streams.print_stderr(
             f"WARNING! Skipped {hidden_entries} under the searched paths: this token's policies deny access."
         )
-    failures = {(node["node_id"], node["error"]) for node in nodes if context.format == "table"}  # printed above
+    failures = {(node["node_id"], node["error"]) for node in nodes}  # printed above
     warn_uncovered(context, [row for row in report["uncovered"] if (row["node_id"], row["reason"]) not in failures])
     return SERVER_ERROR if any(node["error"] for node in nodes) else OK
 

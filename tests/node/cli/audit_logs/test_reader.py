@@ -117,11 +117,12 @@ def test_rotated_file_of_vault_is_skipped_with_a_warning(verify, log):
 def test_policy_try_reads_rotated_files_and_warns_of_a_gap(strongroom, vault, log):
     write_logrotate_files(log)
     Path(f"{log}.5.gz").unlink()
-    totals = dict.fromkeys(("denied", "unknown", "hidden"), 0)
+    totals = dict.fromkeys(("denied", "unknown", "hidden", "allowed", "requests"), 0)
     vault.add_response("PUT", "sys/policies/try", {"data": {"totals": totals, "changes": []}})
     outcome = strongroom("policy", "try", "-format=json", "-delete", f"-audit={log}", "app")
     assert vault.requests[-1].json["requests"][0]["requests"] == 11
-    assert (outcome.code, len(json.loads(outcome.out)["uncovered"])) == (0, 1)
+    assert (outcome.code, len(json.loads(outcome.out)["uncovered"]), outcome.err) == (0, 1, "")
+    outcome = strongroom("policy", "try", "-delete", f"-audit={log}", "app")
     assert "WARNING! The audit log does not cover 2023-11-14T22:18:20Z to 2023-11-14T22:20:20Z" in outcome.err
 
 
