@@ -1,6 +1,7 @@
 """Restrict a test to its own servers, so that a broken guard fails the test instead of contacting another host."""
 
 import asyncio
+import socket
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,3 +19,13 @@ def restrict_connections(monkeypatch: pytest.MonkeyPatch, *servers: str) -> None
         await connect(sock, address)
 
     monkeypatch.setattr(loop, "sock_connect", checked)
+
+
+def disable_name_resolution(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fail the lookup of every host name, without a query to the machine's DNS server."""
+    resolve = socket.getaddrinfo
+
+    def resolve_numeric(host, port, family=0, type=0, proto=0, flags=0):  # noqa: A002
+        return resolve(host, port, family, type, proto, flags | socket.AI_NUMERICHOST)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_numeric)

@@ -4,6 +4,7 @@ import datetime as dt
 
 import pytest
 import trustme
+from support.harness.connection_guard import disable_name_resolution
 
 from strongroom_node.ha.join.queries import parse_auto_join
 from strongroom_node.ha.join.targets import JoinTarget
@@ -47,13 +48,14 @@ def test_dns_discovery_string_is_parsed_and_validated() -> None:
         JoinTarget(discovery="provider=dns name=a", scheme="ftp").validate()
 
 
-async def test_dns_target_resolves_to_addresses() -> None:
+async def test_dns_target_resolves_to_addresses(monkeypatch) -> None:
     target = JoinTarget(discovery="provider=dns name=localhost", scheme="http", port=8205).validate()
     assert "http://127.0.0.1:8205" in await target.resolve_addresses()
     assert await JoinTarget(discovery="provider=dns name=127.0.0.1 port=7").resolve_addresses() == [
         "https://127.0.0.1:7"
     ]
     assert await JoinTarget("http://a:1").resolve_addresses() == ["http://a:1"]
+    disable_name_resolution(monkeypatch)
     with pytest.raises(OSError):
         await JoinTarget(discovery="provider=dns name=no-such-host.invalid").resolve_addresses()
 

@@ -7,6 +7,7 @@ from http.server import ThreadingHTTPServer
 import pytest
 import trustme
 from support.fakes.vault import running_fake
+from support.harness.connection_guard import disable_name_resolution
 from support.servers.server import free_port
 
 from strongroom_node.seals.stanza import SealStanza
@@ -126,7 +127,8 @@ async def test_redirect_is_followed_once_and_only_with_the_same_scheme(server):
     ("address", "reason"),
     [("http://127.0.0.1:{port}", "cannot connect: connection refused"), ("http://no-such-host.invalid", "resolved")],
 )
-async def test_unreachable_server_is_reported_without_its_address(address, reason):
+async def test_unreachable_server_is_reported_without_its_address(address, reason, monkeypatch):
+    disable_name_resolution(monkeypatch)
     with pytest.raises(SealUnavailable, match=reason) as failed:
         await create_client(address.format(port=free_port())).post("x", {})
     assert "127.0.0.1" not in str(failed.value)
