@@ -82,7 +82,7 @@ def is_covered(report, kind, names, request, is_allowed):
 
 def test_report_covers_every_request_that_is_decided_differently(comparison):
     server, results = comparison
-    assert {policy_set.kind for policy_set, changes in results if changes} >= {"folders", "names", "mounts"}
+    assert {policy_set.kind for policy_set, changes in results if changes} >= {"parameters", "names", "mounts"}
     failures = [
         f"{policy_set.texts} {uncovered[:2]}"
         for policy_set, changes in results
