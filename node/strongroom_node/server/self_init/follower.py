@@ -1,4 +1,4 @@
-"""Lets another node initialize the cluster from its `initialize` stanzas, if this node has none (ADR 0083)."""
+"""Lets another node initialize the cluster from its `initialize` stanzas, if this node has none (ADR 0064)."""
 
 import asyncio
 import os
