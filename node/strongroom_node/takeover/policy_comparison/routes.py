@@ -14,7 +14,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names.canonical import PathCanonicalizer
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LISTS, Operation
-from strongroom_node.takeover.converters.core.added_routes import list_declarations
+from strongroom_node.takeover.policy_comparison.added_routes import list_declarations
 from strongroom_node.takeover.policy_comparison.examples import ANY_NAME, build_common_path
 from strongroom_node.takeover.policy_comparison.index import PatternIndex
 from strongroom_node.tokens import engine as tokens

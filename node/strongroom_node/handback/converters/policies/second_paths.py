@@ -15,7 +15,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system import paths as system
-from strongroom_node.takeover.converters.core.added_routes import build_query, list_declarations
+from strongroom_node.takeover.policy_comparison.added_routes import build_query, list_declarations
 
 _OPENBAO_ENGINES: Final = ("kv", "pki", "ssh", "transit")
 _OPENBAO_SYSTEM_ROUTES: Final = ("generate-root", "rotate")

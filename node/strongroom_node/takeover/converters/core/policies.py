@@ -5,11 +5,11 @@ from strongroom_node.policy.builtin import DEFAULT_TEXT, DENY_ALL_TEXT, IMMUTABL
 from strongroom_node.policy.parse import parse_policy
 from strongroom_node.policy.rules import PathRule, Policy, PolicySettings
 from strongroom_node.takeover.context import SourceNamespace
-from strongroom_node.takeover.converters.core.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Omitted
 from strongroom_node.takeover.fields import JSONFields
 from strongroom_node.takeover.items import Item
+from strongroom_node.takeover.policy_comparison.added_routes import AddedRoute, list_added_routes, list_gained_paths
 from strongroom_node.takeover.policy_comparison.pairs import PolicyComparison
 from strongroom_node.takeover.policy_comparison.routes import RouteIndex
 from strongroom_node.takeover.policy_comparison.single_rules import describe_rule_differences

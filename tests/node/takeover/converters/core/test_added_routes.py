@@ -4,7 +4,7 @@ import pytest
 from support.harness.node import running_node
 
 from strongroom_node.policy.parse import parse_policy
-from strongroom_node.takeover.converters.core.added_routes import list_added_routes, list_gained_paths
+from strongroom_node.takeover.policy_comparison.added_routes import list_added_routes, list_gained_paths
 
 
 @pytest.mark.parametrize(
