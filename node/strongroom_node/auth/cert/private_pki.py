@@ -5,15 +5,38 @@ constraints with a leading dot, or `inhibitAnyPolicy`. Vault accepts them all. O
 because it rejects other chains that Vault accepts, such as one whose authority key ID has a reissued CA's old serial.
 """
 
+import re
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from cryptography import x509
 from cryptography.hazmat.bindings.openssl.binding import Binding
+from cryptography.x509.oid import ExtensionOID
 from OpenSSL import crypto
 
 from strongroom_node.auth.cert.constraints import CertificateNames
+
+_DOMAIN: Final = r"[\w-]+(?:\.[\w-]+)*"
+_DNS_NAME: Final = re.compile(rf"(?:\*\.)?{_DOMAIN}", re.ASCII)
+_EMAIL_ADDRESS: Final = re.compile(rf"[\w.!#$%&'*+/=?^`{{|}}~-]+@{_DOMAIN}", re.ASCII)
+_URI: Final = re.compile(
+    rf"[\w+.-]+://(?:[\w.~%!$&'()*+,;=:-]*@)?(?![\d.]+(?:[:/?#]|$)){_DOMAIN}(?::\d*)?(?:[/?#].*)?", re.ASCII
+)
+"""Matches a URI whose host is a domain. No other can satisfy a constraint (RFC 5280, section 4.2.1.10)."""
+
+_CRITICAL_EXTENSIONS: Final = (
+    x509.BasicConstraints,
+    x509.CertificatePolicies,
+    x509.CRLDistributionPoints,
+    x509.ExtendedKeyUsage,
+    x509.InhibitAnyPolicy,
+    x509.KeyUsage,
+    x509.NameConstraints,
+    x509.PolicyConstraints,
+    x509.SubjectAlternativeName,
+)
+"""With policy mappings, those that Vault knows. OpenSSL accepts more, such as `nsCertType`, without enforcing them."""
 
 
 def build_chain(
@@ -35,8 +58,10 @@ def build_chain(
     except crypto.Error:
         raise ValueError("a certificate cannot be parsed") from None
     names = CertificateNames(leaf)
-    if any(_overlaps(names, subtree) for issuer in chain[1:] for subtree in _list_excluded_subtrees(issuer)):
-        raise ValueError("excluded subtree violation")
+    for issuer in chain[1:]:
+        _check_name_constraints(names, issuer)
+    if any(_is_unhandled(extension) for certificate in chain for extension in certificate.extensions):
+        raise ValueError("unhandled critical extension")
     return chain
 
 
@@ -55,11 +80,28 @@ def _create_store(anchors: tuple[x509.Certificate, ...], now: datetime) -> crypt
     return store
 
 
-def _list_excluded_subtrees(issuer: x509.Certificate) -> list[x509.GeneralName]:
+def _is_unhandled(extension: x509.Extension[x509.ExtensionType]) -> bool:
+    is_known = isinstance(extension.value, _CRITICAL_EXTENSIONS) or extension.oid == ExtensionOID.POLICY_MAPPINGS
+    return extension.critical and not is_known
+
+
+def _check_name_constraints(names: CertificateNames, issuer: x509.Certificate) -> None:
+    """Reject the names that pass OpenSSL's comparison of suffixes, such as an excluded one with a trailing dot."""
     try:
-        return issuer.extensions.get_extension_for_class(x509.NameConstraints).value.excluded_subtrees or []
+        constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except x509.ExtensionNotFound:
-        return []
+        return
+    excluded = constraints.excluded_subtrees or []
+    constrained_types = {type(subtree) for subtree in (*excluded, *(constraints.permitted_subtrees or []))}
+    for name_type, pattern, values in (
+        (x509.DNSName, _DNS_NAME, names.dns),
+        (x509.RFC822Name, _EMAIL_ADDRESS, names.emails),
+        (x509.UniformResourceIdentifier, _URI, names.uris),
+    ):
+        if name_type in constrained_types and not all(map(pattern.fullmatch, values)):
+            raise ValueError("a malformed SAN cannot satisfy a name constraint")
+    if any(_overlaps(names, subtree) for subtree in excluded):
+        raise ValueError("excluded subtree violation")
 
 
 def _overlaps(names: CertificateNames, excluded: x509.GeneralName) -> bool:
@@ -74,4 +116,4 @@ def _overlaps(names: CertificateNames, excluded: x509.GeneralName) -> bool:
         return False
     domain = excluded.value.lower()
     suffix = "." + domain.removeprefix(".") if domain else ""
-    return any(host == domain or host.endswith(suffix) for host in (host.rstrip(".") for host in hosts))
+    return any(host == domain or host.endswith(suffix) for host in hosts)

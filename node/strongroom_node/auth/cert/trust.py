@@ -1,6 +1,7 @@
 """Verify a certificate chain against trusted CAs (RFC 5280, section 6). No I/O, but takes milliseconds."""
 
 import re
+from contextlib import suppress
 from datetime import datetime
 from itertools import pairwise
 from typing import Final
@@ -13,6 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from cryptography.x509.verification import Criticality, ExtensionPolicy, Policy, PolicyBuilder, Store, VerificationError
 
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, is_ca_certificate
+from strongroom_node.sdk.crypto.keys import load_subject_key
 
 DEPTH_MAX: Final = 8
 """Maximum number of intermediate CAs. Real chains rarely have more than three."""
@@ -81,7 +83,10 @@ class TrustAnchors:
     def __init__(self, certificates: Chain) -> None:
         """Build the trust store that all verifications share."""
         self.certificates = certificates
-        self._subjects = {certificate.subject for certificate in certificates}
+        self._anchors_by_subject: dict[x509.Name, list[x509.Certificate]] = {}
+        for certificate in certificates:
+            self._anchors_by_subject.setdefault(certificate.subject, []).append(certificate)
+        self._subjects = set(self._anchors_by_subject)
         self._store = Store(list(certificates))
 
     def verify_chain(self, leaf: x509.Certificate, intermediates: Chain, now: datetime) -> Chain:
@@ -115,7 +120,7 @@ class TrustAnchors:
         except CertificateUntrusted as error:
             reason = str(error)
         try:
-            return self._build_private_chain(leaf, candidates, now)
+            return self._build_private_chain(leaf, _trace_issuers(leaf, intermediates_by_subject), now)
         except PARSE_ERRORS as error:
             raise CertificateUntrusted(str(error)[:200] if _OUTSIDE_WEB_PKI.search(reason) else reason) from None
 
@@ -123,7 +128,7 @@ class TrustAnchors:
         """Verify a chain without the restrictions of the Web PKI. Raises one of PARSE_ERRORS."""
         from strongroom_node.auth.cert import private_pki  # noqa: PLC0415 -- most nodes never need pyOpenSSL
 
-        chain = private_pki.build_chain(leaf, intermediates, self.certificates, now)
+        chain = private_pki.build_chain(leaf, intermediates, self._select_anchors((leaf, *intermediates)), now)
         if len(chain) > DEPTH_MAX + 2:
             raise ValueError("chain construction exceeds max depth")
         for certificate, issuer in pairwise(chain):
@@ -136,6 +141,11 @@ class TrustAnchors:
             if not _has_allowed_algorithms(certificate, issuer):
                 raise ValueError("the signature has a forbidden algorithm")
         return chain
+
+    def _select_anchors(self, certificates: Chain) -> Chain:
+        """Return the anchors that the certificates name as their issuers. A chain ends at its first anchor."""
+        issuer_names = dict.fromkeys(certificate.issuer for certificate in certificates)
+        return tuple(anchor for name in issuer_names for anchor in self._anchors_by_subject.get(name, ()))
 
     def _build_chain(
         self, leaf: x509.Certificate, intermediates: Chain, now: datetime, policy: ExtensionPolicy
@@ -166,6 +176,20 @@ class TrustAnchors:
             else:
                 return (leaf, *chain)
         raise failure
+
+
+def _trace_issuers(leaf: x509.Certificate, intermediates_by_subject: dict[x509.Name, x509.Certificate]) -> Chain:
+    """Return the intermediates that the issuer names lead to, up to one whose key is invalid or expensive to load.
+
+    OpenSSL decodes the key of every certificate that it receives, for each CA bundle and for a caller without a token.
+    """
+    remaining = dict(intermediates_by_subject)
+    chain = [leaf]
+    with suppress(*PARSE_ERRORS):
+        while len(chain) < DEPTH_MAX + 2 and (issuer := remaining.pop(chain[-1].issuer, None)) is not None:
+            load_subject_key(issuer)
+            chain.append(issuer)
+    return tuple(chain[1:])
 
 
 def _verify_signature(leaf: x509.Certificate, issuer: x509.Certificate) -> None:

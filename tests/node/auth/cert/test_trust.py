@@ -8,6 +8,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from support.samples.certificates import CLIENT, SERVER, SampleCA, build_unknown_extension
 
+from strongroom_node.auth.cert import private_pki
 from strongroom_node.auth.cert.trust import CertificateUntrusted, TrustAnchors, explain_unusable_ca
 
 ANY_USAGE = x509.ObjectIdentifier("2.5.29.37.0")
@@ -198,3 +199,51 @@ def test_chain_has_at_most_eight_intermediates(ca):
     assert verify_chain(issuer.issue(), ca)
     with pytest.raises(CertificateUntrusted, match="depth"):
         verify_chain(SampleCA("Ninth", issuer).issue(), ca)
+
+
+@pytest.mark.parametrize(
+    ("name_type", "permitted", "excluded", "valid", "malformed"),
+    [
+        (x509.DNSName, "", "a.test", "*.b.test", ["a.test.", "x.a.test.", "x.a.test ", "x.a.test\0.b"]),
+        (x509.DNSName, "a.test", "", "x_y.a.test", ["b.test\0.a.test", "x..a.test"]),
+        (x509.RFC822Name, "", "ann@a.test", "bob+x@a.test", ['"ann"@a.test', "ann@a.test."]),
+        (x509.RFC822Name, "a.test", "", "o'neil@a.test", ["ann@b.test@a.test"]),
+        (x509.UniformResourceIdentifier, "", "a.test", "s://1.test:1/x", ["s://%61.test/", "s://127.0.0.1/"]),
+        (x509.UniformResourceIdentifier, "a.test", "", "s://ann@a.test", ["s://b.test\\@a.test"]),
+    ],
+)
+def test_malformed_name_does_not_pass_a_name_constraint(name_type, permitted, excluded, valid, malformed):
+    constraints = x509.NameConstraints(*([name_type(name)] if name else None for name in (permitted, excluded)))
+    root = SampleCA(key=ed25519.Ed25519PrivateKey.generate(), extensions=[(constraints, True)])
+    assert verify_chain(root.issue(names=[name_type(valid)]), root)
+    for name in malformed:
+        with pytest.raises(CertificateUntrusted, match="malformed SAN"):
+            verify_chain(root.issue(names=[name_type._init_without_validation(name)]), root)
+
+
+def test_critical_extension_that_only_openssl_knows_is_rejected(ca):
+    only_for_servers = build_unknown_extension("2.16.840.1.113730.1.1", b"\x03\x02\x06\x40", critical=True)
+    for extension in (only_for_servers, (x509.OCSPNoCheck(), True)):
+        for leaf in (ca.issue(extensions=[extension]), SampleCA("Middle", ca, extensions=[extension]).issue()):
+            with pytest.raises(CertificateUntrusted, match="critical extension"):
+                verify_chain(leaf, ca)
+
+
+def test_openssl_receives_only_the_certificates_that_a_chain_can_contain(ca, monkeypatch):
+    counts = []
+
+    def count_certificates(_leaf, intermediates, anchors, _now):
+        counts.append((len(intermediates), len(anchors)))
+        raise ValueError
+
+    monkeypatch.setattr(private_pki, "build_chain", count_certificates)
+    forged = [SampleCA()]
+    for number in range(20):
+        forged.append(SampleCA(f"Level {number}", forged[-1]))
+    anchors = TrustAnchors((ca.certificate, SampleCA("Other").certificate))
+    sent = tuple(issuer.certificate for issuer in forged[1:])
+    unknown_curve = forged[1].der.replace(bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a8648ce3d03017f"))
+    for level, intermediates in ((1, sent), (20, sent), (1, (x509.load_der_x509_certificate(unknown_curve),))):
+        with pytest.raises(CertificateUntrusted):
+            anchors.verify_chain(forged[level].issue().certificate, intermediates, ca.now)
+    assert counts == [(1, 1), (9, 0), (0, 0)]
