@@ -44,7 +44,7 @@ class TokenRequest(msgspec.Struct, frozen=True):
     explicit_max_ttl: float = 0.0
     period: float = 0.0
     num_uses: int = 0
-    renewable: bool | None = None
+    renewable: bool = True
     no_parent: bool = False
     no_default_policy: bool = False
     entity_alias: str = ""
@@ -100,7 +100,7 @@ def parse_token_request(request: Request) -> TokenRequest:
         explicit_max_ttl=_parse_duration_field(request, "explicit_max_ttl"),
         period=_parse_duration_field(request, "period"),
         num_uses=num_uses,
-        renewable=fields.get("renewable"),
+        renewable=fields.get("renewable", True),
         no_parent=fields.get("no_parent", False),
         no_default_policy=fields.get("no_default_policy", False),
         entity_alias=fields.get("entity_alias", ""),
@@ -185,7 +185,7 @@ def draft_token(
         creation_time=context.now,
         explicit_max_ttl=token_request.explicit_max_ttl,
         period=token_request.period,
-        renewable=token_request.renewable is not False and token_type == "service" and (role is None or role.renewable),
+        renewable=token_request.renewable and token_type == "service" and (role is None or role.renewable),
         type=token_type,
         entity_id=entity_id,
         entity_generation=entity_generation if entity_id else 0,
@@ -203,14 +203,15 @@ def draft_token(
 
 
 def _list_role_overrides(token_request: TokenRequest, role: TokenRole, entry: TokenEntry) -> list[str]:
-    """Return a warning for each parameter that the role overrides. Clients send false and 0 for unset parameters."""
+    """Return a warning for each parameter that the role overrides.
+
+    CLIs and Terraform send `type=service`, `renewable=true`, false and 0 for unset parameters, so those cause none.
+    """
     reasons = {}
     if token_request.no_parent and not role.orphan:
         reasons["no_parent"] = "it does not set orphan, so the token is revoked with its parent"
-    if token_request.type not in {"", entry.type}:
+    if token_request.type not in {"", "service", entry.type}:
         reasons["type"] = f"it issues only {entry.type} tokens"
-    if token_request.renewable and (not role.renewable or role.token_type == "batch"):
-        reasons["renewable"] = "its tokens are not renewable"
     if token_request.num_uses > entry.num_uses:
         reasons["num_uses"] = f"its token_num_uses is {entry.num_uses}"
     if role.token_period and token_request.ttl not in {0, entry.creation_ttl}:

@@ -359,8 +359,6 @@ def test_custom_id_is_rejected_in_a_namespace_even_with_sudo():
     [
         ("no_parent", True, {}, {"orphan": True}),
         ("type", "batch", {"token_type": "service"}, {"token_type": "default-service"}),
-        ("type", "service", {"token_type": "batch"}, {"token_type": "default-batch"}),
-        ("renewable", True, {"renewable": False}, {"renewable": True}),
         ("num_uses", 3, {"token_num_uses": 2}, {"token_num_uses": 4}),
         ("ttl", 30.0, {"token_period": 60.0}, {"token_period": 30.0}),
     ],
@@ -378,3 +376,12 @@ def test_custom_id_of_a_batch_token_causes_a_warning():
     role = TokenRole(name="ci", token_type="batch")
     [warning] = draft_token(TokenRequest(id="mine"), PARENT, role, build_context(is_sudo=True)).warnings
     assert warning.startswith("id has no effect")
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{"token_type": "batch"}, {"renewable": False}, {"token_num_uses": 2}, {"token_period": 60.0}, {"orphan": True}],
+)
+def test_defaults_that_clients_send_cause_no_role_warning(settings):
+    defaults = TokenRequest(type="service", renewable=True, num_uses=0, no_parent=False, ttl=0.0)
+    assert draft_token(defaults, PARENT, TokenRole(name="ci", **settings), build_context()).warnings == []

@@ -32,8 +32,6 @@ def _create_token(context: Context) -> int:
         "entity_alias": flags.get_string("entity-alias"),
     }
     role = flags.get_string("role")
-    if role and not flags.is_provided("renewable"):
-        del body["renewable"]  # the server would warn that the role overrides it
     path = f"auth/token/create/{role}" if role else "auth/token/create"
     return print_secret(context, context.call("Error creating token", "POST", path, body).envelope())
 
