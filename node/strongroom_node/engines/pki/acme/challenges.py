@@ -37,6 +37,8 @@ The limit is needed because the domain's owner can publish any number of address
 BODY_BYTES_MAX: Final = 512
 _HEADER_BYTES_MAX: Final = 128 << 10
 """Fits a site's cookies and security policies, and takes 8 MiB for all validations of a namespace."""
+_LINES_MAX: Final = 1024
+"""Each line is parsed on the event loop, and the bytes alone would allow 40,000."""
 VALIDATIONS_MAX: Final = 64
 VALIDATIONS_PER_ADDRESS_MAX: Final = 4
 """Maximum concurrent validations in a namespace, in total and per client address.
@@ -253,10 +255,12 @@ async def _read_response(connection: h11.Connection, reader: asyncio.StreamReade
     """Read a response until it ends, the server closes or a size limit is reached. Raises h11.ProtocolError."""
     response = _HTTPResponse()
     bytes_read = 0
-    while len(response.body) < BODY_BYTES_MAX:
+    lines_read = 0
+    while len(response.body) < BODY_BYTES_MAX and lines_read <= _LINES_MAX:
         match connection.next_event():
             case h11.NEED_DATA if bytes_read < _HEADER_BYTES_MAX and (chunk := await reader.read(4096)):
                 bytes_read += len(chunk)
+                lines_read += chunk.count(b"\n")
                 connection.receive_data(chunk)
             case h11.InformationalResponse():
                 pass

@@ -62,3 +62,10 @@ async def test_invalid_exchange_is_reported_without_its_content(fetch, response,
     with pytest.raises(ACMEProblem, match="valid HTTP response") as raised:
         await fetch(response, url)
     assert "private" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("count", "size", "body"), [(1, 100_000, b"proof"), (200, 100, b"proof"), (1, 140_000, b""), (5000, 1, b"")]
+)
+async def test_headers_are_limited_in_total_size_and_number(fetch, count, size, body):
+    assert (await fetch(OK + b"A: %s\r\n" % (b"x" * size) * count + b"\r\nproof")).body == body
