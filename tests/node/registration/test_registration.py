@@ -14,6 +14,7 @@ from strongroom_node.registration import kubernetes, publisher
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.registration.publisher import StatePublisher
 from strongroom_node.registration.registry import PublishFailed, ServiceEndpoint, ServiceState, create_registration
+from strongroom_node.sdk.web import RESPONSE_BYTES_MAX
 from strongroom_node.server import registrations
 
 ENDPOINT = ServiceEndpoint("one.example.com", 8200, "1.2.3+x y")
@@ -210,3 +211,12 @@ async def test_each_change_is_published_once_and_failures_are_retried(monkeypatc
     assert registration.published.empty()
     assert registration.is_withdrawn
     assert [line["event"] for line in logs] == ["service registration failed", "service registration recovered"]
+
+
+async def test_kubernetes_patch_succeeds_although_the_returned_pod_is_large(tmp_path):
+    (tmp_path / "token").write_text("pod-token")
+    (tmp_path / "ca.crt").write_text("")
+    fake = FakeVault(faults=[FakeResponse(200, bytes(RESPONSE_BYTES_MAX + 1))])
+    with running_fake(vault=fake):
+        await kubernetes.KubernetesRegistration(fake.address, "/pod", "1.2.3", tmp_path).publish(ACTIVE)
+    assert [request.method for request in fake.requests] == ["PATCH"]
