@@ -21,6 +21,8 @@ from strongroom_node.process.tree.protocol import StartRequest
 FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH)
 RESTART_DEBOUNCE: Final = Wait(2.0, 30.0)
 """The debounce of a restart: 2 s without a change, as in Vault, but at most 30 s if the secrets keep changing."""
+SHELL_GRACE_SECONDS: Final = STOP_TIMEOUT_SECONDS - 5
+"""Vault signals only the child, so a service's scripts and jobs get the stop signal only shortly before SIGKILL."""
 KILLED_EXIT_CODE: Final = 255
 
 _log = structlog.get_logger("agent.exec")
@@ -97,7 +99,9 @@ class Supervisor:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), command[0])
         with ExitStack() as files:
             return ProcessTree(
-                StartRequest(path, command, environment, has_own_group=runs_in_shell),
+                StartRequest(
+                    path, command, environment, has_own_group=runs_in_shell, shell_grace_seconds=SHELL_GRACE_SECONDS
+                ),
                 stdout=_open_output(self._config.child_process_stdout, files),
                 stderr=_open_output(self._config.child_process_stderr, files),
             )

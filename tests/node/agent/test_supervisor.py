@@ -123,3 +123,10 @@ async def test_restart_and_shutdown_end_the_descendants_of_the_child(app):
             os.kill(int(list_events(app)[0]), 0)
     with pytest.raises(ProcessLookupError):
         os.kill(int(list_events(app)[1]), 0)
+
+
+async def test_job_that_the_child_awaits_completes_during_a_stop(app):
+    config = configure(app, "trap exit TERM; sh -c 'echo start; sleep 3; echo done' >> events")
+    async with running_agent(config) as agent:
+        await agent.wait_for(lambda: list_events(app))
+    assert list_events(app) == ["start", "done"]

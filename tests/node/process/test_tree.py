@@ -46,7 +46,8 @@ async def start(tmp_path):
     trees = []
 
     async def start(script):
-        trees.append(ProcessTree(StartRequest("/bin/sh", ["sh", "-c", f"cd {tmp_path}; {script}"], {})))
+        arguments = ["sh", "-c", f"cd {tmp_path}; {script}"]
+        trees.append(ProcessTree(StartRequest("/bin/sh", arguments, {}, shell_grace_seconds=0)))
         file = tmp_path / "pid"
         await wait_until(lambda: file.exists() and file.read_text())
         return trees[-1], int(file.read_text())
@@ -79,6 +80,18 @@ async def test_stop_ends_the_foreground_command_of_a_shell_but_not_the_commands_
     tree, _ = await start(f"trap 'sleep 0.3 && exit 7' TERM; {SERVER}")
     await stop(tree)
     assert tree.status == 7
+
+
+@pytest.mark.parametrize(
+    "job",
+    [f"{SERVER} < /dev/zero", f"env --default-signal {SERVER}", f"({SERVER}; exit)"],
+    ids=["ignores-sigint", "has-no-input", "subshell"],
+)
+async def test_stop_leaves_a_background_job_to_the_trap_of_its_script(start, job):
+    script = f"trap 'sleep 0.3; kill -USR1 $(cat pid); wait $!; exit $?' TERM; {job} & wait"
+    tree, _ = await start(f"exec env --default-signal sh -c {shlex.quote(script)} < /dev/zero")
+    await stop(tree)
+    assert tree.status == 128 + signal.SIGUSR1
 
 
 async def test_server_stops_its_workers_itself(start):

@@ -17,6 +17,8 @@ class StartRequest(NamedTuple):
     environment: Mapping[str, str]
     blocked_signals: Sequence[int] = ()
     has_own_group: bool = False
+    shell_grace_seconds: float = 2.0
+    """How long a stop waits before it signals shells and their foreground commands, during which no trap runs."""
 
     def __repr__(self) -> str:
         """Omit the environment, which has secrets."""

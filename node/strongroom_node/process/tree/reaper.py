@@ -17,12 +17,16 @@ from typing import Final, NoReturn
 
 from strongroom_node.process.tree.execution import execute_program
 from strongroom_node.process.tree.protocol import MESSAGE, ReaperCommand, ReaperReport, StartRequest
-from strongroom_node.process.tree.table import ProcessEntry, find_subtrees, is_shell, list_processes, signal_process
+from strongroom_node.process.tree.table import (
+    ProcessEntry,
+    find_foreground_members,
+    find_subtrees,
+    list_processes,
+    signal_process,
+)
 
 SCAN_INTERVAL_SECONDS: Final = 0.1
 """How often the process table is read during a stop. The kernel does not report an adoption."""
-SHELL_GRACE_SECONDS: Final = 2.0
-"""How long a script with a trap may stop its own children. The trap does not run during a foreground command."""
 KILL_TIMEOUT_SECONDS: Final = 10.0
 """A process that outlasts SIGKILL for this long belongs to another user, or hangs in the kernel."""
 _READ_BYTES: Final = 65536
@@ -80,6 +84,7 @@ class _Reaper:
         self._group_id: int | None = None
         self._stop_signal = 0
         self._kill_deadline = math.inf
+        self._shell_grace_seconds = 0.0
         self._shell_deadline = math.inf
         self._shell_members: list[ProcessEntry] = []
         self._members: list[ProcessEntry] = []
@@ -93,6 +98,7 @@ class _Reaper:
                 return
         line, _, self._input = self._input.partition(b"\n")
         request = StartRequest(*json.loads(line))
+        self._shell_grace_seconds = request.shell_grace_seconds
         signal.signal(signal.SIGCHLD, lambda *_: None)
         try:
             self._pid = _start_program(request)
@@ -186,7 +192,7 @@ class _Reaper:
         self._members = find_subtrees(list_processes(), is_root=is_root)
 
     def _start_stop(self, number: int) -> None:
-        """Signal the program now, and each shell and its children later, because a shell forwards no signal.
+        """Signal the program now, and each shell and its foreground command later, because a shell forwards no signal.
 
         Any other parent may stop its children in its own way, as a server does that drains its workers.
         """
@@ -196,15 +202,12 @@ class _Reaper:
         if number == signal.SIGKILL:
             self._kill_deadline = time.monotonic() + KILL_TIMEOUT_SECONDS
         self._scan_members()
-        self._shell_deadline = time.monotonic() + SHELL_GRACE_SECONDS
-        shell_pids = {entry.pid for entry in self._members if is_shell(entry)}
+        self._shell_deadline = time.monotonic() + self._shell_grace_seconds
+        self._shell_members = find_foreground_members(self._members)
         self._signal_program(number)
         for entry in self._members:
             if self._pid is not None and (entry.pid == self._pid or entry.group_id == self._group_id):
                 self._signalled.add(entry.identity)
-            # A shell comes before its children, or it would run its next command when they exit.
-            elif entry.pid in shell_pids or entry.parent_pid in shell_pids:
-                self._shell_members.append(entry)
             signal_process(entry, signal.SIGCONT)  # a suspended process handles no signal
 
     def _continue_stop(self) -> None:

@@ -81,6 +81,34 @@ def is_shell(entry: ProcessEntry) -> bool:
     return command.rpartition("/")[2].removeprefix("-") in _SHELLS
 
 
+def find_foreground_members(members: Sequence[ProcessEntry]) -> list[ProcessEntry]:
+    """Return the shells and their children, without the background jobs, which a script's trap can stop itself.
+
+    The order is kept: a shell that is signalled after its children would run its next command when they exit.
+    """
+    shell_pids = {entry.pid for entry in members if is_shell(entry)}
+
+    def is_background_job(entry: ProcessEntry) -> bool:
+        return entry.parent_pid in shell_pids and bool(
+            _read_background_traits(entry.pid) - _read_background_traits(entry.parent_pid)
+        )
+
+    background_jobs = set(find_subtrees(members, is_root=is_background_job))
+    return [entry for entry in members if shell_pids & {entry.pid, entry.parent_pid} and entry not in background_jobs]
+
+
+def _read_background_traits(pid: int) -> set[str]:
+    """Return what a process retains of the state that POSIX gives a script's `command &`. Only Linux reveals it."""
+    traits = set()
+    mask = _read_proc_file(pid, "status").partition("\nSigIgn:")[2].partition("\n")[0]
+    if int(mask or "0", 16) >> (signal.SIGINT - 1) & 1:  # not SIGQUIT, which bash always ignores
+        traits.add("ignores SIGINT")
+    with suppress(OSError):
+        if os.readlink(f"/proc/{pid}/fd/0") == os.devnull:  # noqa: PTH115 -- pathlib costs 5 ms
+            traits.add("has no input")
+    return traits
+
+
 def signal_process(entry: ProcessEntry, number: int) -> None:
     """Signal a process if it still exists and that is permitted. On Linux, never signal a successor with its ID."""
     with suppress(OSError), ExitStack() as cleanup:
