@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongroom_node.sdk.errors import NamespaceLocked, NotFound, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
 
 GRANT = 'capabilities = ["update", "sudo"]'
 APPROVAL = 'control_group = { factor "f" { identity { group_names = ["leads"]\napprovals = 1 } } }'
@@ -65,3 +65,20 @@ async def test_invalid_move_is_rejected_with_its_reason(node):
         ("a/kv", "a/", "must be specified"),
     ):
         assert message in str(await node.expect_error("update", "sys/remount", **{"from": source, "to": target}))
+
+
+async def test_deny_from_a_group_of_the_descendant_prevents_the_move(node):
+    await node.request("update", "sys/policies/acl/mover", policy=f'path "*" {{ {GRANT} }}')
+    await node.request("update", "auth/token/roles/mover", allowed_entity_aliases="ann", allowed_policies="mover")
+    auth = (await node.request("update", "auth/token/create/mover", entity_alias="ann")).auth
+    await node.request("update", "a/sys/policies/acl/stay", policy='path "sys/remount" { capabilities = ["deny"] }')
+    await node.request("update", "a/identity/group/name/stay", policies="stay", member_entity_ids=[auth.entity_id])
+    assert isinstance(await node.expect_error("update", "sys/remount", auth.client_token, **MOVE), PermissionDenied)
+    await node.request("delete", "a/identity/group/name/stay")
+    assert await node.request("update", "sys/remount", auth.client_token, **MOVE)
+
+
+@pytest.mark.parametrize("prefix", ["../b/", "/b/", "c/../../b/", "root/b/", "root/"])
+async def test_move_cannot_leave_the_subtree_of_its_request(node, prefix):
+    error = await node.expect_error("update", "a/sys/remount", **{"from": f"{prefix}kv", "to": f"{prefix}new"})
+    assert isinstance(error, BadRequest)
