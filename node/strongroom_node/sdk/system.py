@@ -143,6 +143,12 @@ class SystemView(Protocol):
     async def wrap_data(self, data: dict[str, Any], ttl: float, *, is_jwt: bool = False) -> WrapInfo:
         """Store data under a new wrapping token, like `sys/wrapping/wrap`. `ttl` is in seconds."""
 
+    def _require_running_tasks(self) -> None:
+        """Raise Unavailable on hold, before a revocation leaves its work to a task. Not for plugins.
+
+        The hold pauses tasks, and a catch-up discards them. A lease whose revocation fails is retried and carried over.
+        """
+
     def has_lease(self, lease_id: str) -> bool:
         """Return whether a lease with this ID exists or is being created."""
 

@@ -22,6 +22,7 @@ from strongroom_node.policy.store import PolicyStore
 from strongroom_node.policy.template import render_template
 from strongroom_node.sdk.connections import HealthTracker
 from strongroom_node.sdk.deprecation import renamed_members, renamed_parameters
+from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.intents import DUE_SECONDS, Intent
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import Namespace
@@ -192,6 +193,10 @@ class MountSystemView:
     def require_no_takeover_hold(self) -> None:
         """Raise ClusterOnHold while changes to external systems are suspended after a takeover from Vault."""
         self._hold.require_released()
+
+    def _require_running_tasks(self) -> None:
+        if self._services.takeover_hold.is_mount_on_hold(self._mount):
+            raise Unavailable("the credential may still exist, and no cleanup runs on hold; retry its revocation later")
 
     async def retry_revocations(self, system: str = "") -> None:
         """Probe an external system at the next request, and retry the revocation of its irrevocable leases now."""

@@ -175,6 +175,7 @@ async def _delete_leased_key(engine: GCPSecretsEngine, lease: KeyLease) -> None:
                 or engine.system.now() >= consistent_at
             ):
                 return
+    engine.system._require_running_tasks()  # noqa: SLF001 -- not part of the plugin API
     with engine.view.transaction() as tx:
         engine.edit_inventory(tx, lease.account, add_key_to_clean_up)
         schedule_cleanup(engine, tx, lease.email, POLL_INTERVAL_SECONDS)

@@ -97,6 +97,7 @@ async def _revoke_token(engine: NomadEngine, request: Request) -> Response | Non
         were_present = [await _delete_token(engine, config, accessor) for accessor in accessors]
     replicated_at = request.secret_data.get("replicated_at", 0)
     if not any(were_present) and engine.system.now() < replicated_at:
+        engine.system._require_running_tasks()  # noqa: SLF001 -- not part of the plugin API
         with engine.view.transaction() as tx:
             due = engine.system.now() + REPLICATION_POLL_SECONDS
             engine.system.schedule(tx, DELETE_AGAIN.name, f"{replicated_at}:{accessor_id}", due)

@@ -4,7 +4,7 @@ import pytest
 from support.fakes.nomad import FakeNomad
 from support.fakes.vault import running_fake
 from support.harness.due_work import revoke_all_due
-from support.harness.hold import try_everything_on_hold
+from support.harness.hold import run_all_work, start_hold, try_everything_on_hold
 from support.harness.polling import wait_until
 from support.samples.certificates import SampleCA
 from support.servers.nomad import Nomad
@@ -110,6 +110,18 @@ class TestFakeNomad(NomadSuite):
             node.time += 601
             await revoke_all_due(node.core.components.expiration)
         assert fake.paths().count(f"DELETE acl/token/{accessor_id}") == deletions
+
+    async def test_lease_of_an_unreplicated_token_stays_on_hold_until_the_token_is_deleted(self, node, fake):
+        await configure(node, address=fake.address)
+        await start_hold(node)
+        fake.is_replication_paused = True
+        issued = await node.request("read", "nomad/creds/app")
+        await node.request("update", "sys/leases/revoke", lease_id=issued.secret.lease_id, sync=False)
+        await run_all_work(node, 1)
+        assert node.core.components.leases.get_stored(issued.secret.lease_id)
+        fake.is_replication_paused = False
+        await run_all_work(node, 30)
+        assert issued.data["accessor_id"] not in fake.tokens
 
     async def test_invalid_settings_are_rejected(self, node, fake):
         access = {"address": fake.address, "token": "t"}
