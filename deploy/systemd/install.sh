@@ -26,6 +26,9 @@ for file in $etc/server.hcl $etc/ca.pem $etc/tls.pem $etc/tls.key $unit $program
     [ ! -e "$file" ] || cmp -s "$file" "${file##*/}" || grep -qsxF "$(sha256sum < "$file")" $etc/.installed ||
         fail "$file was edited on this host. Copy it into the node's generated directory, or remove it."
 done
+# One run changes the CA's chain or the node's key. Files that differ in both would also replace the node's seal.
+[ ! -e $etc/tls.key ] || cmp -s tls.key $etc/tls.key || cmp -s ca.pem $etc/ca.pem ||
+    fail "this node has another CA and key. Use the directory that installed it, or remove $etc/tls.key to replace them."
 
 [ -x $program ] || ln -s /opt/strongroom/bin/strongroom $program
 [ -e /etc/sysusers.d/strongroom.conf ] || install -D -m 0644 sysusers.conf /etc/sysusers.d/strongroom.conf
@@ -38,13 +41,14 @@ install -D -m 0644 strongroom.service $unit
 install -m 0755 strongroom-diagnose $program-diagnose
 systemctl daemon-reload
 
+# The other nodes may not be running yet. Exit code 2 means that there are only warnings.
+$program-diagnose -skip=member || [ $? -eq 2 ] ||
+    fail "the files are installed, but not loaded. Correct the failures before the node's next start, and run this again." \
+        "The user strongroom must be able to read /opt/strongroom."
 if systemctl is-active --quiet strongroom; then
     systemctl reload strongroom
     echo "Reloaded the certificate. Most other settings need a restart, one node at a time."
     exit
 fi
-# The other nodes may not be running yet. Exit code 2 means that there are only warnings.
-$program-diagnose -skip=member || [ $? -eq 2 ] ||
-    fail "correct the failures, and run this again. The user strongroom must be able to read /opt/strongroom."
 systemctl enable --now strongroom
 echo "Started $(read_node_id server.hcl)."
