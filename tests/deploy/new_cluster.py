@@ -160,7 +160,7 @@ def run_local(directory, vault, *hosts):
         if ":" in host:
             shell.run(f"ip address add {host} dev lo nodad")
     commands = list_commands(shell.run(f"strongroom operator new-cluster -local -out='my cluster' {' '.join(hosts)}"))
-    export, initialize, *unseal_commands = commands[len(hosts) :]
+    export, initialize, *unseal_commands, log_in, list_peers = commands[len(hosts) :]
     shell.run("\n".join(["exec > servers.log 2>&1", *commands[: len(hosts)], export]))
     for command in unseal_commands:
         shell.wait(f"{command.replace('operator unseal', 'status')} || [ $? = 2 ]")
@@ -168,7 +168,7 @@ def run_local(directory, vault, *hosts):
     for command in unseal_commands:
         shell.wait(f"{command} {keys[0]}")  # a node accepts keys once it has found the cluster
         shell.run(f"{command} {keys[1]}; {command} {keys[2]}")
-    shell.run(f"export VAULT_TOKEN={token}")
+    shell.run(f"{log_in} {token}; {list_peers}")
     shell.wait_for_voters(len(hosts))
     shell.run("haproxy -D -f 'my cluster/haproxy.cfg'; export VAULT_ADDR=https://127.0.0.1:8200")
     shell.run(f"{vault} secrets enable kv; {vault} kv put kv/a value=1")

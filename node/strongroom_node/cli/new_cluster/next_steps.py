@@ -45,11 +45,21 @@ class NextSteps:
             ]
         elif is_new_cluster:
             command = f"{self.program} operator init{' -recovery-unseal' if self.is_auto_unseal else ''}"
-            yield ["Initialize the first node only. Give each key to a different person:", export, command]
+            yield [
+                "Once the first node runs, initialize only that one. Give each key to a different person:",
+                export,
+                command,
+            ]
         if new_nodes and not self.is_auto_unseal:
             commands = [f"{self.program} operator unseal -address={_quote_url(node)}" for node in new_nodes]
-            text = "Unseal each node in this order. Repeat its command with each key, by default three times:"
+            text = (
+                "Unseal each node in this order. Repeat its command with each key, by default three times.\n"
+                '   A node reports "not initialized" for a few seconds, until it has found an unsealed one:'
+            )
             yield [text, *([] if is_new_cluster else [export]), *commands]
+        if is_new_cluster and not self.settings.initializes_itself:
+            text = "Log in with the root token, and check that every node becomes a voter:"
+            yield [text, f"{self.program} login -no-print", f"{self.program} operator raft list-peers"]
         if "haproxy.cfg" in self.written_files:
             yield [f"Start or reload HAProxy with {self._quote('haproxy.cfg')}."]
         if "prometheus.yml" in self.written_files or "rules.yml" in self.written_files:
