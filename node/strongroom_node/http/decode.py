@@ -8,7 +8,7 @@ from urllib.parse import unquote_to_bytes
 from multidict import CIMultiDictProxy
 
 from strongroom_node.http.deferred_body import DeferredBody
-from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
+from strongroom_node.http.errors import DotSegmentError, HTTPLayerError, TrailingSlashError
 from strongroom_node.http.fields import decode_unauthenticated_body, is_form, is_neither_json_nor_form
 from strongroom_node.http.forms import parse_form_pairs
 from strongroom_node.http.settings import ListenerSettings
@@ -140,7 +140,7 @@ def build_request(
         if method == "PATCH":
             _require_patch_type(headers.get("Content-Type", ""), path)
         if path.endswith("/"):
-            raise HTTPLayerError(400, "cannot write to a path ending in '/'")
+            raise TrailingSlashError
         data = {}
         content_type = headers.get("Content-Type", "")
         if is_object(body) or is_form(body, content_type) or (body and is_neither_json_nor_form(content_type)):

@@ -82,6 +82,13 @@ class HTTPLayerError(Exception):
         self.verbs = tuple(verbs)
 
 
+class TrailingSlashError(HTTPLayerError):
+    """The path of a write ends with a slash, which only a mount with `trim_request_trailing_slashes` accepts."""
+
+    def __init__(self) -> None:
+        super().__init__(400, "cannot write to a path ending in '/'")
+
+
 class DotSegmentError(HTTPLayerError):
     """The path has a `.` or `..` segment."""
 

@@ -200,7 +200,7 @@ class WorkerResponder(Responder):
 
         `send_socket_to_core` hands a connection to the core process.
         """
-        super().__init__(pipeline.dispatcher.handle, pipeline.components, settings)
+        super().__init__(pipeline.dispatcher.handle, pipeline.components, pipeline.namespaces.router, settings)
         self._forwarder = cast("RequestForwarder", pipeline.dispatcher.forwarder)  # a worker always has one
         self._poll_changes = pipeline.poll_changes
         self._namespaces = pipeline.namespaces.store
@@ -223,6 +223,10 @@ class WorkerResponder(Responder):
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
             self._poll_changes()
         return super().start_response(head, body, connection, upload)
+
+    def _require_slash_trimming(self, request: Request) -> None:
+        self._poll_changes()  # nothing has refreshed the mount table for this request yet
+        super()._require_slash_trimming(request)
 
     def _is_namespace_streaming_path(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/` are namespaces, rather than a mount and a path in it."""

@@ -16,7 +16,7 @@ from strongroom_node.http.clean_path import build_clean_redirect, redirect_empty
 from strongroom_node.http.cors import CORSDecision, evaluate_cors
 from strongroom_node.http.decode import build_request, split_target
 from strongroom_node.http.error_response import build_exception_response, build_request_error_response
-from strongroom_node.http.errors import DotSegmentError, HTTPLayerError
+from strongroom_node.http.errors import DotSegmentError, HTTPLayerError, TrailingSlashError
 from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
@@ -26,8 +26,8 @@ from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
-from strongroom_node.namespaces.router import CHROOT_HEADER
-from strongroom_node.sdk.request import Request, Upload
+from strongroom_node.namespaces.router import CHROOT_HEADER, NamespaceRouter
+from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_storage.errors import BarrierSealed
 
@@ -50,10 +50,13 @@ class Responder(ABC):
     The "ceremony" paths are the local endpoints for init, unseal, seal status, Raft join and the replication link.
     """
 
-    def __init__(self, handle: RequestRunner, components: Components, settings: ListenerSettings) -> None:
+    def __init__(
+        self, handle: RequestRunner, components: Components, router: NamespaceRouter, settings: ListenerSettings
+    ) -> None:
         """Create a responder that passes API requests to `handle`."""
         self.handle = handle
         self.components = components
+        self._router = router
         self._cluster_id = components.settings.cluster_id
         self.apply_settings(settings)
 
@@ -142,7 +145,12 @@ class Responder(ABC):
             return self.handle_local_endpoint(head, body, api_path, query, remote, is_client_local=is_client_local)
         if settings.metrics_disallowed and api_path == _METRICS_PATH:
             raise HTTPLayerError(404)
-        request = build_request(head, body, api_path, query, settings, remote)
+        try:
+            request = build_request(head, body, api_path, query, settings, remote)
+        except TrailingSlashError:
+            # The core sees only the trimmed path, so the slash cannot evade a policy or a quota.
+            request = build_request(head, body, api_path[:-1], query, settings, remote)
+            self._require_slash_trimming(request)
         request.upload = upload
         connection.has_bypassed_queue = False
         if connection.certificates:
@@ -154,6 +162,13 @@ class Responder(ABC):
         return (
             apply_preferences(pending_response, head.headers[_PREFER]) if _PREFER in head.headers else pending_response
         )
+
+    def _require_slash_trimming(self, request: Request) -> None:
+        """Raise TrailingSlashError unless the request's mount has `trim_request_trailing_slashes`."""
+        namespace = "/".join(filter(None, (self.settings.chroot_namespace, request.namespace)))
+        route, _ = self._router.find_route(Request(Operation.UPDATE, request.path, namespace=namespace))
+        if route is None or not route.mount.config.trim_request_trailing_slashes:
+            raise TrailingSlashError
 
     @abstractmethod
     def handle_local_endpoint(
@@ -211,7 +226,7 @@ class CoreResponder(Responder):
     """The responder of the core process, which has the node's `Core` and serves the local endpoints itself."""
 
     def __init__(self, core: "Core", settings: ListenerSettings) -> None:
-        super().__init__(core.dispatcher.handle, core.components, settings)
+        super().__init__(core.dispatcher.handle, core.components, core.namespaces.router, settings)
         self.core = core
 
     def handle_local_endpoint(
