@@ -40,6 +40,16 @@ UNPRINTABLE_NAME: Final = Difference(
         "name",
     ),
 )
+UNPRINTABLE_ADMINISTRATION: Final = Difference(
+    request="Read or change a policy, entity, group or `ldap` mapping by such a name",
+    strongroom="Accepted",
+    vault="Rejected",
+    openbao="Rejected",
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.REPORT, "it still applies, but {product} rejects paths with its name, which has an unprintable character"
+    ),
+)
 INVALID_WRITE: Final = Difference(
     request="An invalid write to a configuration or role",
     strongroom="400. Some empty values that Vault rejects are accepted",

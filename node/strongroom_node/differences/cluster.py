@@ -79,16 +79,6 @@ INIT_SHARES: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
-PGP_KEY_TYPE: Final = Difference(
-    request="Encrypt a share or token for a PGP key with ElGamal, Brainpool, secp256k1, fewer than 2,048 bits or a "
-    "SHA-1 self-signature",
-    strongroom="Rejected",
-    vault="Accepts at least ElGamal",
-    openbao=NOT_COMPARED,
-    takeover=NO_EFFECT,
-    handback=NO_EFFECT,
-    is_tested=False,
-)
 SEAL_UNAVAILABLE: Final = Difference(
     request="Start while auto-unseal is failing",
     strongroom="`sys/seal-status` and `status` show `seal_unavailable` (`reason`, `retry_seconds`)",

@@ -53,6 +53,17 @@ STATIC_ROLE_CONNECTION: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+END_SESSIONS: Final = Difference(
+    request="Revoke a database user whose connection has `end_sessions`",
+    strongroom="Its sessions are terminated",
+    vault="They stay open",
+    openbao="They stay open",
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.CONSENT, "{product} has no end_sessions, so a revoked user's sessions stay open", "end_sessions"
+    ),
+    is_tested=False,
+)
 SSH_TEMPLATE_COMMA: Final = Difference(
     request="Request the SSH principal `root` with the template value `ann,root`",
     strongroom="Rejected",
@@ -141,7 +152,9 @@ ACME_LOCAL_ADDRESS: Final = Difference(
     openbao=NOT_COMPARED,
     takeover=NO_EFFECT,
     handback=Effect(
-        Action.REPORT, "challenges may reach loopback and link-local addresses, whatever its validation_cidrs"
+        Action.CONSENT,
+        "challenges may reach loopback and link-local addresses, whatever its validation_cidrs",
+        "validation_cidrs",
     ),
     is_tested=False,
 )

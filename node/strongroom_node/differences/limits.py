@@ -38,7 +38,9 @@ GLOB_QUOTA_LISTING: Final = Difference(
     vault="Not limited",
     openbao="Not limited",
     takeover=NO_EFFECT,
-    handback=Effect(Action.REPORT, "{product} does not count a listing of {folder} itself: add a quota on that path"),
+    handback=Effect(
+        Action.CONSENT, "{product} does not count a listing of {folder} itself: add a quota on that path", "listing"
+    ),
 )
 EXACT_QUOTA_LISTING: Final = Difference(
     request="List `kv/a/` under a quota on `kv/a`",

@@ -2,8 +2,10 @@
 
 import re
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
+from support.differences.api import UNPRINTABLE_ITEMS
 from support.differences.engines import EXACT_NUMBERS, LOSSY_NUMBERS
 from support.differences.probe import load_probes
 from support.handback.result import hand_back_node
@@ -81,6 +83,15 @@ async def test_name_without_a_route_omits_its_item_unless_that_still_applies(nod
     assert list_changed(returned, "accepts its name") == reported.keys()
     assert returned.list_records("auth/userpass/") == {}
     assert returned.report["items"]["secrets"] == len(secrets)
+
+
+async def test_unprintable_name_of_an_item_that_still_applies_is_reported(node, tmp_path):
+    bodies = {prefix + unquote(suffix): body for prefix, (suffix, body) in UNPRINTABLE_ITEMS.items()}
+    bodies["auth/ldap/groups/a\xa0b"] = {"policies": "a"}
+    await write_all(node, bodies | {"identity/entity/name/é b": {}}, ("auth/ldap",))
+    returned = await hand_back_node(node, tmp_path)
+    assert len(list_changed(returned, "unprintable")) == len(bodies)
+    assert returned.omitted == {}
 
 
 async def test_template_that_a_secret_id_could_fill_needs_consent(node, tmp_path):
@@ -183,6 +194,7 @@ async def test_quota_limits_the_same_requests_or_is_named(node, tmp_path):
         "name": ("auth/approle/role/web/secret-id", ""),
         "names": ("auth/approle/role/", ""),
         "policy": ("sys/policies/acl/a", ""),
+        "unlistable": ("sys/tools/", ""),
         "gone": ("totp/", ""),
     }
     bodies = {QUOTAS + name: {"path": path, "role": role, "rate": 9} for name, (path, role) in scopes.items()}
@@ -195,9 +207,25 @@ async def test_quota_limits_the_same_requests_or_is_named(node, tmp_path):
     assert suffixes == ["a/*", "a", "b/*", None]
     assert returned.read_json(QUOTAS + "role")["role"] == "web"
     assert returned.omitted.pop("sys/quotas/config/exempt-paths").endswith("starts with kv/c")
-    names = ("shadowed", "shadowed-role", "pod/case", "name/case", "policy/case", "gone")
+    names = (
+        "shadowed",
+        "shadowed-role",
+        "pod/case",
+        "name/case",
+        "policy/case",
+        "gone",
+        "glob/listing",
+        "names/listing",
+    )
     assert returned.omitted.keys() == {QUOTAS + name for name in names}
-    assert list_changed(returned, "count a listing") == {QUOTAS + name for name in ("folder", "glob", "names")}
+
+
+async def test_enabled_acme_needs_consent_for_local_addresses(node, tmp_path):
+    for mount, enabled in (("on", True), ("off", False)):
+        await node.request("update", f"sys/mounts/{mount}", type="pki")
+        await node.request("update", f"{mount}/config/cluster", path=f"https://ca.test/v1/{mount}")
+        await node.request("update", f"{mount}/config/acme", enabled=enabled)
+    assert (await hand_back_node(node, tmp_path)).omitted.keys() == {"on/config/acme/validation_cidrs"}
 
 
 async def test_policy_that_selects_among_several_issuers_needs_consent(node, tmp_path):

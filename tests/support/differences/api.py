@@ -20,6 +20,12 @@ NAMES_IN_ADMINISTRATION = {
     "identity/oidc/client/a:b": {},
     "identity/oidc/assignment/a:b": {},
 }
+UNPRINTABLE_ITEMS = {
+    "sys/policies/acl/": ("a%C2%A0b", {"policy": "# empty"}),
+    "sys/policies/password/": ("a%C2%A0b", {"policy": 'length = 20\nrule "charset" { charset = "abcdef" }'}),
+    "identity/entity/": ("name/a%C2%A0b", {}),
+    "identity/group/": ("name/a%C2%A0b", {}),
+}
 
 
 def write_then_read(source, path, body):
@@ -58,6 +64,12 @@ def prepare_enforcement_name(source):
 def prepare_unprintable_name(source):
     source.post("sys/mounts/unprintable", type="kv")
     return write_then_read(source, "unprintable/a%C2%A0b", {"a": "b"})
+
+
+@probe(api.UNPRINTABLE_ADMINISTRATION, "{}", cases=UNPRINTABLE_ITEMS, is_ours_only=True)
+def prepare_unprintable_administration(source, prefix):
+    suffix, body = UNPRINTABLE_ITEMS[prefix]
+    return write_then_read(source, prefix + suffix, body)
 
 
 @probe(api.VERSION)

@@ -21,3 +21,9 @@ def report_unroutable_name(handback: Handback, item: HandbackItem, name: str) ->
     """Report such a name for an item that works without a route. Omitting it could remove a restriction."""
     if not _NAME.fullmatch(name):
         handback.report_difference(api.NAME_IN_ADMINISTRATION, item)
+
+
+def report_unprintable_name(handback: Handback, item: HandbackItem, name: str) -> None:
+    """Report a name that the target rejects in any path, for an item whose route accepts all other names."""
+    if not name.isprintable():
+        handback.report_difference(api.UNPRINTABLE_ADMINISTRATION, item)

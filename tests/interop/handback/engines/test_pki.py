@@ -190,7 +190,7 @@ def test_acme_accounts_order_and_revoke_their_own_certificates(server, acme):
     payload = {"certificate": b64(acme.certificate.public_bytes(Encoding.DER))}
     assert post(acme.clients["idle"], "revoke-cert", payload)[0] >= 400
     assert post(acme.clients["owner"], "revoke-cert", payload)[0] == 200
-    assert server.list_omitted("pki-acme/") == {}
+    assert server.list_omitted("pki-acme/").keys() == {"pki-acme/config/acme/validation_cidrs"}
 
 
 def test_acme_account_is_found_by_its_key_and_only_an_unused_eab_registers(server, acme):

@@ -8,6 +8,7 @@ from strongroom_node.handback.context import HandbackConverter, HandbackMount
 from strongroom_node.handback.converters.auth.records import convert_config
 from strongroom_node.handback.converters.auth.token_fields import encode_token_params
 from strongroom_node.handback.converters.identity.ldap_aliases import check_aliases, uses_search
+from strongroom_node.handback.converters.route_names import report_unprintable_name
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
 from strongroom_node.sdk.ldap.settings import NO_GROUPS_FILTER, USER_FILTER, Settings
@@ -39,6 +40,7 @@ def convert(mount: HandbackMount) -> None:
             name = unquote(record.name)
             with mount.item(path + name, "mappings", is_essential=True) as item:
                 item.put(prefix + name, _MAPPING.encode(item.decode(record, _MAPPING)))
+                report_unprintable_name(mount.handback, item, name)
     if mount.handback.is_openbao:
         mount.report_change("", "OpenBao 2.7 has no built-in ldap: logins fail until you register its plugin as ldap")
 

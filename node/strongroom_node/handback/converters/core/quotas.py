@@ -13,6 +13,7 @@ from strongroom_node.quotas.bucket import RateLimit, RateLimits
 from strongroom_node.quotas.store import QuotaConfig
 from strongroom_node.takeover.converters.core.quotas import list_exact_exemptions
 from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.takeover.policy_comparison.routes import RouteIndex
 from strongroom_storage.crypto.entropy import random_uuid
 
 _CONFIG: Final = Layout(
@@ -94,7 +95,17 @@ def _encode_suffix(mount: HandbackMount, item: HandbackItem, rule: RateLimit, al
         suffix += "*"
         handback.report_difference(limits.FOLDER_QUOTA, item)
     if suffix.endswith("/*"):
-        handback.report_difference(limits.GLOB_QUOTA_LISTING, item, folder=mount.path + suffix.removesuffix("/*"))
+        folder = mount.path + suffix.removesuffix("/*")
+        if _loses_listing_limit(mount, folder, all_rules):
+            handback.report_difference(limits.GLOB_QUOTA_LISTING, item, folder=folder)
     if _CASE_INSENSITIVE_NAME.match(f"{mount.entry.type}/{suffix}"):
         handback.report_difference(limits.QUOTA_NAME_CASE, item)
     return str(qualify_ids(mount.namespace, suffix)) if mount.entry.path == "identity/" else suffix
+
+
+def _loses_listing_limit(mount: HandbackMount, folder: str, all_rules: RateLimits) -> bool:
+    """Return whether a folder can be listed, and lacks the exact quota under which the target counts its listings."""
+    rule = all_rules.find_most_specific(folder)
+    if rule is not None and rule.path == folder:
+        return False
+    return bool(RouteIndex([(mount.path, mount.entry)]).list_listing_requests(folder))

@@ -12,6 +12,7 @@ from strongroom_node.handback.converters.identity import buckets, mfa
 from strongroom_node.handback.converters.identity.ldap_aliases import derive_alias_name
 from strongroom_node.handback.converters.identity.mfa_messages import SecretMessage
 from strongroom_node.handback.converters.identity.names import NameClaims, qualify_id, replace_conflicting_name
+from strongroom_node.handback.converters.route_names import report_unprintable_name
 from strongroom_node.handback.go_values import to_protobuf_time
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity import keys
@@ -58,6 +59,7 @@ def convert_entities(mount: HandbackMount, methods: dict[str, MFAMethod]) -> Non
     for record in mount.scan(keys.ENTITY):
         with mount.item(f"entity/id/{record.name}", "entities", is_essential=True) as item:
             entity = item.decode(record, _ENTITY)
+            report_unprintable_name(mount.handback, item, entity.name)
             item.count("entity_aliases", len(entity.aliases))
             claims.claim("", entity.name, entity.id)
             for alias in entity.aliases:

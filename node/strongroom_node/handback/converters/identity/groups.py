@@ -14,6 +14,7 @@ from strongroom_node.handback.converters.identity.names import (
     qualify_id,
     replace_conflicting_name,
 )
+from strongroom_node.handback.converters.route_names import report_unprintable_name
 from strongroom_node.handback.go_values import to_protobuf_time
 from strongroom_node.handback.layout import Layout
 from strongroom_node.identity import groups, keys
@@ -61,6 +62,7 @@ def convert_groups(mount: HandbackMount) -> None:
     for record in mount.scan(keys.GROUP):
         with mount.item(f"group/id/{record.name}", "groups", is_essential=True) as item:
             group = item.decode(record, _GROUP)
+            report_unprintable_name(mount.handback, item, group.name)
             claims.claim("", group.name, group.id)
             if group.alias is not None:
                 claims.claim(group.alias.mount_accessor, group.alias.name, group.id)

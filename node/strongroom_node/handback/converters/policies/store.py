@@ -21,6 +21,7 @@ from strongroom_node.handback.converters.policies.rules import (
     restrict_rule,
 )
 from strongroom_node.handback.converters.policies.syntax import is_portable
+from strongroom_node.handback.converters.route_names import report_unprintable_name
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.identity import keys
@@ -109,6 +110,7 @@ def convert_policies(namespace: HandbackNamespace) -> None:
     context = _PolicyContext(namespace)
     for record in namespace.scan(_ACL_PREFIX):
         with namespace.item(f"sys/policies/acl/{record.name}", "policies") as item:
+            report_unprintable_name(namespace.handback, item, record.name)
             stored = unpack(item.read(record))
             if stored.keys() - _ACL_FIELDS:
                 raise Omitted("it has settings that cannot return")
@@ -248,6 +250,7 @@ def convert_password_policies(namespace: HandbackNamespace) -> None:
     """Convert the password policies."""
     for record in namespace.scan("sys/policy/password/"):
         with namespace.item(f"sys/policies/password/{record.name}", "password_policies") as item:
+            report_unprintable_name(namespace.handback, item, record.name)
             stored = unpack(item.read(record))
             fields = {"policy": stored["text"], "entropy_source": stored.get("entropy_source", "")}
             item.put(f"sys/password_policy/{record.name}", fields)

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.differences import engines
 from strongroom_node.engines.database.connections import describe_connection
 from strongroom_node.engines.database.external.details import build_connection_details
 from strongroom_node.engines.database.plugins.registry import MONGODB, find_entry_point
@@ -25,11 +26,10 @@ _CONFIG: Final = Layout(
     verify_connection skip_static_role_import_rotation external_version=plugin_version""",
     custom="""connection_url root username_template tls_ca tls_certificate private_key password_authentication
     disable_escaping max_open_connections max_idle_connections max_connection_lifetime tls_server_name tls_skip_verify
-    host port tls insecure_tls ca_cert written_username details write_concern moved_from""",
+    host port tls insecure_tls ca_cert written_username details write_concern moved_from end_sessions""",
     ignored="hide_root disable_automated_rotation",  # the target never returns a root password
     changed={
         **ROOT_ROTATION_CHANGES,
-        "end_sessions": "its end_sessions is dropped, so a revoked user's sessions stay open",
         "reassign_to": REASSIGN_TO_CHANGE,
         "replaced_password_hash": "writing its first password again overwrites the rotated root password",
     },
@@ -63,6 +63,8 @@ def _convert_connection(mount: HandbackMount, item: HandbackItem, name: str, con
     else:
         fields["plugin_name"] = _select_plugin(mount, item, config)
         fields["connection_details"] = _encode_details(mount, config)
+        if config.end_sessions:
+            mount.handback.report_difference(engines.END_SESSIONS, item)
     if mount.handback.is_openbao:
         report_unless_default(mount, item, config, "skip_static_role_import_rotation")
     item.put(f"config/{name}", fields)

@@ -47,7 +47,7 @@ async def test_connection_keeps_its_tls_files_or_is_omitted_with_its_roles(node,
     else:
         assert records["config/pg"]["connection_details"].items() >= (files | {"password": "old"}).items()
         assert records["config/valkey"]["plugin_name"] == "redis-database-plugin"
-        assert "end_sessions" in returned.changed["db/config/pg"]
+        assert returned.omitted.keys() == {"db/config/pg/end_sessions"}
         assert "rotation_period" in returned.changed["db/config/pg"]
 
 
