@@ -122,3 +122,21 @@ def test_long_versions_names_and_addresses_break_no_other_word(open_tab, api):
         tab.expect_text(LONG_NAME)
         problems |= find_broken_words(tab, route)
     assert not problems
+
+
+def test_labels_of_five_nodes_do_not_overlap_on_a_phone(open_tab, api):
+    tab = open_tab(viewport={"width": 360, "height": 800})
+    leader, standby, _ = build_long_nodes()
+    nodes = [leader, *(standby | {"node_id": f"secrets-{number}-eu-west-1"} for number in range(4))]
+    seal = api.send("GET", "sys/seal-status")[1] | {"storage_type": "postgresql"}
+    tab.page.route("**/v1/sys/seal-status", lambda route: route.fulfill(json=seal))
+    tab.page.route("**/v1/sys/leader", lambda route: route.fulfill(json={"has_leader": True}))
+    tab.page.route("**/v1/sys/ha-status*", lambda route: route.fulfill(json={"data": {"nodes": nodes}}))
+    tab.log_in(api.token, "sys/ha-status")
+    expect(tab.page.locator(".diagram .name")).to_have_count(5)
+    assert not tab.page.locator(".diagram text").evaluate_all("""(labels) => labels.filter((label) =>
+      labels.some((other) => {
+        const [a, b] = [label.getBoundingClientRect(), other.getBoundingClientRect()];
+        return label.parentNode !== other.parentNode &&
+          a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+      })).map((label) => label.textContent)""")

@@ -40,7 +40,7 @@ export function Diagram({ nodes, isStale }) {
 			!isStale &&
 				h(
 					"text",
-					{ x: x / 2, y: y / 2 - 8 },
+					isRing ? { x, y: y - 28 } : { x: x / 2, y: -8 }, // in a ring, names cover the middle of an edge
 					node.status === "Unreachable"
 						? "offline"
 						: width < 640
