@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
-from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.journal import SEGMENT_BYTES
 from strongroom_cluster.transfer import ExportedState
 from strongroom_node.config.load import load_config
@@ -62,13 +61,7 @@ class Destination:
         return DiskSpace(self._directory, 2 * state.backend.size_bytes() + SEGMENT_BYTES, self._free_bytes)
 
     async def write(
-        self,
-        state: ScratchStore,
-        on_progress: ProgressCallback,
-        *,
-        log_index: int,
-        term: int,
-        storage_format: int = LATEST_FORMAT,
+        self, state: ScratchStore, on_progress: ProgressCallback, *, log_index: int, term: int, storage_format: int
     ) -> None:
         """Write a state whose records have no index above `log_index`. After an error, the storage is still empty."""
         on_progress("Writing", 0, state.record_count)

@@ -64,6 +64,11 @@ class RebuiltState:
         """Return the index up to which the state lacks no write. Entries without a command may follow `index`."""
         return self.index if self.reader is None else self.reader.covered_index
 
+    @property
+    def storage_format(self) -> int:
+        """Return the format of all that was read. That includes later entries, whose revocations are copied."""
+        return max(self.contents.format, 0 if self.reader is None else self.reader.storage_format)
+
 
 class _ObjectFile(io.RawIOBase):
     """A blocking view of an object's chunks. `read` returns one chunk, whatever its size."""

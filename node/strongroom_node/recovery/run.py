@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -50,6 +50,7 @@ class RecoveredState:
     verdict: Verdict
     log_index: int
     term: int
+    storage_format: int
     scratch_space: DiskSpace
 
 
@@ -70,6 +71,7 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
         destination = Destination(config_paths, options.environ)
         asyncio.run(destination.require_empty(is_plan=not write_target))
         seal, old_seal = create_offline_seals(destination.config.seals)
+        options = replace(options, format_limit=destination.config.format_limit)
         with open_recovered_state(options, seal, old_seal) as state:
             stored_keys = StoredKeys(state.store.barrier.get_plain)
             result = RecoveryResult(
@@ -81,7 +83,13 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
             )
             if write_target:
                 asyncio.run(
-                    destination.write(state.store, options.on_progress, log_index=state.log_index, term=state.term)
+                    destination.write(
+                        state.store,
+                        options.on_progress,
+                        log_index=state.log_index,
+                        term=state.term,
+                        storage_format=state.storage_format,
+                    )
                 )
             return result
 
@@ -111,6 +119,7 @@ def open_recovered_state(
             verdict=verdict,
             log_index=log_index,
             term=max(rebuilt.contents.term, 1),
+            storage_format=_select_format(rebuilt, options),
             scratch_space=DiskSpace(str(path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, free_bytes),
         )
 
@@ -140,6 +149,11 @@ class _Recovery:
             rebuilt, later_log = self._read_source()
         report = _build_report(rebuilt, later_log)
         report["warnings"] += self._source_report.warnings
+        if rebuilt.storage_format > self._options.format_limit:
+            report["warnings"].append(
+                f"max_storage_format has no effect: the backup already has storage format {rebuilt.storage_format},"
+                " so the new cluster cannot be rolled back; to avoid that, recover from an earlier snapshot file"
+            )
         with self._open_store(STORE_NAME, rebuilt, later_log) as state:
             report["warnings"] += self._update_key_holders(state, rebuilt, later_log)
             combined_key = self._unlocker.get_combined_key(rebuilt.root_key)
@@ -190,9 +204,15 @@ class _Recovery:
     def _open_store(self, name: str, rebuilt: RebuiltState, later_log: LaterLog | None) -> Iterator[TargetStore]:
         index = rebuilt.index if later_log is None else later_log.index
         store = self._scratch.create_store(name)
-        with closing(TargetStore(store, CoreConfig(), self._options.now, self._runner, index)) as state:
+        storage_format = _select_format(rebuilt, self._options)
+        with closing(TargetStore(store, CoreConfig(), self._options.now, self._runner, index, storage_format)) as state:
             state.barrier.unseal(rebuilt.root_key)
             yield state
+
+
+def _select_format(rebuilt: RebuiltState, options: RecoveryOptions) -> int:
+    """Return the new cluster's format. An outdated limit must not prevent a recovery."""
+    return max(rebuilt.storage_format, options.format_limit)
 
 
 def _build_report(rebuilt: RebuiltState, later_log: LaterLog | None) -> dict[str, Any]:

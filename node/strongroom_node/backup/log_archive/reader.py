@@ -58,6 +58,7 @@ class LogReader:
         self.segments_read = 0
         self.reached_index = plan.snapshot.index
         self.reached_time = 0.0
+        self.storage_format = 0  # the highest of the segments read so far
         self.warnings = list(plan.clock_warnings)
         self._read_object = read_object
         self._keyring = keyring
@@ -158,6 +159,7 @@ class LogReader:
                 except ArchiveError as error:
                     reachable_time = max(self.reached_time, parent.name.time if parent else 0.0)
                     raise ArchiveGap(str(error), reachable_time) from error
+                self.storage_format = max(self.storage_format, segment.content.storage_format)
                 yield segment
                 parent = segment
         finally:

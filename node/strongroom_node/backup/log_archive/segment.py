@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_cluster.command import COMMAND_BYTES_MAX
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.names import SegmentName
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
@@ -51,7 +52,7 @@ class Segment(msgspec.Struct, frozen=True):
     """The content of a segment. `parent_digest` is the SHA-256 of the previous segment's object.
 
     Entries up to `last_estimated_index` may have been committed long before their time. With `has_clock_step`, any
-    entry may also have been committed after it.
+    entry may also have been committed after it. No entry needs a format above `storage_format`, which 0.5.0 omits.
     """
 
     parent_digest: bytes
@@ -59,6 +60,7 @@ class Segment(msgspec.Struct, frozen=True):
     snapshot: SnapshotReference | None = None
     last_estimated_index: int = 0
     has_clock_step: bool = False
+    storage_format: int = FORMAT_LIMIT_MIN
 
 
 _decode_segment: Final = msgspec.msgpack.Decoder(Segment).decode
@@ -80,11 +82,14 @@ def decrypt_segment(name: SegmentName, data: bytes, keyring: Keyring) -> Segment
     header = data[: _HEADER.size]
     try:
         cipher = _derive_cipher(key_term, header[-_SALT_BYTES:])
-        return _decode_segment(cipher.open(data, header + name.path.encode(), _HEADER.size))
+        segment = _decode_segment(cipher.open(data, header + name.path.encode(), _HEADER.size))
     except FrameInvalid:
         raise ArchiveError("failed authentication: it was modified or renamed, or other keys encrypted it") from None
     except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
         raise ArchiveError("has content that this version cannot read") from None
+    if segment.storage_format > LATEST_FORMAT:
+        raise ArchiveError(f"has storage format {segment.storage_format}, which needs a newer version")
+    return segment
 
 
 def read_key_term(data: bytes) -> int:

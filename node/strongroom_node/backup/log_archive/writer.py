@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from strongroom_cluster.formats import find_latest_format
 from strongroom_cluster.history import ApplyTimes, CommittedEntry, LogHistory
 from strongroom_node.backup.log_archive.histories import list_key_sets
 from strongroom_node.backup.log_archive.key_set import KeySet, encode_key_set
@@ -153,7 +154,8 @@ class SegmentWriter:
                 # As a standby, this node may have applied an earlier term's entry long after its commit.
                 if has_clock_step or term != own_term or not apply_times.is_exact(index):
                     last_estimated_index = index
-        return Segment(b"", entries, None, last_estimated_index, has_clock_step)
+        storage_format = find_latest_format(self._source.barrier.cluster_supports_format)
+        return Segment(b"", entries, None, last_estimated_index, has_clock_step, storage_format)
 
     async def _upload_key_set(
         self, key_set: KeySet, root_key: bytes, segment: SegmentName, previous: KeySetName | None

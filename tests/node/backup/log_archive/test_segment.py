@@ -2,10 +2,17 @@
 
 import pytest
 
+from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.key_set import decode_key_set, is_key_set_authentic
 from strongroom_node.backup.log_archive.names import parse_key_set_name, parse_segment_name
-from strongroom_node.backup.log_archive.segment import Segment, SegmentEntry, SnapshotReference, decrypt_segment
+from strongroom_node.backup.log_archive.segment import (
+    Segment,
+    SegmentEntry,
+    SnapshotReference,
+    decrypt_segment,
+    encrypt_segment,
+)
 
 ROOT_KEY = bytes(32)
 KEY_SET_NAME = parse_key_set_name("keys/20231114T221320.000000Z-37f41b1ae96f3b58.keys")
@@ -58,3 +65,9 @@ def test_key_set_cannot_be_renamed_to_pass_as_a_later_or_another_one():
     assert not is_key_set_authentic(KEY_SET_NAME._replace(time_micros=KEY_SET_NAME.time_micros + 1), KEY_SET, ROOT_KEY)
     with pytest.raises(ArchiveError, match="modified or renamed"):
         decode_key_set(KEY_SET_NAME._replace(fingerprint="0" * 16), KEY_SET)
+
+
+def test_segment_with_a_later_storage_format_is_rejected(keyring):
+    data = encrypt_segment(SEGMENT_NAME, Segment(b"", [], storage_format=LATEST_FORMAT + 1), keyring.active)
+    with pytest.raises(ArchiveError, match="needs a newer version"):
+        decrypt_segment(SEGMENT_NAME, data, keyring)
