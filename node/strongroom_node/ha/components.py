@@ -34,7 +34,7 @@ from strongroom_node.ha.node_records import NodeRecordStore, build_own_record
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
-from strongroom_node.ha.upgrade import FormatAgreement, is_safe_to_stop
+from strongroom_node.ha.upgrade import FormatAgreement, can_serve, is_safe_to_stop
 from strongroom_node.ha.wire import ForwardFunction
 from strongroom_node.sdk.errors import NoActiveNode
 from strongroom_node.sdk.request import Request
@@ -187,15 +187,18 @@ class ClusterComponents(ABC):
 
     def _describe_upgrade(self, node_id: str, available: set[str], required_count: int) -> dict[str, Any]:
         """Return a node's fields for `sys/ha-status`. The cluster needs `required_count` of the `available` nodes."""
-        status = self._read_status() if node_id == self.node_id else self.statuses.find_recent_status(node_id)
+        status = self._find_status(node_id)
         return {
             "max_storage_format": status and status.format_limit,
             "safe_to_stop": is_safe_to_stop(node_id, available, required_count),
         }
 
+    def _find_status(self, node_id: str) -> NodeStatus | None:
+        return self._read_status() if node_id == self.node_id else self.statuses.find_recent_status(node_id)
+
     def _has_usable_store(self, node_id: str) -> bool:
         return bool(
-            self.statuses.describe(node_id)["disk_status"] != "full"
+            can_serve(self._find_status(node_id))
             and self.replica_checks.describe_node(node_id)["replica_state"] != ReplicaState.CORRUPT
         )
 

@@ -41,6 +41,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     disk_latency_seconds: float | None = None  # only with a database storage; Raft has its own message
     is_disk_hung: bool | None = None
     format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
+    are_reads_failing: bool | None = None  # for example in quarantine, or without a connection to the database
 
 
 class _Report(NamedTuple):

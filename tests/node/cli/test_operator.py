@@ -303,6 +303,14 @@ def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: Fak
     assert [row.removesuffix(rollback).split()[-1] for row in rows] == ["false", "true"]
 
 
+@pytest.mark.parametrize("reasons", [[], ["the node b"], ['the linked site "west" or its max_storage_format']])
+def test_members_warns_if_no_node_holds_the_format(strongroom, vault: FakeVault, reasons) -> None:
+    storage_format = {"current": 5, "latest": 6, "rollback_possible": True, "rollback_version": "0.5.0"}
+    body = {"nodes": [], "storage_format": storage_format | {"waiting_for": reasons}}
+    vault.add_response("GET", "sys/ha-status", body)
+    assert "No node reports max_storage_format" in strongroom("operator", "members", is_terminal=True).out
+
+
 def test_members_lists_leader_changes(strongroom, vault: FakeVault) -> None:
     change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})

@@ -1,22 +1,26 @@
 """`max_storage_format` holds the storage format, and `sys/ha-status` reports what an upgrade may do next."""
 
+import asyncio
 import json
 from contextlib import asynccontextmanager
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.database_cluster import running_database, running_database_cluster
 from support.harness.clusters.server_node import running_server_node
 from support.harness.polling import wait_until
+from support.servers.relay import Relay
 from support.servers.server import free_port
 
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.replicas.quarantine import write_quarantine_marker
 from strongroom_node.config.load import load_config
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker, encode_echo
-from strongroom_node.ha.upgrade import FormatAgreement, describe_storage_format
+from strongroom_node.ha.upgrade import FormatAgreement, can_serve, describe_storage_format
 from strongroom_node.storages.transfers import TRANSFERS
 
 LIMIT = "max_storage_format = 5\n"
@@ -57,6 +61,22 @@ def test_format_rises_only_after_every_node_has_confirmed_it(rounds, own_limit, 
             statuses.record_echo(node_id, encode_echo(NodeRecord(), NodeStatus(format_limit=limit)))
         confirmed = agreement.confirm_limit(own_limit, ["a", "b"])
     assert confirmed == expected
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        (NodeStatus(disk_status="ok", are_reads_failing=False), True),
+        pytest.param(NodeStatus(), True, id="older version"),
+        pytest.param(None, False, id="no echo"),
+        (NodeStatus(disk_status="low"), False),
+        (NodeStatus(disk_status="full"), False),
+        (NodeStatus(is_disk_hung=True), False),
+        (NodeStatus(are_reads_failing=True), False),
+    ],
+)
+def test_node_counts_as_available_only_if_it_can_read_and_write(status, expected):
+    assert can_serve(status) == expected
 
 
 def write_config(directory, storage, extra):
@@ -155,3 +175,41 @@ def test_node_that_is_down_holds_the_format_and_makes_the_others_unsafe_to_stop(
         cluster["n2"].extra = LIMIT
         cluster.start(cluster["n2"])
         wait_for(set(cluster.nodes), ["max_storage_format on n2"])
+
+
+def wait_for_safe_nodes(cluster, active, expected):
+    def has_status():
+        nodes = cluster.root(active, "GET", "sys/ha-status").data["nodes"]
+        names = {node["node_id"] for node in nodes if node["safe_to_stop"]}
+        has_echoes = all(node["disk_status"] for node in nodes)
+        return has_echoes and names == {node["node_id"] for node in nodes if node["api_address"] in addresses}
+
+    addresses = {node.address for node in expected}
+    cluster.wait(has_status, f"only {addresses} can stop")
+
+
+@pytest.mark.slow
+def test_quarantined_voter_makes_the_others_unsafe_to_stop_without_a_comparison_of_replicas(tmp_path):
+    with running_cluster(tmp_path, extra=LIMIT, environment=PATIENT) as cluster:
+        active = cluster.leader()
+        standby = cluster.standbys()[0]
+        wait_for_safe_nodes(cluster, active, cluster)
+        cluster.stop(standby)
+        write_quarantine_marker(next(standby.data.rglob("state")).parent, "corrupt")
+        cluster.start(standby)
+        cluster.wait(lambda: "cannot serve reads" in standby.log.partition("still quarantined")[2], "it has rejoined")
+        wait_for_safe_nodes(cluster, active, [standby])
+
+
+@pytest.mark.slow
+async def test_active_node_is_unsafe_to_stop_while_its_standby_cannot_reach_the_database(tmp_path):
+    with running_database("postgresql") as database, running_database_cluster(tmp_path, database.url, 1) as cluster:
+        active = cluster.leader()
+        async with Relay(database.port) as relay:
+            cluster.url = database.url.replace(database.address, relay.address)
+            standby = cluster.add()
+            await asyncio.to_thread(cluster.start, standby)
+            await asyncio.to_thread(wait_for_safe_nodes, cluster, active, cluster)
+            relay.passes.clear()
+            await asyncio.to_thread(cluster.wait, lambda: "cannot serve reads" in standby.log, "its reads fail")
+            await asyncio.to_thread(wait_for_safe_nodes, cluster, active, [standby])

@@ -86,8 +86,9 @@ def _print_upgrade_status(
     lines = ["", f"Rollback: {_format_rollback(storage_format)} (storage format {current})"]
     if storage_format["waiting_for"]:
         lines.append(f"Format {storage_format['latest']} waits for: {', '.join(storage_format['waiting_for'])}")
-    elif storage_format["rollback_possible"]:
-        lines.append("No node sets max_storage_format, so the format is about to rise.")
+    is_held = any(reason.startswith("max_storage_format") for reason in storage_format["waiting_for"])
+    if storage_format["rollback_possible"] and not is_held:
+        lines.append("No node reports max_storage_format: the upgrade is final once all nodes run this release.")
     if late := [node["node_id"] for node in members if (node["max_storage_format"] or current) < current]:
         lines.append(f"max_storage_format cannot lower the format, and has no effect on: {', '.join(late)}")
     if members:

@@ -369,7 +369,7 @@ class DatabaseBackend(ClusterComponents):
     def _can_serve(self, node_id: str) -> bool:
         if node_id != self.node_id:
             status = self.statuses.find_recent_status(node_id, 2 * ECHO_INTERVAL_SECONDS)
-            if status is None or status.is_disk_hung or not self.store.peer_connections.has_connection_from(node_id):
+            if status is None or not self.store.peer_connections.has_connection_from(node_id):
                 return False
         return self._has_usable_store(node_id)
 
@@ -389,6 +389,7 @@ class DatabaseBackend(ClusterComponents):
             disk_latency_seconds=disk_report.latency_seconds,
             is_disk_hung=disk_report.is_hung,
             format_limit=self.store.format_limit,
+            are_reads_failing=self.are_reads_failing,
         )
 
     def add_change_listener(self, listener: Callable[[], None]) -> None:

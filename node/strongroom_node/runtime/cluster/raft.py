@@ -4,6 +4,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.ceremonies.seal_peers import Peer
@@ -11,6 +13,7 @@ from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.ha.join.member_locator import MemberLocator
+from strongroom_node.ha.node_status import NodeStatus
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
 from strongroom_node.runtime.cluster_backend import Loop
@@ -60,6 +63,9 @@ class RaftBackend(RaftCluster):
         return (
             self._readiness.is_failing or self.store.disk_watch.should_leave_service or self.store.quarantine.is_active
         )
+
+    def _read_status(self) -> NodeStatus:
+        return replace(super()._read_status(), are_reads_failing=self.are_reads_failing)
 
     def get_active_address(self) -> str:
         """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
