@@ -91,6 +91,7 @@ class VerificationReport(NamedTuple):
     records: int
     ranges: dict[str, ChainRange]
     faults: list[ChainFault]
+    warnings: list[ChainFault]
 
 
 def verify_lines(
@@ -99,55 +100,64 @@ def verify_lines(
     prefix: bytes = b"",
     *,
     is_archive: bool = False,
+    get_optional_file: Callable[[], str] = str,
 ) -> VerificationReport:
     """Verify lines, which must include their newlines.
 
     `get_anchors` returns a chain's anchored hashes by record number, or nothing if the cluster does not know the chain.
     It is called at the chain's first record. `prefix` is the device's `prefix` option. A chain may start at any number,
     as it does after log rotation. Unless `is_archive` is set, each chain must reach its latest anchor.
+
+    `get_optional_file` returns the current line's file if that file is optional. A break in the chain after such a
+    file, and its foreign lines and chains, are only warnings: `copytruncate` or an earlier server causes them too.
     """
     ranges: dict[str, ChainRange] = {}
     anchored: dict[str, Mapping[int, str]] = {}
     faults: list[ChainFault] = []
-    count = line_number = 0
+    warnings: list[ChainFault] = []
+    optional_files: dict[str, str] = {}  # by chain, for its last record
+    count = 0
     for line_number, line in enumerate(lines, 1):
         text = line[len(prefix) : -1]
         record = parse_chain_fields(text) if line.startswith(prefix) and line.endswith(b"\n") else None
+        optional_file = get_optional_file()
         if record is None:
-            faults.append(ChainFault(line_number, "not a valid audit record"))
+            (warnings if optional_file else faults).append(ChainFault(line_number, "not a valid audit record"))
+            del warnings[FAULTS_MAX:]
         else:
             count += 1
+            number = record.link.number
             if record.chain not in anchored:
                 anchored[record.chain] = get_anchors(record.chain)
             chain_range = ranges.get(record.chain)
-            anchored_hash = anchored[record.chain].get(record.link.number)
-            faults += [
-                ChainFault(line_number, description)
-                for description in _find_faults(text, record, chain_range, anchored_hash)
-            ]
-            first, last_anchored = (
-                (record.link.number, 0) if chain_range is None else (chain_range.first, chain_range.last_anchored)
-            )
-            ranges[record.chain] = ChainRange(
-                first, record.link, last_anchored if anchored_hash is None else record.link.number
-            )
+            first, last, last_anchored = chain_range or ChainRange(number, ChainLink())
+            if number != last.number + 1 and optional_files.get(record.chain, "") not in {"", optional_file}:
+                warnings.append(ChainFault(line_number, f"record {number} follows record {last.number}"))
+                chain_range = None
+            anchored_hash = anchored[record.chain].get(number)
+            faults += [ChainFault(line_number, each) for each in _find_faults(text, record, chain_range, anchored_hash)]
+            ranges[record.chain] = ChainRange(first, record.link, last_anchored if anchored_hash is None else number)
+            optional_files[record.chain] = optional_file
         if len(faults) >= FAULTS_MAX:
-            return VerificationReport(count, ranges, faults)
+            return VerificationReport(count, ranges, faults, warnings)
     for chain, chain_range in ranges.items():
-        latest = max(anchored[chain], default=0)
-        if not latest:
-            faults.append(
-                ChainFault(
-                    0,
-                    f"the cluster has no anchor for chain {chain}; this is normal only in its first few seconds",
-                )
-            )
-        elif chain_range.last.number < latest and not is_archive:
-            missing = _describe_gap(chain_range.last.number + 1, latest, f" of chain {chain}")
-            faults.append(ChainFault(0, f"{missing} at the end: the log is truncated, or the device is lagging"))
-    return VerificationReport(
-        count, ranges, faults if count else [*faults, ChainFault(0, "the log contains no records")]
-    )
+        is_optional = optional_files[chain] and not all(optional_files.values())  # one chain must prove the log's end
+        end_faults = _find_end_faults(chain, chain_range.last.number, anchored[chain], is_archive=is_archive)
+        (warnings if is_optional else faults).extend(end_faults)
+    if not count:
+        faults.append(ChainFault(0, "the log contains no records"))
+    return VerificationReport(count, ranges, faults, warnings)
+
+
+def _find_end_faults(chain: str, last: int, anchors: Mapping[int, str], *, is_archive: bool) -> Iterator[ChainFault]:
+    latest = max(anchors, default=0)
+    if not latest:
+        yield ChainFault(
+            0, f"the cluster has no anchor for chain {chain}; this is normal only in its first few seconds"
+        )
+    elif last < latest and not is_archive:
+        missing = _describe_gap(last + 1, latest, f" of chain {chain}")
+        yield ChainFault(0, f"{missing} at the end: the log is truncated, or the device is lagging")
 
 
 def _find_faults(

@@ -31,7 +31,8 @@ from strongroom_node.audit.files.file_set import (
     describe_error,
     sort_files,
 )
-from strongroom_node.audit.files.names import find_log_name, is_manifest_name
+from strongroom_node.audit.files.manifest import read_manifest
+from strongroom_node.audit.files.names import NamingScheme, find_log_name, is_manifest_name
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine
@@ -66,7 +67,9 @@ class LogReader:
         """Find the files. `stack` owns their directories. `requires_chain` skips another server's earlier files."""
         self.uncovered: list[UncoveredPeriod] = []
         self.errors: list[str] = []
-        """Why discovered files could not be read."""
+        """Why files that the device rotated could not be read."""
+        self.optional_file = ""
+        """The path of the file being read, if another tool rotated it and the command does not name it."""
         self.fingerprints: set[str] = set()
         self.file_starts: list[tuple[int, str]] = []
         """For each file that was read, the number of lines before it, and its path."""
@@ -86,6 +89,10 @@ class LogReader:
         for source in self._sources:
             if isinstance(source, LocalLog):
                 yield from self._read_log(source, progress, phase)
+                self.optional_file = ""
+                if _lacks_latest_file(source):
+                    reason = f"the latest rotated file of {source.file_set.name} is missing"
+                    self.uncovered.append(build_period(parse_stamp(self._last_line).time, 0, reason))
                 continue
             for path in source:
                 try:
@@ -103,6 +110,7 @@ class LogReader:
         for index, file in enumerate(_follow_rotations(log)):
             path = str(log.directory / file.name)
             is_discovered = file.name not in log.named
+            self.optional_file = path if is_discovered and not file.sequence else ""
             if is_discovered and 0 < file.first.number <= read_numbers.get(file.first.chain, 0):
                 continue  # an earlier argument named a copy or a later file
             next_time = log.files[index + 1].first.time if index + 1 < len(log.files) else 0.0
@@ -119,7 +127,8 @@ class LogReader:
                 if not is_discovered:
                     raise FileUnreadable(reason) from error
                 self.uncovered.append(build_period(parse_stamp(self._last_line).time, next_time, reason))
-                if self._last_line or not isinstance(error, FileNotFoundError):  # retention may delete the oldest
+                may_have_expired = not self._last_line and isinstance(error, FileNotFoundError)
+                if not self.optional_file and not may_have_expired:
                     self.errors.append(reason)
 
     def _read_file(self, path: str, source: io.BufferedReader, progress: ProgressLine, phase: str) -> Iterator[bytes]:
@@ -188,6 +197,20 @@ def _open_log(stack: ExitStack, group: list[str], *, is_expanded: bool) -> Local
         if files:
             return LocalLog(directory, file_set, files, set(names))
     return group
+
+
+def _lacks_latest_file(log: LocalLog) -> bool:
+    """Return whether names show a gap before an empty current file, where no later record can show it."""
+    latest = next((file for file in reversed(log.files) if file.fingerprint or file.rotated_name), None)
+    if latest is None or latest.rotated_name is None or log.file_set.name not in log.named:
+        return False
+    if latest.rotated_name.scheme is NamingScheme.NUMBERED:
+        return abs(latest.rotated_name.sequence) > 1
+    try:
+        signed = read_manifest(log.file_set)
+    except (OSError, ValueError):
+        return False
+    return signed is not None and 0 < latest.sequence < signed.manifest.last_sequence
 
 
 def _follow_rotations(log: LocalLog) -> Iterator[LogFile]:

@@ -40,13 +40,17 @@ def _verify_log(context: Context) -> int:
     with ExitStack() as stack, ProgressLine(context.streams.stderr) as progress:
         reader = LogReader(stack, context.arguments, context.streams.stdin, requires_chain=True)
         try:
-            report = verify_lines(reader.read_lines(progress, "Verifying"), fetch_links, prefix, is_archive=is_archive)
+            lines = reader.read_lines(progress, "Verifying")
+            report = verify_lines(
+                lines, fetch_links, prefix, is_archive=is_archive, get_optional_file=lambda: reader.optional_file
+            )
         except FileUnreadable as error:
             raise CommandFailed(f"{_ERROR_PREFIX}: {error}") from error
         logs = [] if context.flags.get_bool("skip-retention") else reader.logs
         retention = [check_retention(log, reader.fingerprints, public_keys, is_archive=is_archive) for log in logs]
     faults = [_format_location(reader, fault.line) + fault.description for fault in report.faults]
     faults += [*reader.errors, *(fault for each in retention for fault in each.faults)]
+    warnings = [_format_location(reader, warning.line) + warning.description for warning in report.warnings]
     rows = [
         {
             "chain": chain,
@@ -65,7 +69,7 @@ def _verify_log(context: Context) -> int:
         "files": [path for _, path in reader.file_starts],
         "deleted_by_retention": sum(each.deleted_count for each in retention),
         "uncovered": format_periods(_attribute_to_retention(reader.uncovered, retention)),
-        "warnings": [warning for each in retention for warning in each.warnings],
+        "warnings": warnings + [warning for each in retention for warning in each.warnings],
     }
     _print_result(context, result, latest_links)
     return SERVER_ERROR if faults else OK
@@ -102,9 +106,9 @@ def _print_result(context: Context, result: dict[str, Any], latest_links: dict[s
     for text in [*warnings, *result["faults"], *_describe_missing_chains(context, latest_links)]:
         context.streams.print_stderr(escape_controls(text))
     if not result["faults"]:
-        scope = " between the first and the last" if result["uncovered"] else ""
+        caveat = " The warnings list the exceptions." if result["uncovered"] or warnings else ""
         context.streams.print_line(
-            f"\nSuccess! {result['records']} records verified; none{scope} were modified or are missing."
+            f"\nSuccess! {result['records']} records verified; none were modified or are missing.{caveat}"
         )
 
 
@@ -131,8 +135,9 @@ VERIFY: Final = Command(
 
 A log's current file stands for all its rotated and compressed files, unless some are named too. Pass files from
 other directories in chronological order; "-" is standard input. If the device rotates its file, a missing
-file is a fault unless retention deleted it. Otherwise the log may start at any record, with a warning. It
-must include the latest one. With -archive it may end earlier, and truncation cannot be detected. "Known To"
+file is a fault unless retention deleted it. Otherwise the log may start at any record, and a gap after a file
+that is not named is only a warning. The log must include the latest record.
+With -archive it may end earlier, and truncation cannot be detected. "Known To"
 is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,
     flags=(

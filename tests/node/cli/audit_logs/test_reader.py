@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.samples.audit_logs import CHAIN, RECORDS, SALT, TWO_RECORDS, deliver, list_rotated
+from support.samples.audit_logs import CHAIN, RECORDS, SALT, TWO_RECORDS, build_records, deliver, list_rotated
 
 from strongroom_node.audit.chain import parse_chain_fields
 from strongroom_node.audit.files.manifest import derive_public_key
@@ -93,8 +93,49 @@ def test_verify_orders_and_decompresses_the_files_of_logrotate(verify, log):
     for arguments in ([log], sorted(log.parent.iterdir()), ["-"]):
         report = verify(*arguments, stdin=gzip.compress(b"".join(RECORDS[:12])))
         assert (report["faults"], report["uncovered"], report["records"]) == ([], [], 12)
-    Path(f"{log}.5.gz").write_bytes(b"\x1f\x8b")
-    assert verify(log)["faults"] == [f"{log}.4.gz:1: record 7 is missing", f"{log}.5.gz: the gzip data is truncated"]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"\x1f\x8b",
+        b"\x28\xb5\x2f\xfd",
+        RECORDS[2],
+        RECORDS[3] + RECORDS[4],
+        RECORDS[3] + b"{}\n" * 200,
+        *build_records([0], "cd" * 8),
+    ],
+    ids=["truncated", "zstd", "copytruncate", "redelivered", "foreign lines", "earlier cluster"],
+)
+def test_unverifiable_file_of_logrotate_changes_the_exit_code_only_if_named(strongroom, vault, verify, log, content):
+    vault.add_response("GET", f"sys/audit-chains/{'cd' * 8}", {"data": {}})
+    Path(f"{log}.1").write_bytes(content)
+    log.write_bytes(b"".join(RECORDS[4:12]))
+    report = verify(log)
+    assert (report["faults"], bool(report["warnings"] or report["uncovered"][1:])) == ([], True)
+    assert "none were modified or are missing. The warnings" in strongroom("audit", "verify", str(log)).out
+    assert strongroom("audit", "verify", f"{log}.1", str(log)).code != 0
+
+
+@pytest.mark.parametrize("line", [b"", b"{}\n", RECORDS[1].replace(b"ann", b"bob")])
+def test_edit_within_a_file_of_logrotate_is_a_fault(verify, log, line):
+    Path(f"{log}.1").write_bytes(RECORDS[0] + line + RECORDS[2])
+    log.write_bytes(b"".join(RECORDS[3:12]))
+    [fault] = verify(log)["faults"]
+    assert "record 2" in fault
+
+
+@pytest.mark.parametrize("uses_logrotate", [False, True])
+def test_removed_latest_file_is_uncovered_while_the_current_file_is_empty(verify, log, uses_logrotate):
+    if uses_logrotate:
+        write_logrotate_files(log)
+    else:
+        deliver(log, RECORDS[:12], max_bytes=TWO_RECORDS)
+    log.write_bytes(b"")
+    assert verify(log)["uncovered"] == []
+    (Path(f"{log}.1.gz") if uses_logrotate else list_rotated(log)[-1]).unlink()
+    report = verify(log)
+    assert ([period["to"] for period in report["uncovered"]], "at the end" in report["faults"][0]) == ([None], True)
 
 
 @pytest.mark.parametrize("names", ["audit.log.1 audit.log.2", "audit.log.2 other", "other audit.log.1", "a b"])
