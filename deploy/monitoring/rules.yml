@@ -66,6 +66,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "the audit device {{ $labels.device }} has accepted no records for {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomAuditBehind.md}
+      - alert: StrongroomAuditRotationFailing
+        expr: vault_audit_device_rotation_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} cannot rotate or delete the files of the audit device {{ $labels.device }}", runbook: runbooks/StrongroomAuditRotationFailing.md}
       - alert: StrongroomBackupMissing
         expr: |-
           time() - max(vault_autosnapshots_last_success_time or strongroom_backup_success_time) > 129600

@@ -135,6 +135,15 @@ tests:
             exp_annotations: {summary: "the audit device file/ has accepted no records for 1m 30s", runbook: runbooks/StrongroomAuditBehind.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_audit_device_rotation_failing{job="strongroom", instance="one:8200", device="file/"}', values: '0 0 1x30'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: StrongroomAuditRotationFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", device: "file/", severity: warning}
+            exp_annotations: {summary: "one:8200 cannot rotate or delete the files of the audit device file/", runbook: runbooks/StrongroomAuditRotationFailing.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_autosnapshots_last_success_time{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '-200000x200'}
     alert_rule_test:
       - eval_time: 15m
@@ -393,6 +402,7 @@ tests:
       - {eval_time: 20m, alertname: StrongroomStoreRepaired, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditRefuses, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditBehind, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomAuditRotationFailing, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomBackupMissing, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomSealAway, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomSealDegraded, exp_alerts: []}

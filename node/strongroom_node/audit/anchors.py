@@ -58,8 +58,12 @@ class AnchorStore:
 
     def list_chains(self) -> dict[str, Anchor]:
         """Return the latest anchor of every chain."""
-        chains = ((name, self.list_anchors(name)) for name in (prefix.rstrip("/") for prefix in self._view.list_page()))
-        return {name: anchors[-1] for name, anchors in chains if anchors}
+        return {
+            chain: anchor
+            for chain in (prefix.rstrip("/") for prefix in self._view.list_page())
+            for day in self._view.list_page(chain)[-1:]
+            if (anchor := self._view.get_cached(f"{chain}/{day}", _decode_anchor)) is not None
+        }
 
     def list_anchors(self, chain: str) -> list[Anchor]:
         """Return the anchors of a chain, oldest first."""

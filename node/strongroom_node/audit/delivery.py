@@ -11,6 +11,8 @@ from typing import Final
 import structlog
 
 from strongroom_client.common.backoff import Backoff
+from strongroom_node.audit.devices.file import FileSink
+from strongroom_node.audit.files.coverage import RecordStamp, parse_stamp
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool, SpoolPosition
 from strongroom_node.audit.table import AuditDevice
@@ -75,6 +77,9 @@ class DeviceDelivery:
         """The device has received every record before this position."""
         self.last_error = ""
         """Why the last delivery failed; empty if it succeeded."""
+        self.last_record = RecordStamp()
+        """The latest record that this process has delivered to a file."""
+        self.is_rotation_failing = False
         self._device_id = device.uuid
         self._create_sink = create_sink
         self._spool = spool
@@ -179,6 +184,9 @@ class DeviceDelivery:
         block, position = self._spool.read(self._device_id, self.position)
         if block:
             sink.write(block)
+            if isinstance(sink, FileSink):
+                self.last_record = parse_stamp(block[block.rfind(b"\n", 0, -1) + 1 :])
+            self.is_rotation_failing = isinstance(sink, FileSink) and sink.is_rotation_failing
         os.pwrite(self._position_file, _POSITION_FORMAT.pack(*position), 0)
         return position, len(block)
 

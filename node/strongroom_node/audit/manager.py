@@ -25,6 +25,7 @@ from strongroom_node.audit.declared import DeclaredDevices, DeviceDeclaration
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.devices.registry import create_device_sink, create_sink
+from strongroom_node.audit.files.coverage import RecordStamp
 from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
@@ -215,6 +216,14 @@ class AuditManager:
     def deliveries(self) -> list[DeviceDelivery]:
         """Return the objects that deliver spooled records, one for each enabled device."""
         return [delivery for delivery, _ in self._deliveries.values()]
+
+    def find_latest_record(self, device: AuditDevice) -> RecordStamp | None:
+        """Return the latest record that was delivered or anchored, which this node's files of a device must have."""
+        if (head := self.spool.heads.get(device.uuid)) is None:
+            return None
+        numbers = [anchor.number for anchor in self.anchors.list_anchors(head.id)]
+        numbers += [each.last_record.number for each in self.deliveries if each.last_record.chain == head.id]
+        return RecordStamp(0, head.id, max(numbers)) if numbers else None
 
     # --- background work
 

@@ -16,7 +16,7 @@ import msgspec
 from strongroom_node.audit.callers import parse_login_metadata
 from strongroom_node.audit.devices.file import AllowedDirectories, get_file_path
 from strongroom_node.audit.entry import ShareEvent
-from strongroom_node.audit.files.coverage import UncoveredPeriod, clip_periods, format_time
+from strongroom_node.audit.files.coverage import RecordStamp, UncoveredPeriod, clip_periods, format_time
 from strongroom_node.audit.files.file_set import ATTEMPTS_MAX, LogFileSet, describe_error
 from strongroom_node.audit.files.scan import BackwardScan, LogChanged, ScanPosition
 from strongroom_node.audit.table import AuditDevice
@@ -131,11 +131,16 @@ def get_searchable_file_path(device: AuditDevice) -> str:
 
 
 def search_device(
-    device: AuditDevice, directories: AllowedDirectories, query: SearchQuery, device_files: Collection[str] = ()
+    device: AuditDevice,
+    directories: AllowedDirectories,
+    query: SearchQuery,
+    device_files: Collection[str] = (),
+    latest: RecordStamp | None = None,
 ) -> SearchResult:
     """Search this node's files of a device. This blocks, so run it on a thread. Failures are returned in `error`.
 
     `device_files` has the paths of all devices' current files, whose names may resemble those of rotated files.
+    `latest` is a record that the files must have reached.
     """
     path = get_searchable_file_path(device)
     names = {other.name for other in map(PurePosixPath, device_files) if other.parent == PurePosixPath(path).parent}
@@ -146,7 +151,7 @@ def search_device(
             file_set = LogFileSet(directory, components[-1], names)
             for _ in range(ATTEMPTS_MAX):
                 with suppress(LogChanged):
-                    return _search_files(file_set, device.options.get("prefix", "").encode(), query)
+                    return _search_files(file_set, device.options.get("prefix", "").encode(), query, latest)
         finally:
             os.close(directory)
     except BadRequest:
@@ -156,7 +161,7 @@ def search_device(
     return SearchResult(error="a rotated file was deleted during the search")
 
 
-def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery) -> SearchResult:
+def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery, latest: RecordStamp | None) -> SearchResult:
     needles = {entity_id.encode() for entity_id in query.entity_ids} or {
         needle for path in query.paths for needle in _build_needles(path)
     }
@@ -172,7 +177,7 @@ def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery) -> Se
         return None
 
     scan = BackwardScan(file_set, query.start_time, search_block)
-    scan.run(query.position)
+    scan.run(query.position, latest)
     return SearchResult(
         tuple(accesses),
         format_time(scan.oldest_time),

@@ -29,3 +29,6 @@ def _collect_readings(audit_manager: "AuditManager", worker_spool_bytes: int) ->
     yield MetricReading("audit.spool.bytes", audit_manager.spool.size + worker_spool_bytes)
     for delivery in audit_manager.deliveries:
         yield MetricReading("audit.device.lag", delivery.lag_seconds, (("device", delivery.path),))
+        yield MetricReading(
+            "audit.device.rotation_failing", int(delivery.is_rotation_failing), (("device", delivery.path),)
+        )

@@ -23,6 +23,12 @@ DECLARED: Final = (
         "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE_LABEL,)
     ),
     MetricDeclaration(
+        "audit.device.rotation_failing",
+        "gauge",
+        "1 while an audit file's rotation or retention fails",
+        (_DEVICE_LABEL,),
+    ),
+    MetricDeclaration(
         "audit.log_request_failure", "counter", "Requests rejected because their audit record could not be written"
     ),
     MetricDeclaration(

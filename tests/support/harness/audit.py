@@ -23,12 +23,14 @@ def read_audit_entries(file: Path) -> list[dict[str, Any]]:
 
 
 @asynccontextmanager
-async def run_audited_node(folder: Path):
+async def run_audited_node(folder: Path, **options: str):
     """Run an in-process node with a file audit device in a directory."""
     async with running_node(
         host=HostServices(audit_restrictions=DeviceRestrictions(directories=AllowedDirectories((folder,))))
     ) as node:
-        await node.request("update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
+        await node.request(
+            "update", "sys/audit/file", type="file", options={"file_path": str(folder / "audit.log"), **options}
+        )
         yield node
 
 

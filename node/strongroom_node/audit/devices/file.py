@@ -164,6 +164,11 @@ class FileSink:
         self._last_record_numbers: dict[str, int] = {}
         """The sequence number of the latest record in the log, by hash chain ID."""
 
+    @property
+    def is_rotation_failing(self) -> bool:
+        """Return whether the latest attempt at rotation or retention failed."""
+        return bool(self._logged_errors)
+
     def open(self) -> None:
         """See Sink."""
         if self._file >= 0:
@@ -233,6 +238,8 @@ class FileSink:
             count = self._rotation.count_fitting_bytes(size, block)
             if count and not (size and self._is_too_old(self._rotation, block)):
                 block = block[:count]
+                if not size:  # another process has rotated the file
+                    self._logged_errors.pop("rotation", None)
             elif self._try_rotation():
                 return 0
         self._append_lines(block, size)
@@ -248,13 +255,11 @@ class FileSink:
         return parse_stamp(head.removeprefix(self._prefix).partition(b"\n")[0]).time
 
     def _try_rotation(self) -> bool:
-        is_rotated = False
         with self._log_failure("rotation"), self._open_file_set() as file_set:
             os.fdatasync(self._file)  # a killed process may not have synced its last write
             self._creation_mode = stat.S_IMODE(os.fstat(self._file).st_mode)
             rotate_file(file_set, self._salt)
-            is_rotated = True
-        return is_rotated
+        return "rotation" not in self._logged_errors
 
     def _apply_retention(self, rotation: RotationPolicy) -> None:
         with self._log_failure("retention"), self._open_file_set() as file_set:

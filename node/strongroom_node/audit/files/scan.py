@@ -79,9 +79,14 @@ class BackwardScan:
                 raise
         raise LogChanged
 
-    def run(self, position: ScanPosition | None) -> None:
-        """Scan from a position, or from the end of the log. Raises LogChanged, or OSError for the current file."""
+    def run(self, position: ScanPosition | None, latest: RecordStamp | None = None) -> None:
+        """Scan from a position, or from the end of the log. Raises LogChanged, or OSError for the current file.
+
+        `latest` is a record that the log must have reached. The files alone cannot show that their end is missing.
+        """
         first_index, end = self._locate(position)
+        if latest is not None and (first_index, end) == (len(self._files) - 1, _END_OF_FILE):
+            self._successors[latest.chain] = RecordStamp(0, latest.chain, latest.number + 1)
         for index in range(first_index, -1, -1):
             file = self._files[index]
             if file.fingerprint and self._is_full:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_node.audit.files.coverage import UncoveredPeriod, clip_periods
+from strongroom_node.audit.files.coverage import UncoveredPeriod, build_period, clip_periods
 from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
@@ -38,6 +38,8 @@ PEER_REQUEST_KIND: Final = "audit-find"
 PEER_TIMEOUT_SECONDS: Final = 10.0
 ENTRIES_DEFAULT: Final = 100
 ENTRIES_MAX: Final = 1000
+UNANCHORED_SECONDS: Final = 10.0
+"""How long after its last anchor a node may have served requests: two anchor intervals."""
 
 _Positions = dict[str, tuple[int, int]]
 """The content of a cursor: for each node whose search is incomplete, the position in its audit log file."""
@@ -67,6 +69,8 @@ async def find_entries(engine: "SystemEngine", request: Request, entity_ids: tup
         for node_id, result in results.items()
         for period in _list_uncovered(result, query)
     ]
+    if not request.get("after"):
+        data["uncovered"] += _list_former_member_periods(core, query, node_ids)
     warnings = [
         f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
     ]
@@ -90,7 +94,24 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     resolve_device = core.audit_manager.restrictions.resolve_device
     device, directories = resolve_device(devices[query.device])
     device_files = [get_searchable_file_path(resolve_device(each)[0]) for each in devices.values()]
-    return await core.components.long_work_pool.run(search_device, device, directories, query, device_files)
+    latest = core.audit_manager.find_latest_record(device)
+    return await core.components.long_work_pool.run(search_device, device, directories, query, device_files, latest)
+
+
+def _list_former_member_periods(core: "Core", query: SearchQuery, member_ids: list[str]) -> list[dict[str, Any]]:
+    """Return `uncovered` rows for the nodes that have anchored records, but can no longer be queried."""
+    anchors = sorted(core.audit_manager.anchors.list_chains().values(), key=lambda anchor: anchor.time)
+    reason = "the node is not a member of this cluster, so its files were not searched"
+    periods = {
+        anchor.node: build_period(0, anchor.time + UNANCHORED_SECONDS, reason)
+        for anchor in anchors
+        if anchor.node not in member_ids
+    }
+    return [
+        {"node_id": node_id, **msgspec.to_builtins(clipped)}
+        for node_id, period in periods.items()
+        for clipped in clip_periods([period], query.start_time, query.end_time)
+    ]
 
 
 def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:

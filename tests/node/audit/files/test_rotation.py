@@ -12,12 +12,14 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+from support.harness.audit import run_audited_node
 from support.samples.audit_logs import RECORDS, TWO_RECORDS, build_records, deliver, list_rotated, open_sink, read_log
 
 from strongroom_node.audit.devices import file, registry
 from strongroom_node.audit.files import rotation
 from strongroom_node.audit.table import create_device
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.telemetry.audit import _collect_readings
 
 SYSTEM_CALLS = ("open", "write", "fchmod", "fdatasync", "fsync", "rename", "unlink")
 
@@ -216,3 +218,20 @@ def test_invalid_rotation_option_is_rejected_but_does_not_stop_a_stored_device(l
     ) as sink:
         sink.write(b"".join(RECORDS))
     assert b"".join(RECORDS).decode() in (log.read_text() if log.exists() else capfd.readouterr().out)
+
+
+@pytest.mark.parametrize("step", ["rotate_file", "apply_retention"])
+async def test_metric_reports_a_failing_rotation_until_it_succeeds(tmp_path, step):
+    async def read_metric():
+        await node.request("read", "sys/mounts")
+        manager = node.core.audit_manager
+        for delivery in manager.deliveries:
+            await delivery.wait_until_delivered()
+        return [each.value for each in _collect_readings(manager, 0) if each.name == "audit.device.rotation_failing"]
+
+    async with run_audited_node(tmp_path, max_bytes="1") as node:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(file, step, raise_disk_full)
+            await node.request("read", "sys/mounts")
+            assert await read_metric() == [1]
+        assert await read_metric() == [0]

@@ -8,6 +8,8 @@ from support.harness.namespaces import create_namespaces, request_in
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.audit import search
+from strongroom_node.audit.anchors import ReportedLink
+from strongroom_node.audit.files.coverage import format_time
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.namespaces.names import DEPTH_MAX
 from strongroom_node.sdk.errors import PermissionDenied
@@ -181,3 +183,27 @@ async def test_null_field_in_a_request_to_a_sys_tool_endpoint_counts_as_omitted(
     declaration, _ = node.core.components.router.find(path).match(path.removeprefix("sys/"), Operation.UPDATE)
     expected = (await node.request("update", path, "root", body)).data
     assert (await node.request("update", path, "root", dict.fromkeys(declaration.fields) | body)).data == expected
+
+
+@pytest.mark.parametrize("retained_count", [0, 2])
+async def test_missing_end_of_the_log_is_uncovered_while_the_current_file_is_empty(node, tmp_path, retained_count):
+    await node.core.audit_manager.deliveries[0].wait_until_delivered()
+    query = search.SearchQuery(node.core.audit_manager.deliveries[0].path, ("none",), 0, 0, 1)
+    rotated = (tmp_path / "audit.log").rename(tmp_path / "audit.log.1")
+    (tmp_path / "audit.log").touch()
+    assert (await audit_find._search_locally(node.core, query)).uncovered == ()  # as a peer, which logs no request
+    rotated.write_bytes(b"".join(rotated.read_bytes().splitlines(keepends=True)[:retained_count]))
+    [period] = (await audit_find._search_locally(node.core, query)).uncovered
+    assert (bool(period.start), period.end) == (bool(retained_count), None)
+
+
+async def test_log_of_a_former_member_is_uncovered_until_its_last_anchor(node):
+    entity_id = (await node.request("update", "identity/entity", name="ann")).data["id"]
+    await node.core.audit_manager.prepare_for_seal()  # anchors this node's chain
+    await node.core.audit_manager.deliveries[0].wait_until_delivered()
+    await node.core.audit_manager.anchors.store_links("removed", [ReportedLink("cd" * 8, "file/", 1, "0" * 64)])
+    assert len(node.core.audit_manager.anchors.list_chains()) == 2
+    [period] = (await find(node, "secret/db"))["uncovered"]
+    assert period["node_id"] == "removed"
+    assert (await node.request("read", f"sys/offboard/{entity_id}")).data["uncovered"] == [period]
+    assert (await find(node, "secret/db", **{"from": format_time(node.time + 11)}))["uncovered"] == []
