@@ -95,6 +95,12 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
     assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
 
 
+def test_text_report_shortens_a_reason_that_names_many_rules(storage, tmp_path):
+    *_, reason, _ = describe_report(plan(storage, tmp_path) | {"omitted": [{"path": "a", "reason": "kv/*, " * 5000}]})
+    assert len(reason) < 2100
+    assert reason.endswith("which -format=json lists:")
+
+
 def test_text_report_never_wraps_between_a_count_and_its_noun(storage, tmp_path):
     items = {"entities": 1, "entity_aliases": 1, "leases": 1, "policies": 2, "x" * 35: 2, "oidc_providers": 1}
     lines = list(describe_report(plan(storage, tmp_path) | {"items": items}))

@@ -2,6 +2,7 @@
 
 from support.differences.probe import describe_status, probe
 from support.handback.policies import FOREIGN_TEXTS, TEAM, create_client, rule
+from support.takeover.servers import retry
 
 from strongroom_node.differences import policies
 
@@ -57,6 +58,12 @@ def prepare_acl_inner_tune_path(source):
     return probe_kv(source, "acl-tune", text, "POST", "sys/mounts/@/a/tune", description="tuned")
 
 
+@probe(policies.INNER_TUNE_PATH, PREFIX + "acl-inner")
+def prepare_acl_only_inner_tune_path(source):
+    text = rule("sys/mounts/@/a/tune", "update")
+    return probe_kv(source, "acl-inner", text, "POST", "sys/mounts/@/a/tune", description="tuned")
+
+
 @probe(policies.GRANT_SPELLING, PREFIX + "acl-grant-spelling")
 def prepare_acl_grant_spelling(source):
     return probe_kv(source, "acl-grant-spelling", rule("sys/mounts/@/", "read"), "GET", "sys/mounts/@")
@@ -79,6 +86,16 @@ def prepare_acl_equivalent_route(source):
         return describe_status(client.status("POST", "acl-route/issuers/import", key_type="ed25519"))
 
     return observe
+
+
+@probe(policies.EQUIVALENT_ROUTE, PREFIX + "acl-details")
+def prepare_acl_detailed_metadata(source):
+    source.post("sys/mounts/acl-details", type="kv-v2")
+    retry(lambda: source.post("acl-details/data/db", data={"a": "1"}))
+    source.post(PREFIX + "acl-details", policy=rule("acl-details/*", "list"))
+    return lambda server: describe_status(
+        create_client(server, "acl-details").status("LIST", "acl-details/detailed-metadata/")
+    )
 
 
 def probe_constraint(source, name, constraint, **body):

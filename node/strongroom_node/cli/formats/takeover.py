@@ -11,6 +11,8 @@ from typing import Any, Final
 from strongroom_node.cli.progress import format_bytes
 
 PATHS_PER_REASON_MAX: Final = 20
+REASON_CHARACTERS_MAX: Final = 2000
+"""About one screen. The reason for a grant of `*` can name a rule of every other policy."""
 _LABEL_WIDTH: Final = 10
 _LINE_WIDTH: Final = 100
 _NO_BREAK: Final = "\N{NO-BREAK SPACE}"
@@ -122,7 +124,8 @@ def _describe_section(title: str, entries: list[dict[str, str]]) -> Iterator[str
     if entries:
         yield from ("", f"{title} ({len(entries):,}):")
     for reason, paths in paths_by_reason.items():
-        yield f"  {reason}:"
+        remainder = " ... and more, which -format=json lists" if len(reason) > REASON_CHARACTERS_MAX else ""
+        yield f"  {reason[:REASON_CHARACTERS_MAX]}{remainder}:"
         yield from (f"    {path}" for path in paths[:PATHS_PER_REASON_MAX])
         if len(paths) > PATHS_PER_REASON_MAX:
             yield f"    ... and {len(paths) - PATHS_PER_REASON_MAX:,} more, which -format=json lists"

@@ -7,7 +7,7 @@ from strongroom_node.differences.row import Difference
 from strongroom_node.policy import capability
 from strongroom_node.policy.acl import ACL
 from strongroom_node.policy.permission import Permission
-from strongroom_node.policy.query import find_blocking_equivalent
+from strongroom_node.policy.query import Query, find_blocking_equivalent, is_denied, matches_pattern
 from strongroom_node.policy.rules import PathRule
 from strongroom_node.policy.table import RuleTable
 from strongroom_node.sdk.request import LISTS, Operation
@@ -43,7 +43,11 @@ class RuleSet:
         for operation in query.operations:
             our_path = f"{path.removesuffix('/')}/" if operation in LISTS else path
             ours = acl.find_permission(operation, our_path)
-            if query.equivalents and find_blocking_equivalent(acl, replace(query, path=our_path), operation):
+            if request.is_filtered:
+                if ours is None or not self._is_secret_withheld(query, ours):
+                    continue
+                ours = None
+            elif query.equivalents and find_blocking_equivalent(acl, replace(query, path=our_path), operation):
                 ours = None
             theirs = self.find_their_permission(operation, request.sent_path)
             our_limits = _list_constraints(ours, operation, needs_sudo=query.needs_sudo)
@@ -53,6 +57,15 @@ class RuleSet:
             is_loss = their_limits is None or our_limits == ()
             if difference := request.loss if is_loss else request.gain:
                 yield difference, None if theirs is None else theirs.pattern
+
+    def _is_secret_withheld(self, query: Query, listing: Permission) -> bool:
+        """Return whether `Authorizer.create_metadata_filter` omits a secret whose metadata the caller cannot read."""
+        metadata_path = query.equivalents[0].path
+        if self._acl.check(Operation.READ, metadata_path).allowed:
+            return False
+        folder = "/".join(metadata_path.split("/")[: query.path.count("/") + 1])
+        needs_read = matches_pattern(listing.pattern, Operation.LIST, f"{folder}/")
+        return needs_read or any(is_denied(self._acl, each) for each in query.equivalents)
 
 
 def _list_constraints(

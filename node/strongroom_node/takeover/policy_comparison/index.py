@@ -14,15 +14,26 @@ T = TypeVar("T")
 class _Node:
     """A trie node. A child's key is a literal segment, or the text before a wildcard or a template."""
 
-    __slots__ = ("_keys", "children", "numbers")
+    __slots__ = ("_keys", "_merged", "children", "numbers")
 
     def __init__(self) -> None:
         self.children: dict[tuple[str, str], _Node] = defaultdict(_Node)
         self.numbers: list[int] = []
         self._keys: list[tuple[str, str]] = []
+        self._merged: list[tuple[str, _Node]] = []
 
-    def iter_matching_keys(self, text: str, wildcard: str) -> Iterator[tuple[str, str]]:
-        """Yield the keys of the children that share a value with a segment."""
+    def list_matches(self, text: str, wildcard: str) -> list[tuple[str, "_Node"]]:
+        """Return the children that share a value with a segment, each with its wildcard."""
+        if text or wildcard != "+":
+            return [(key[1], self.children[key]) for key in self._iter_matching_keys(text, wildcard)]
+        if self.children and not self._merged:  # or else each search with a `+` would visit every child
+            self._merged = [
+                (kind, _merge_nodes([child for key, child in self.children.items() if (key[1] or "+") == kind]))
+                for kind in "+*"
+            ]
+        return self._merged
+
+    def _iter_matching_keys(self, text: str, wildcard: str) -> Iterator[tuple[str, str]]:
         if not self._keys:
             self._keys = sorted(self.children)
         for length in range(len(text) if self.children else 0):
@@ -32,6 +43,18 @@ class _Node:
             if not (key[0].startswith(text) if wildcard else key[0] == text):
                 return
             yield key
+
+
+def _merge_nodes(nodes: list[_Node]) -> _Node:
+    if len(nodes) == 1:
+        return nodes[0]
+    merged = _Node()
+    pending = [(merged, node) for node in nodes]
+    while pending:
+        target, source = pending.pop()
+        target.numbers += source.numbers
+        pending += [(target.children[key], child) for key, child in source.children.items()]
+    return merged
 
 
 def _split_pattern(pattern: str) -> list[tuple[str, str]]:
@@ -62,7 +85,7 @@ class PatternIndex(Generic[T]):
     def _iter_nodes(self, pattern: str) -> Iterator[_Node]:
         nodes = [self._root]
         for segment in _split_pattern(pattern):
-            matches = [(key[1], node.children[key]) for node in nodes for key in node.iter_matching_keys(*segment)]
+            matches = [match for node in nodes for match in node.list_matches(*segment)]
             yield from (child for wildcard, child in matches if wildcard == "*")
             nodes = [child for wildcard, child in matches if wildcard != "*"]
         while nodes:

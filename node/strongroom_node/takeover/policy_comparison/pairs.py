@@ -16,6 +16,7 @@ from strongroom_node.policy import capability
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
+from strongroom_node.takeover.policy_comparison import detailed_metadata
 from strongroom_node.takeover.policy_comparison.decisions import RuleSet
 from strongroom_node.takeover.policy_comparison.examples import ANY_NAME, TEMPLATE, bind_templates, build_common_path
 from strongroom_node.takeover.policy_comparison.index import PatternIndex
@@ -23,7 +24,9 @@ from strongroom_node.takeover.policy_comparison.routes import RouteIndex, TrialR
 from strongroom_node.takeover.policy_comparison.single_rules import OWN_ENTITY_RULE
 
 EXAMPLES_MAX: Final = 20
-"""The most rules that one entry of the report names. A grant of `*` can meet a rule of every other policy."""
+"""The most conflicts of a rule that are repeated for each policy that has the rule. The others are named only once."""
+
+_LISTING_BITS: Final = capability.LIST | capability.SCAN
 
 _OWNERS_MAX: Final = 4
 """If more policies share a rule, they are not searched for other rules that cancel its difference."""
@@ -36,8 +39,17 @@ class _SharedRule:
     pattern: str
     rule: PathRule
     rules_by_policy: dict[str, list[PathRule]] = field(default_factory=dict)
-    conflicts: dict[Difference, list["_Trial"]] = field(default_factory=dict)
+    conflicts: dict[Difference, dict["_SharedRule", list[TrialRequest]]] = field(default_factory=dict)
     """The other rules and the requests whose difference is reported for this rule's policies."""
+    unnamed: dict[Difference, list["_SharedRule"]] = field(default_factory=dict)
+    """The other rules of `conflicts` that no description has named yet."""
+
+    @property
+    def listing_bits(self) -> int | None:
+        """The capabilities that decide a listing, or None if the rule also has constraints."""
+        rule = self.rule
+        is_plain = rule == PathRule(rule.path, rule.capabilities)
+        return rule.capabilities & (_LISTING_BITS | capability.SUDO) if is_plain else None
 
 
 _Trial = tuple[_SharedRule, TrialRequest]
@@ -51,22 +63,29 @@ class PolicyComparison:
         policies: Mapping[str, Sequence[PathRule]],
         routes: RouteIndex,
         product: str,
-        added_routes: Iterable[Query] = (),
+        added_routes: Sequence[Query] = (),
     ) -> None:
         self._routes = routes
         self._product = product
         self._equivalents = PatternIndex(
             (_to_pattern(each.path), (route, each)) for route in added_routes for each in route.equivalents
         )
+        self._detailed_listings = detailed_metadata.DetailedListings(added_routes)
         self._future_grant = _SharedRule("*", PathRule("*", capability.ALL))
         self._rules_by_policy: dict[str, list[tuple[_SharedRule, PathRule]]] = defaultdict(list)
         self.depends_on_request_spelling = False
         """Whether a grant lacks an unusual spelling there. That holds for most named grants, so it is reported once."""
         shared_rules = self._group_rules(policies)
         self._index = PatternIndex((shared.pattern, shared) for shared in shared_rules)
+        self._indexes_by_listing_bits = {
+            bits: PatternIndex((shared.pattern, shared) for shared in shared_rules if shared.listing_bits == bits)
+            for bits in dict.fromkeys(shared.listing_bits for shared in shared_rules)
+        }
         for shared in shared_rules:
-            trials = (*self._iter_listings(shared), *self._iter_spellings(shared), *self._iter_equivalents(shared))
-            self._record_conflicts(shared, trials)
+            self._record_conflicts(shared, self._iter_listings(shared))
+            self._record_conflicts(shared, self._iter_spellings(shared))
+            self._record_conflicts(shared, self._iter_equivalents(shared))
+            self._record_conflicts(shared, self._iter_detailed_listings(shared))
 
     def _group_rules(self, policies: Mapping[str, Sequence[PathRule]]) -> list[_SharedRule]:
         shared_rules: dict[object, _SharedRule] = {}
@@ -88,26 +107,39 @@ class PolicyComparison:
 
     def _iter_listings(self, shared: _SharedRule) -> Iterator[_Trial]:
         """Yield the listings of the folders that a rule matches either with or without their slash."""
+        own_bits = shared.listing_bits
+        indexes = [  # if two rules allow the same listings, it does not matter which one decides
+            index
+            for bits, index in self._indexes_by_listing_bits.items()
+            if bits is None or own_bits is None or bits != own_bits
+        ]
         for folder in list_folders(shared.pattern):
             if folder.endswith("*"):
                 continue
-            for other in self._index.find(folder, f"{folder}/"):
+            for other in (each for index in indexes for each in index.find(folder, f"{folder}/")):
                 bits = shared.rule.capabilities | other.rule.capabilities
-                if other.pattern == shared.pattern or not bits & (capability.LIST | capability.SCAN):
+                if other.pattern == shared.pattern or not bits & _LISTING_BITS:
                     continue
                 for path in filter(None, (build_common_path(folder, each) for each in list_folders(other.pattern))):
                     yield from ((other, request) for request in self._routes.list_listing_requests(path))
 
     def _iter_spellings(self, shared: _SharedRule) -> Iterator[_Trial]:
-        routes = self._routes.find_named_routes(shared.pattern)
-        if not routes:
-            return
-        others = self._index.find(*(each + slash for each in list_folders(shared.pattern) for slash in ("", "/")))
-        if shared.rule.is_restriction:
-            others.insert(0, self._future_grant)
-        for other in others:
-            for route in routes:
+        for route in self._routes.find_named_routes(shared.pattern):
+            others = self._find_folder_rules(map(route.narrow, list_folders(shared.pattern)))
+            if shared.rule.is_restriction:
+                others.insert(0, self._future_grant)
+            for other in others:
                 yield from ((other, request) for request in route.iter_requests(shared.pattern, other.pattern))
+        yield from ((shared, request) for request in self._routes.iter_inner_tune_requests(shared.pattern))
+
+    def _find_folder_rules(self, folders: Iterable[str]) -> list[_SharedRule]:
+        return self._index.find(*(folder + slash for folder in folders for slash in ("", "/")))
+
+    def _iter_detailed_listings(self, shared: _SharedRule) -> Iterator[_Trial]:
+        for mount, names in self._detailed_listings.iter_withheld_secrets(shared.rule):
+            for other in self._find_folder_rules(detailed_metadata.list_ancestors(mount, names)):
+                for folder in list_folders(other.pattern) if other.rule.capabilities & _LISTING_BITS else ():
+                    yield from ((other, request) for request in detailed_metadata.iter_requests(mount, names, folder))
 
     def _iter_equivalents(self, shared: _SharedRule) -> Iterator[_Trial]:
         """Yield the requests to OpenBao's added routes whose equivalent request a rule may restrict."""
@@ -139,27 +171,44 @@ class PolicyComparison:
                     owner, partner = (shared, other) if their_pattern == rules[0][0] else (other, shared)
                     if difference is request.gain and partner.rule.is_restriction:
                         owner, partner = partner, owner
-                    owner.conflicts.setdefault(difference, []).append((partner, request))
+                    owner.conflicts.setdefault(difference, {}).setdefault(partner, []).append(request)
 
     def describe_differences(self, policy: str) -> dict[Difference, str]:
-        """Return a policy's differences, each with the rules that cause it."""
-        examples: dict[Difference, dict[object, str]] = defaultdict(dict)
+        """Return a policy's differences, each with the rules that cause it. Call this once for each policy."""
+        texts: dict[Difference, list[str]] = defaultdict(list)
         for shared, rule in self._rules_by_policy[policy]:
-            for difference, conflicts in shared.conflicts.items():
-                texts = examples[difference]
-                for other, request in conflicts:
-                    if len(texts) > EXAMPLES_MAX or (rule.path, self._future_grant) in texts:
-                        break
-                    key = rule.path, other
-                    if key not in texts and (text := self._confirm(policy, rule, (other, request), difference)):
-                        texts[key] = text
-        return {difference: _join_examples(list(texts.values())) for difference, texts in examples.items() if texts}
+            for difference in shared.conflicts:
+                texts[difference] += self._describe_conflicts(policy, rule, shared, difference)
+        return {difference: ", ".join(dict.fromkeys(each)) for difference, each in texts.items() if each}
+
+    def _describe_conflicts(
+        self, policy: str, rule: PathRule, shared: _SharedRule, difference: Difference
+    ) -> list[str]:
+        conflicts = shared.conflicts[difference]
+
+        def confirm(others: Iterable[_SharedRule]) -> Iterator[tuple[_SharedRule, str]]:
+            for other in others:
+                texts = (self._confirm(policy, rule, (other, each), difference) for each in conflicts.get(other, ()))
+                if text := next(filter(None, texts), ""):
+                    yield other, text
+
+        if named := dict(confirm([self._future_grant])):
+            return list(named.values())
+        confirmed = confirm(conflicts)
+        named = dict(islice(confirmed, EXAMPLES_MAX))
+        unnamed = shared.unnamed.get(difference, conflicts)
+        if len(named) == EXAMPLES_MAX:
+            named.update(confirm([other for other in unnamed if other not in named]))
+        is_complete = len(unnamed) == len(conflicts) or all(other in named for other, _ in confirmed)
+        shared.unnamed[difference] = [other for other in unnamed if other not in named]
+        remainder = [] if is_complete else [f"{rule.path} with more rules that another policy's entry names"]
+        return [*named.values(), *remainder]
 
     def _confirm(self, policy: str, rule: PathRule, trial: _Trial, difference: Difference) -> str:
         """Describe a conflict, or return "" if the remaining rules of the two policies cancel it."""
         other, request = trial
         paths = (request.query.path, request.sent_path, *(each.path for each in request.query.equivalents))
-        nearby = self._index.find(*(path.removesuffix("/") + slash for path in paths for slash in ("", "/")))
+        nearby = self._find_folder_rules(path.removesuffix("/") for path in paths)
 
         def render(name: str, source: PathRule) -> list[tuple[str, PathRule]]:
             rules = (each for shared in nearby for each in shared.rules_by_policy.get(name, ()))
@@ -183,10 +232,6 @@ class PolicyComparison:
 def list_folders(pattern: str) -> list[str]:
     """Return the patterns, without a trailing slash, of the folders whose listing a rule can decide."""
     return [pattern[:-2], pattern] if pattern.endswith(("/*", "/+")) else [pattern.removesuffix("/")]
-
-
-def _join_examples(texts: list[str]) -> str:
-    return ", ".join(dict.fromkeys(texts[:EXAMPLES_MAX])) + ", and more" * (len(texts) > EXAMPLES_MAX)
 
 
 def _bind(pattern: str, source: str, request: TrialRequest) -> str:

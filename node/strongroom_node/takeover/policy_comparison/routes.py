@@ -35,6 +35,8 @@ class TrialRequest(NamedTuple):
     sent_path: str
     gain: Difference
     loss: Difference | None = None
+    is_filtered: bool = False
+    """Whether this is a detailed KV listing, whose equivalents read the metadata and the data of one of its secrets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +50,14 @@ class NamedRoute:
     def fold(self, pattern: str) -> str:
         """Return a pattern with its name in the usual spelling: in lower case, and without a trailing slash."""
         return self.canonicalizer.canonicalize(pattern).removesuffix("/")
+
+    def narrow(self, pattern: str) -> str:
+        """Replace a pattern's variable segments with the route's literal ones."""
+        segments = pattern.split("/")
+        for index, literal in enumerate(self.pattern.split("/")[: len(segments)]):
+            if segments[index] in {"+", "{{}}"} and not literal.endswith("*"):
+                segments[index] = literal
+        return "/".join(segments)
 
     def iter_requests(self, first: str, second: str) -> Iterator[TrialRequest]:
         """Yield the spellings of a request that two patterns match here."""
@@ -106,6 +116,13 @@ class RouteIndex:
 
     def __init__(self, mounts: Iterable[tuple[str, Mount]], case_sensitive_paths: Sequence[str] = ()) -> None:
         """Index mounts, each with its path relative to the namespace. A plugin's routes are unknown."""
+        mounts = list(mounts)
+        self._tune_prefixes = PatternIndex(
+            (f"{prefix}+/*", prefix)
+            for path, mount in mounts
+            for route in (("sys/mounts/", "sys/") if mount.is_auth else ("sys/mounts/",))
+            for prefix in [path.removesuffix(mount.path) + route + mount.path]
+        )
         declared = {path: tuple(_list_routes(mount)) for path, mount in mounts if not mount.is_external}
         routes = [(path, each) for path, declarations in declared.items() for each in declarations if each.needs_policy]
         self._mounts = PatternIndex((f"{path}*", path) for path in declared)
@@ -134,6 +151,16 @@ class RouteIndex:
         depth = pattern.removesuffix("/*").count("/")
         routes = self._named_routes.find(pattern.removesuffix("/"))
         return [route for route in routes if depth >= route.canonicalizer.first]
+
+    def iter_inner_tune_requests(self, pattern: str) -> Iterator[TrialRequest]:
+        """Yield a request for each mount of which a pattern matches an inner tune path, but not the mount's own."""
+        for prefix in self._tune_prefixes.find(pattern):
+            if build_common_path(pattern, f"{prefix}tune"):
+                continue
+            depth = pattern.count("/") - prefix.count("/") + pattern.endswith("*")
+            if path := build_common_path(pattern, prefix + "+/" * depth + "tune"):
+                query = Query((Operation.READ, Operation.UPDATE), f"{prefix}tune")
+                yield TrialRequest(query, path, differences.INNER_TUNE_PATH)
 
     def find_overridden_fields(self, pattern: str) -> list[str]:
         """Return the parameters that another field sets or overrides, on the routes that a pattern matches."""

@@ -1,5 +1,6 @@
 """The rules that Vault or OpenBao decides differently, alone and across policies."""
 
+import sys
 from functools import cache
 from itertools import product
 
@@ -104,12 +105,72 @@ def test_denial_that_covers_every_spelling_is_not_reported(paths):
     assert compare("Vault", rule("*", ALL), "".join(rule(path, "deny") for path in paths)) == [{}, {}]
 
 
-def test_broad_grant_has_one_bounded_entry_for_all_narrower_policies():
+def test_every_conflict_is_named_but_not_repeated_for_each_policy_with_the_broad_grant():
     narrow = (rule(f"kv/metadata/{number}/*", "read") for number in range(2 * EXAMPLES_MAX))
-    admin, *others = compare("Vault", rule("*", ALL), *narrow)
-    assert admin[rows.WITHHELD_LISTING].count(" with ") == EXAMPLES_MAX
-    assert admin[rows.WITHHELD_LISTING].endswith("and more")
+    first, second, *others = compare("Vault", rule("*", ALL), rule("*", ALL), *narrow)
+    assert first[rows.WITHHELD_LISTING].count(" with ") == 2 * EXAMPLES_MAX
+    assert second[rows.WITHHELD_LISTING].count(" with kv/") == EXAMPLES_MAX
+    assert second[rows.WITHHELD_LISTING].endswith("another policy's entry names")
     assert not any(others)
+
+
+def test_every_escaped_denial_of_a_policy_is_named():
+    paths = [f"sys/audit/{number}" for number in range(2 * EXAMPLES_MAX)]
+    assert compare("Vault", "".join(rule(path, "deny") for path in paths)) == [{rows.TRAILING_SLASH: ", ".join(paths)}]
+
+
+@pytest.mark.parametrize("mount", ["mounts/kv", "auth/eu/people", "mounts/auth/jwt"])
+@pytest.mark.parametrize("inner", ["config/tune", "+/tune", "a/b/tune", "a/*", "a*"])
+def test_grant_of_only_an_inner_tune_path_is_reported(mount, inner):
+    grant = rule(f"sys/{mount}/{inner}", ALL)
+    assert compare("Vault", grant)[0][rows.INNER_TUNE_PATH] == f"sys/{mount}/{inner}"
+    assert rows.INNER_TUNE_PATH not in compare("Vault", grant + rule(f"sys/{mount}/tune", ALL))[0]
+    assert rows.INNER_TUNE_PATH not in compare("Vault", rule(f"sys/{mount}2/{inner}", ALL))[0]
+
+
+@pytest.mark.parametrize(
+    ("grant", "other", "is_reported"),
+    [
+        (rule("kv/*", "list"), "", True),
+        (rule(f"kv/+/{TEAM}/*", "list"), "", True),
+        (rule("kv/*", ALL), rule("kv/metadata/db", "deny"), True),
+        (rule("kv/*", ALL), rule("kv/metadata/hr/*", "list"), True),
+        (rule("kv/detailed-metadata/*", "list"), rule("kv/data/hr/db", "deny"), True),
+        (rule("kv/detailed-metadata/hr/a/", "list"), rule("kv/data/hr/*", "deny"), True),
+        (rule("kv/detailed-metadata/", "scan"), rule("kv/data/hr/db", "deny"), True),
+        (rule("kv/detailed-metadata/", "list"), rule("kv/data/hr/db", "deny"), False),
+        (rule("kv/detailed-metadata/*", "list"), rule("kv/metadata/*", "list"), False),
+        (rule("kv/*", ALL), rule("kv/data/hr/db", "deny"), False),
+        (rule("kv/*", "list") + rule("kv/detailed-metadata*", "deny"), "", False),
+    ],
+)
+def test_detailed_listing_is_reported_if_it_reveals_unreadable_metadata(grant, other, is_reported):
+    assert any(rows.EQUIVALENT_ROUTE in each for each in compare("OpenBao", grant, other)) == is_reported
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        rule("kv/metadata/@/*", "list") + rule("kv/metadata/+/@/*", "read list"),
+        rule("kv/metadata/@/own/*", "list") + rule("kv/metadata/+/@/*", "deny"),
+        rule(f"kv/metadata/{TEAM}-@/*", "list"),
+        rule("+/@/*", "list") + rule("+/+/@", "list"),
+    ],
+)
+def test_work_grows_linearly_with_rules_that_have_wildcards_or_templates(text):
+    counts = []
+
+    def count_call(*_):
+        counts[-1] += 1
+
+    for size in (9, 3, 6, 9):  # the first run fills caches
+        counts.append(0)
+        sys.setprofile(count_call)
+        try:
+            compare("Vault", *(text.replace("@", f"x{number}") for number in range(size)))
+        finally:
+            sys.setprofile(None)
+    assert counts[3] - counts[2] <= 1.02 * (counts[2] - counts[1])
 
 
 def test_conflict_is_reported_if_only_the_last_of_many_policies_has_it():
