@@ -167,8 +167,6 @@ tests:
     input_series:
       - {series: 'vault_autosnapshots_last_defect_time{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '30x70'}
       - {series: 'vault_autosnapshots_check_gaps{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '0x30 1x39'}
-      - {series: 'vault_autosnapshots_check_failing{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '1x20'}
-      - {series: 'vault_autosnapshots_check_failing{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '1x5 0x15'}
     alert_rule_test:
       - eval_time: 1m
         alertname: StrongroomBackupDefect
@@ -180,6 +178,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: strongroom, snapshot_config_name: hourly, severity: warning}
             exp_annotations: {summary: "the backups of the schedule hourly have or recently had a defect", runbook: runbooks/StrongroomBackupDefect.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_autosnapshots_check_failing{job="strongroom", instance="one:8200", snapshot_config_name="daily"}', values: '1x20'}
+      - {series: 'vault_autosnapshots_check_failing{job="strongroom", instance="one:8200", snapshot_config_name="hourly"}', values: '1x5 0x15'}
+    alert_rule_test:
       - eval_time: 18m
         alertname: StrongroomBackupCheckFailing
         exp_alerts:
