@@ -135,7 +135,7 @@ NOT_ON_WINDOWS = """
     test_vault_import test_run.py test_server_options unix_socket unreachable_socket another_user
     password_prompt_does_not_echo write_to_a_full_disk malformed_signing_response form_post_callback_is_forwarded
     oidc_login_stores_the_token every_command_loads test_launchers.py test_allowances.py shows_a_qr_code
-    readable_key_and_corrupt_state
+    readable_key_and_corrupt_state test_reader.py
 """
 """Keywords of the tests that need Linux commands, Unix sockets, owners, modes, a terminal, a browser or an extra."""
 

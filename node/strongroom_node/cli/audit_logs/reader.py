@@ -182,6 +182,8 @@ def _get_log_path(path: str) -> Path:
 
 def _open_log(stack: ExitStack, group: list[str], *, is_expanded: bool) -> LocalLog | list[str]:
     """List the files for paths of one log. Return the paths if they must be read as they are named, such as pipes."""
+    if not hasattr(os, "O_DIRECTORY"):  # Windows cannot open a directory
+        return group
     with suppress(OSError, RuntimeError):  # the latter is a loop of symbolic links
         paths = [path.resolve() if path.is_symlink() else path for path in map(Path, group)]
         directory = paths[0].parent

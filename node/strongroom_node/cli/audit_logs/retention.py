@@ -2,12 +2,15 @@
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from strongroom_node.audit.files.coverage import format_time
 from strongroom_node.audit.files.file_set import describe_error
-from strongroom_node.audit.files.manifest import SignedManifest, read_manifest
 from strongroom_node.audit.files.names import build_manifest_name
 from strongroom_node.cli.audit_logs.reader import LocalLog
+
+if TYPE_CHECKING:
+    from strongroom_node.audit.files.manifest import SignedManifest
 
 
 @dataclass(slots=True)
@@ -32,6 +35,12 @@ def check_retention(
     report = RetentionReport()
     path = log.directory / build_manifest_name(log.file_set.name)
     manifest_problems = report.warnings if is_archive or log.file_set.name not in log.named else report.faults
+    try:
+        from strongroom_node.audit.files.manifest import read_manifest
+    except ModuleNotFoundError:  # an Intel Mac does not install cryptography
+        if public_keys:
+            manifest_problems.append(f"{path} cannot be verified without the package cryptography")
+        return report
     try:
         earlier = read_manifest(log.file_set)
         files = log.file_set.list_files()
@@ -62,7 +71,7 @@ def check_retention(
     return report
 
 
-def _is_signed_by(signed: SignedManifest, public_key: str) -> bool:
+def _is_signed_by(signed: "SignedManifest", public_key: str) -> bool:
     try:
         signed.verify(public_key)
     except ValueError:
