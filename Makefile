@@ -199,8 +199,12 @@ release: $(READY) $(UV) ## Build the wheels, an SBOM and checksums in dist; VERS
 # --- Faults and simulations
 
 .PHONY: drill
-drill: $(READY) ## Failover drills with figures: ARGS="kill-leader partition --times 5", or ARGS=--short
+drill: $(READY) ## Failover drills with figures: ARGS="kill-leader --times 5" or --short (`make robustness` combines faults)
 	@PYTHONPATH=tests $(BIN)/python -m drills $(ARGS)
+
+.PHONY: robustness
+robustness: $(READY)
+	@PYTHONPATH=tests $(BIN)/python -m drills.robustness $(ARGS)
 
 SIMULATOR_raft := sim --seeds 2000 --jobs 2
 SIMULATOR_transactions := sim --transactions --seeds 1000 --jobs 2

@@ -76,6 +76,10 @@ full-disaster: $(READY) ## Recover three nodes from S3 without one key or both, 
 full-drill-command: $(READY) ## Test `strongroom operator drill` on real clusters, on Raft, PostgreSQL and MariaDB
 	@$(BIN)/pytest -m slow -rs $(ARGS) tests/node/system/cluster/test_drill.py
 
+.PHONY: full-robustness
+full-robustness: $(READY) ## Check that `make robustness` finds three planted bugs
+	@$(BIN)/pytest -m slow $(ARGS) tests/drills/robustness
+
 .PHONY: full-events
 full-events: $(READY) ## Test event subscriptions through failovers on each storage, and with Go clients and plugins
 	@$(BIN)/pytest -m "slow or interop" -rs $(ARGS) tests/faults/test_events.py tests/interop/test_event_storages.py tests/interop/plugins/test_events.py

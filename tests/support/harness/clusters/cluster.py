@@ -85,6 +85,7 @@ class Node:
     tls: tuple[int, ssl.SSLContext] | None = None  # the port and client context of a TLS listener, for a drill's load
     relay_port: int = 0  # advertised in place of the cluster port
     raft_settings: str = ""  # more lines for the storage stanza
+    binary: Path | None = None  # in place of the cluster's
 
     @property
     def address(self) -> str:
@@ -207,7 +208,7 @@ class Cluster:
         (node.folder / "server.hcl").write_text(text + self.extra + node.extra)
         with (node.folder / "server.log").open("ab") as log:
             node.process = subprocess.Popen(
-                [*node.prefix, self.binary, "server", f"-config={node.folder}/server.hcl"],
+                [*node.prefix, node.binary or self.binary, "server", f"-config={node.folder}/server.hcl"],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,

@@ -1,0 +1,197 @@
+"""The operator actions of a schedule, as the manual describes them. Failed requests are retried."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from drills.history import Violation
+from drills.robustness.model import Rewind, Span
+from drills.robustness.site import DEADLINE_SECONDS, Site
+from drills.robustness.traffic import TRANSIT_KEY, Traffic
+from drills.upgrades import LIMIT, SCHEDULE
+from support.harness.clusters.cluster import STATIC_SEAL, Node
+from support.servers.server import BINARY, clean_environment
+
+from strongroom_cluster.formats import LATEST_FORMAT
+
+RAFT = "sys/storage/raft"
+FENCED_STATUS = 530
+
+
+class Actions:
+    """Has one method for each kind of action. Its argument is a node without an outage."""
+
+    def __init__(self, site: Site, traffic: Traffic) -> None:
+        self._site = site
+        self._traffic = traffic
+        self._record = traffic.record
+        self._initial_binary = site.binary
+        self._snapshot = (b"", Span(0))
+        self._backup_flags: list[str] = []
+        self._archived_index = 0
+
+    def configure_backups(self) -> None:
+        fields = {"storage_type": "local", "path_prefix": str(self._site.bucket), "local_max_space": 1 << 30}
+        # With a long interval, a failed snapshot is retried after five minutes, and the archive may wait for it.
+        timing = {"interval": "1m", "retain": 2, "archive_log": True, "archive_interval": 1}
+        self._site.call("POST", SCHEDULE.format("config"), fields | timing)
+
+    def run_step_down(self, _node: Node) -> None:
+        self._site.call("PUT", "sys/step-down")
+
+    def run_rotate_keys(self, _node: Node) -> None:
+        self._site.call("PUT", "sys/rotate")
+        self._site.call("POST", f"transit/keys/{TRANSIT_KEY}/rotate")
+
+    def run_rekey(self, _node: Node) -> None:
+        body = {"secret_shares": 1, "secret_threshold": 1}
+        self._site.wait(lambda: self._run_ceremony("sys/rekey", body), "the rekey is complete")
+
+    def run_change_seal(self, _node: Node) -> None:
+        site = self._site
+        new_seal = STATIC_SEAL.format(key=os.urandom(32).hex()).replace("k1", os.urandom(4).hex())
+        site.seal = site.seal.replace("}", '  disabled = "true"\n}') + new_seal
+        self._reload_all()
+        site.wait(lambda: self._run_ceremony("sys/seal-change", {}), "the seal is changed")
+        site.wait_until_serving()  # every node has applied the change
+        site.seal = new_seal
+        self._reload_all()
+
+    def run_add_node(self, node: Node) -> None:
+        """Add the spare as a fourth voter, and then remove `node`, which becomes the spare."""
+        site = self._site
+        site.nodes[site.spare.name] = site.spare
+        site.start(site.spare)
+        site.wait_until_serving()
+        body = {"server_id": node.name}
+        site.wait(
+            lambda: node.name not in site.servers() or site.call_once("POST", f"{RAFT}/remove-peer", body),
+            f"{node.name} is removed",
+        )
+        site.stop(node)
+        site.wipe(node)
+        site.spare = site.nodes.pop(node.name)
+
+    def run_replace_node(self, node: Node) -> None:
+        self._replace_disks([node])
+
+    def run_save_snapshot(self, _node: Node) -> None:
+        started_at = time.monotonic()
+        archive = self._site.call("GET", f"{RAFT}/snapshot").raw
+        self._snapshot = (archive, Span(started_at, time.monotonic()))
+
+    def run_restore(self, _node: Node) -> None:
+        archive, span = self._snapshot
+        with self._traffic.paused():
+            self._site.call("POST", f"{RAFT}/snapshot", archive)
+            self._record.rewinds.append(Rewind(span.started_at, time.monotonic(), span.ended_at))
+
+    def run_peers_json(self, survivor: Node) -> None:
+        """Lose two nodes, and recover the third. The lost nodes return with their data, and then join again empty."""
+        site = self._site
+        lost = [node for node in site if node is not survivor]
+        keeps_until = time.monotonic()
+        site.wait_until_serving()  # after a linearizable read, the survivor has all earlier writes
+        site.lost = {node.name for node in lost}
+        for node in lost:
+            site.kill(node)
+        site.stop(survivor)
+        with self._traffic.paused():
+            site.fabric.backend_ports[:] = [survivor.tls[0]]
+            peers = [{"id": survivor.name, "address": f"{survivor.host}:{survivor.relay_port}"}]
+            (survivor.data / "peers.json").write_text(json.dumps(peers))
+            self._record.rewinds.append(Rewind(keeps_until, time.monotonic()))
+            site.start(survivor)
+        self._traffic.wait_for_writes()
+        site.start_together(lost)
+        site.wait(lambda: all(site.health(node) == FENCED_STATUS for node in lost), "the lost nodes are fenced")
+        site.lost = set()
+        self._traffic.wait_for_writes()
+        self._replace_disks(lost)
+
+    def run_await_archive(self, _node: Node) -> None:
+        """Wait until the backup is reported to have all earlier writes."""
+        site = self._site
+        self._archived_index = site.call("POST", "sys/drill/recovery/marker").data["index"]
+
+        def read_command() -> str:
+            status = site.call_once("GET", SCHEDULE.format("status")).data
+            return status["archived_index"] >= self._archived_index and status["recovery_command"]
+
+        self._backup_flags = re.findall(r"-backup=\S+", site.wait(read_command, "the log is archived"))
+
+    def run_recover(self, node: Node) -> None:
+        """Destroy all nodes, and recover the cluster from its log archive."""
+        site = self._site
+        for each in site:
+            site.kill(each)
+        for each in site:
+            site.wipe(each)
+        flags = [f"-config={node.folder}/server.hcl", f"-from={site.bucket}", *self._backup_flags]
+        command = [BINARY, "operator", "recover", *flags, "-yes", "-format=json"]
+        environment = clean_environment(node.folder)
+        result = subprocess.run(
+            command, env=environment, capture_output=True, text=True, timeout=DEADLINE_SECONDS, check=False
+        )
+        (site.folder / "recover.log").write_text(result.stdout + result.stderr)
+        if result.returncode:
+            raise Violation(f"the recovery failed: {result.stderr}")
+        index = json.loads(result.stdout)["recovered"]["index"]
+        if index < self._archived_index:
+            raise Violation(f"the recovery ends at index {index}, but {self._archived_index} was archived")
+        with self._traffic.paused():
+            self._record.rewinds.append(Rewind(self._record.find_time_covered_by(index), time.monotonic()))
+        site.start_together(list(site))
+        site.call("POST", "sys/takeover/activate")
+
+    def run_upgrade(self, node: Node) -> None:
+        """Upgrade all nodes but one, so that the next round's faults hit a cluster of two versions."""
+        self._replace_version([each for each in self._site if each is not node], BINARY)
+
+    def run_rollback(self, _node: Node) -> None:
+        self._replace_version(list(self._site), BINARY)
+        self._replace_version(list(self._site), self._initial_binary)
+
+    def run_complete_upgrade(self, _node: Node) -> None:
+        site = self._site
+        self._replace_version(list(site), BINARY)
+        site.binary = BINARY
+        site.extra = site.extra.replace(LIMIT, "")
+        self._reload_all()
+        site.wait(lambda: site.format() == LATEST_FORMAT, "the format is raised")
+
+    def _replace_version(self, nodes: list[Node], binary: Path) -> None:
+        site = self._site
+        for node in nodes:
+            if (node.binary or site.binary) != binary:
+                site.stop(node)
+                node.binary = binary
+                site.start(node)
+                site.wait_until_serving()
+
+    def _replace_disks(self, nodes: list[Node]) -> None:
+        for node in nodes:
+            self._site.kill(node)
+            self._site.wipe(node)
+        self._site.start_together(nodes)
+
+    def _reload_all(self) -> None:
+        site = self._site
+        for node in site:
+            (node.folder / "next.hcl").write_text(site.configuration(node) + site.extra + node.extra)
+            (node.folder / "next.hcl").replace(node.folder / "server.hcl")
+            os.kill(node.pid, signal.SIGHUP)
+
+    def _run_ceremony(self, path: str, body: object) -> bool:
+        site = self._site
+        status = site.call_once("GET", f"{path}/init").body
+        nonce = status.get("data", status).get("nonce")
+        if not nonce:
+            status = site.call_once("PUT", f"{path}/init", body).body
+            nonce = status.get("data", status)["nonce"]
+        status = site.call_once("PUT", f"{path}/update", {"key": site.recovery_shares[0], "nonce": nonce}).body
+        return status.get("data", status)["complete"]

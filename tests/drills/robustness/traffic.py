@@ -1,0 +1,227 @@
+"""Clients that write, read, revoke and encrypt over TLS, and record what they see.
+
+Most use the load balancer. One reader stays with each node, because a health check would hide a node's stale reads.
+"""
+
+import base64
+import itertools
+import random
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from typing import Any
+
+from drills.history import Operation, Outcome
+from drills.load import MOUNT, REJECTION_STATUSES, UNKNOWN_WORDS, parse_read
+from drills.robustness.model import Fact, Observation, Record, Span
+from drills.robustness.site import ID_HEADER, Endpoint, Site
+from support.harness.clusters.cluster import Node, NoResponse, Reply
+
+REGISTERS = 3
+WRITE_INTERVAL_SECONDS = 0.15
+READ_INTERVAL_SECONDS = 0.3
+REQUEST_TIMEOUT_SECONDS = 7.0  # a node without a leader responds after five seconds
+WRITES_PER_STEP = 8
+ATTEMPTS_WITHOUT_QUORUM = 2
+RECENT_FACTS = 12
+DENY_POLICY = "no-payroll"
+TRANSIT_KEY = "orders"
+PAYROLL = f"{MOUNT}/data/payroll"
+NO_RESPONSE = Reply(0, {}, b"")
+ABSENT_STATUSES = {"secret": 404, "token": 403, "ciphertext": 400}
+
+
+class Traffic:
+    """Runs each client in a thread, between `start` and `close`. `sentinels` are the facts that precede all faults."""
+
+    def __init__(self, site: Site, seed: int) -> None:
+        self.record = Record()
+        self.sentinels: list[Fact] = []
+        self._site = site
+        self._rng = random.Random(seed)
+        self._numbers = itertools.count(1)
+        self._probes: dict[str, tuple] = {}  # by fact: the request that tests it
+        self._healthy: dict[int, bool] = {}
+        self._clients: list[tuple[Future, threading.Lock]] = []
+        self._threads = ThreadPoolExecutor(32)
+        self._stopping = threading.Event()
+        self._is_paused = False
+
+    def start(self) -> None:
+        self._configure()
+        site = self._site
+        write = partial(self.write_register, site.front)
+        changes = itertools.cycle((self._create_secret, self._encrypt, self._create_token, self._create_revoked_token))
+
+        def change() -> None:
+            next(changes)()
+
+        clients = [(client, WRITE_INTERVAL_SECONDS) for client in (write, write, change)]
+        clients.append((partial(self._read, site.front), READ_INTERVAL_SECONDS))
+        for node in site.machines:
+            clients += [
+                (partial(poll, node), READ_INTERVAL_SECONDS) for poll in (self._read_directly, self._check_health)
+            ]
+        for client, interval_seconds in clients:
+            lock = threading.Lock()
+            self._clients.append((self._threads.submit(self._repeat, client, interval_seconds, lock), lock))
+
+    def close(self) -> None:
+        self._stopping.set()
+        self._threads.shutdown()
+        for future, _ in self._clients:
+            future.result()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Wait for the requests in flight, and send no others during the block."""
+        self._is_paused = True
+        with ExitStack() as locks:
+            for _, lock in self._clients:
+                locks.enter_context(lock)
+            yield
+        self._is_paused = False
+
+    def wait_for_writes(self, *, has_quorum: bool = True) -> None:
+        """Wait until new writes are acknowledged or, without a quorum, have been attempted."""
+        since = time.monotonic()
+        offset = len(self.record.operations)
+
+        def has_enough() -> bool:
+            outcomes = [o.outcome for o in self.record.operations[offset:] if o.is_write and o.started_at > since]
+            if has_quorum:
+                return outcomes.count(Outcome.DONE) >= WRITES_PER_STEP
+            return len(outcomes) >= ATTEMPTS_WITHOUT_QUORUM
+
+        self._site.wait(has_enough, "writes are served")
+
+    def send(self, endpoint: Endpoint, method: str, path: str, body: Any = None, token: str = "") -> tuple[Reply, Span]:
+        request_id = f"request-{next(self._numbers)}"
+        started_at = time.monotonic()
+        reply = NO_RESPONSE
+        with suppress(NoResponse):
+            headers = {ID_HEADER: request_id}
+            reply = endpoint.request(method, path, body, token or self._site.token, headers, REQUEST_TIMEOUT_SECONDS)
+        if reply.status in {200, 204}:
+            self.record.acknowledged_ids.append(request_id)
+        return reply, Span(started_at, time.monotonic())
+
+    def write_register(self, endpoint: Endpoint) -> None:
+        key = self._rng.choice(self.list_registers())
+        value = next(self._numbers)
+        reply, span = self.send(endpoint, "POST", f"{MOUNT}/data/{key}", {"data": {"v": value}})
+        operation = Operation(key, True, endpoint.name, span.started_at, span.ended_at, value=value)
+        if reply.status == 200:
+            operation.outcome = Outcome.DONE
+            operation.version = reply.data["version"]
+            if header := reply.headers.get("X-Vault-Index"):
+                self.record.commits.append((int(base64.b64decode(header).split(b":")[2]), span.started_at))
+        elif reply.status in REJECTION_STATUSES or (reply.status == 503 and UNKNOWN_WORDS not in reply.errors):
+            operation.outcome = Outcome.REJECTED
+        self.record.operations.append(operation)
+
+    def read_register(self, endpoint: Endpoint, key: str) -> tuple[int, int] | None:
+        """Return the version and value, or None after an error."""
+        reply, span = self.send(endpoint, "GET", f"{MOUNT}/data/{key}")
+        if reply.status not in {200, 404}:
+            return None
+        version, value = parse_read(reply.body) if reply.status == 200 else (0, 0)
+        if key in self.list_registers():
+            read = Operation(key, False, endpoint.name, span.started_at, span.ended_at, Outcome.DONE, value, version)
+            self.record.operations.append(read)
+        return version, value
+
+    def list_registers(self) -> list[str]:
+        return [f"epoch{len(self.record.rewinds)}-{number}" for number in range(REGISTERS)]
+
+    def observe(self, endpoint: Endpoint, fact: Fact) -> bool:
+        """Test a fact, and return whether the response was conclusive."""
+        reply, span = self.send(endpoint, *self._probes[fact.name])
+        if reply.status not in {200, ABSENT_STATUSES[fact.kind]}:
+            return False
+        holds = reply.status == 200 and (fact.kind == "token" or f'"{_encode(fact.name)}"' in reply.raw.decode())
+        self.record.observations.append(Observation(fact, holds, endpoint.name, span))
+        return True
+
+    def _configure(self) -> None:
+        site = self._site
+        site.call("POST", f"sys/config/auditing/request-headers/{ID_HEADER}", {"hmac": False})
+        site.mount(MOUNT, {"type": "kv", "options": {"version": "2"}})
+        site.mount("transit", {"type": "transit"})
+        site.call("POST", PAYROLL, {"data": {"v": 0}})
+        for name, capability in (("payroll", "read"), (DENY_POLICY, "deny")):
+            site.call(
+                "PUT", f"sys/policy/{name}", {"policy": f'path "{PAYROLL}" {{ capabilities = ["{capability}"] }}'}
+            )
+        denied = site.wait(partial(self._create_token, DENY_POLICY), "a token is created")
+        denied.revocation = denied.creation  # it never has access
+        creators = (self._create_secret, self._encrypt, self._create_token, self._create_revoked_token)
+        self.sentinels = [denied, *(site.wait(create, "a sentinel is created") for create in creators)]
+
+    def _repeat(self, client: Callable[[], object], interval_seconds: float, lock: threading.Lock) -> None:
+        while not self._stopping.wait(interval_seconds):
+            with lock:
+                if not self._is_paused:
+                    client()
+
+    def _check_health(self, node: Node) -> None:
+        site = self._site
+        self._healthy[node.tls[0]] = site.has_clients(node) and site.health(node) in {200, 429}
+        ports = [each.tls[0] for each in site.machines if site.has_clients(each)]
+        site.fabric.backend_ports[:] = [port for port in ports if self._healthy.get(port)] or ports
+
+    def _read_directly(self, node: Node) -> None:
+        if self._site.has_clients(node):
+            self._read(self._site.endpoints[node.name])
+
+    def _read(self, endpoint: Endpoint) -> None:
+        if self._rng.random() < 0.5:
+            self.read_register(endpoint, self._rng.choice(self.list_registers()))
+        else:
+            self.observe(endpoint, self._rng.choice(self.sentinels + self.record.facts[-RECENT_FACTS:]))
+
+    def _add_fact(self, kind: str, name: str, span: Span, *probe: object) -> Fact:
+        self._probes[name] = probe
+        fact = Fact(kind, name, span)
+        self.record.facts.append(fact)
+        return fact
+
+    def _create_secret(self) -> Fact | None:
+        name = f"secret-{next(self._numbers)}"
+        path = f"{MOUNT}/data/{name}"
+        reply, span = self.send(self._site.front, "POST", path, {"data": {"v": _encode(name)}})
+        return self._add_fact("secret", name, span, "GET", path) if reply.status == 200 else None
+
+    def _encrypt(self) -> Fact | None:
+        name = f"plaintext-{next(self._numbers)}"
+        body = {"plaintext": _encode(name)}
+        reply, span = self.send(self._site.front, "POST", f"transit/encrypt/{TRANSIT_KEY}", body)
+        if reply.status != 200:
+            return None
+        body = {"ciphertext": reply.data["ciphertext"]}
+        return self._add_fact("ciphertext", name, span, "POST", f"transit/decrypt/{TRANSIT_KEY}", body)
+
+    def _create_token(self, *policies: str) -> Fact | None:
+        reply, span = self.send(self._site.front, "POST", "auth/token/create", {"policies": ["payroll", *policies]})
+        if reply.status != 200:
+            return None
+        name = "-".join(("token", *policies, str(next(self._numbers))))
+        return self._add_fact("token", name, span, "GET", PAYROLL, None, reply.body["auth"]["client_token"])
+
+    def _create_revoked_token(self) -> Fact | None:
+        if (fact := self._create_token()) is None:
+            return None
+        self.observe(self._site.front, fact)  # a node caches the token
+        fact.revocation = Span(time.monotonic())
+        reply, span = self.send(self._site.front, "POST", "auth/token/revoke", {"token": self._probes[fact.name][-1]})
+        if reply.status != 204:
+            return None
+        fact.revocation = span
+        return fact
+
+
+def _encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
