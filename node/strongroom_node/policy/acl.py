@@ -71,6 +71,7 @@ _NO_FIELDS: Final[dict[str, Field]] = {}
 _NO_CONDITIONAL_ACLS: Final[dict[str, "ACL"]] = {}
 _EMPTY_TABLE: Final = RuleTable(())
 
+
 class ACL:
     """The compiled rules of a list of policies.
 
@@ -370,6 +371,7 @@ class ACL:
             "glob_paths": {namespace_path + path: rule for path, rule in (globs | own_globs).items()},
         }
 
+
 def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[WildcardDenial, ...] = ()) -> ACL:
     """Build an ACL that enforces the conditions in its tables. Call their `compile_conditional_tables` first."""
     if not (shared.has_conditions or own.has_conditions):
@@ -382,18 +384,22 @@ def _build_acl(shared: RuleTable, own: RuleTable = _EMPTY_TABLE, denials: tuple[
     exemptions = ACL(*tables[DEFAULT_POLICY]) if DEFAULT_POLICY in tables else None
     return ACL(shared, own, denials, conditional=conditional, exemptions=exemptions)
 
+
 def build_rejecting_acl(reason: str) -> ACL:
     """Build the ACL of policies that exceed a limit. Keeping only some of their rules could drop a deny rule."""
     acl = ACL(_EMPTY_TABLE, denials=(WildcardDenial("*"),))
     acl.limit_violation = reason
     return acl
 
+
 def _estimate_denial_bytes(pattern: str) -> int:
     return _DENIAL_BYTES + _DENIAL_BYTES_PER_CHARACTER * len(pattern)
+
 
 def _choose_specific_rule(own: RuleMatch | None, exemption: RuleMatch | None) -> RuleMatch | None:
     """Choose between a policy's own rule and one of `default`. With the same pattern, the policy's conditions apply."""
     return own if exemption is None or (own is not None and own[0] >= exemption[0]) else exemption
+
 
 def _choose_list_rule(with_slash: RuleMatch | None, without_slash: RuleMatch | None) -> RuleMatch | None:
     """Choose the rule that decides a LIST: the one for the path with its trailing slash, or the one without."""
@@ -403,11 +409,13 @@ def _choose_list_rule(with_slash: RuleMatch | None, without_slash: RuleMatch | N
         return without_slash if without_slash[0] >= with_slash[0] else with_slash
     return without_slash if without_slash[0] == EXACT != with_slash[0] else with_slash
 
+
 ROOT: Final = ACL(_EMPTY_TABLE, is_root=True)
 """The rules of the policy `root`, which allows everything."""
 
 NO_RULES: Final = ACL(_EMPTY_TABLE)
 """The empty ACL of a token that is used outside the namespace that issued it and that namespace's descendants."""
+
 
 class PolicySet:
     """The policies for one list of policy names.
@@ -492,10 +500,12 @@ class PolicySet:
         own = RuleTable(rendered, now, shared).compile_conditional_tables(self._conditional_policies, shared)
         return _build_acl(shared, own, tuple(denials))
 
+
 def estimate_parsed_bytes(policy: Policy) -> int:
     """Estimate the memory of a parsed policy with its text."""
     text_bytes = (_PARSED_BYTES_PER_CHARACTER if policy.rules else 1) * len(policy.text)
     return _PARSED_RULE_BYTES + max(text_bytes, _PARSED_RULE_BYTES * len(policy.rules))
+
 
 def compile_policies(
     policies: Iterable[Policy],
@@ -505,6 +515,7 @@ def compile_policies(
 ) -> ACL:
     """Compile policies into an ACL that is valid at `now` (Unix seconds). `bytes_max` is that of their store."""
     return PolicySet(tuple(policies), bytes_max).compile_acl(identity, now)
+
 
 def _iter_rules(policies: Iterable[Policy]) -> Iterable[ResolvedRule]:
     return ((policy.name, rule.path, rule) for policy in policies for rule in policy.rules)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 
+
 class NodeState(StrEnum):
     """Whether a node is empty, is initializing a cluster, or belongs to one."""
 
@@ -25,6 +26,7 @@ class NodeState(StrEnum):
     """The node has a cluster's data, or is receiving it."""
     UNDECIDED = "undecided"
     """The node is empty but publishes no report, so an operator could initialize it at any time."""
+
 
 class NodeReport(msgspec.Struct, frozen=True):
     """What a node publishes about itself while it has no keys."""
@@ -40,14 +42,17 @@ class NodeReport(msgspec.Struct, frozen=True):
     requests_deferral: bool = False
     """Whether this node has stanzas, and its last poll found all nodes empty but some undecided."""
 
+
 PollResults = Mapping[str, NodeReport | str]
 """For each `retry_join` address, the node's report or the reason why there is none."""
+
 
 class ElectionDecision(NamedTuple):
     """The result of a poll. Without `is_bootstrap_node` or a `reason` to wait, the next poll should follow at once."""
 
     is_bootstrap_node: bool = False
     reason: str = ""
+
 
 class BootstrapElection:
     """One process's part in the election. A poll must start after the previous one was passed to `decide`."""
@@ -128,6 +133,7 @@ class BootstrapElection:
             return f"node {first.node_id} has the lowest ID, and will initialize the cluster"
         return ""
 
+
 def find_member(poll_results: PollResults) -> str | None:
     """Return the address of a node that belongs to a cluster, or None."""
     for address, report in poll_results.items():
@@ -135,9 +141,11 @@ def find_member(poll_results: PollResults) -> str | None:
             return address
     return None
 
+
 def is_deferral_requested(poll_results: PollResults) -> bool:
     """Return whether a node with stanzas has found all nodes empty, and needs the others to reject `sys/init`."""
     return any(isinstance(report, NodeReport) and report.requests_deferral for report in poll_results.values())
+
 
 def _find_possible_existing_cluster(poll_results: PollResults) -> str:
     if (address := find_member(poll_results)) is not None:
