@@ -2,21 +2,21 @@
 
 Whoever can delete a file can also edit the manifest, so the device signs it. The key is derived from the device's salt,
 which is stored behind the barrier. The file has two lines: the manifest as JSON, and its Ed25519 signature in hex.
+Reading it does not import `cryptography`, which the CLI lacks on an Intel Mac.
 """
 
 import os
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from strongroom_node.audit.files.file_set import LogFileSet
 from strongroom_node.audit.files.names import build_manifest_name
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 FILES_MAX: Final = 10_000
 """How many files a manifest lists: more than a year of hourly rotations."""
@@ -45,6 +45,9 @@ class SignedManifest(NamedTuple):
 
     def verify(self, public_key: str) -> None:
         """Raise ValueError unless the device with this public key, in hex, signed the manifest."""
+        from cryptography.exceptions import InvalidSignature  # noqa: PLC0415
+        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey  # noqa: PLC0415
+
         try:
             Ed25519PublicKey.from_public_bytes(bytes.fromhex(public_key)).verify(self.signature, self.content)
         except InvalidSignature:
@@ -56,7 +59,11 @@ def derive_public_key(salt: bytes) -> str:
     return _derive_private_key(salt).public_key().public_bytes_raw().hex()
 
 
-def _derive_private_key(salt: bytes) -> Ed25519PrivateKey:
+def _derive_private_key(salt: bytes) -> "Ed25519PrivateKey":
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey  # noqa: PLC0415
+    from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415
+    from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415
+
     # The device's salt is HKDF's key material, never an HMAC key: `sys/audit-hash` computes such HMACs for callers.
     return Ed25519PrivateKey.from_private_bytes(HKDF(SHA256(), 32, None, b"strongroom audit manifest").derive(salt))
 

@@ -2,15 +2,13 @@
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from importlib.util import find_spec
 
 from strongroom_node.audit.files.coverage import format_time
 from strongroom_node.audit.files.file_set import describe_error
+from strongroom_node.audit.files.manifest import SignedManifest, read_manifest
 from strongroom_node.audit.files.names import build_manifest_name
 from strongroom_node.cli.audit_logs.reader import LocalLog
-
-if TYPE_CHECKING:
-    from strongroom_node.audit.files.manifest import SignedManifest
 
 
 @dataclass(slots=True)
@@ -36,12 +34,6 @@ def check_retention(
     path = log.directory / build_manifest_name(log.file_set.name)
     manifest_problems = report.warnings if is_archive or log.file_set.name not in log.named else report.faults
     try:
-        from strongroom_node.audit.files.manifest import read_manifest
-    except ModuleNotFoundError:  # an Intel Mac does not install cryptography
-        if public_keys:
-            manifest_problems.append(f"{path} cannot be verified without the package cryptography")
-        return report
-    try:
         earlier = read_manifest(log.file_set)
         files = log.file_set.list_files()
         signed = read_manifest(log.file_set)  # only a file that both list must have existed in between
@@ -54,6 +46,8 @@ def check_retention(
         return report
     if not public_keys:
         report.warnings.append(f"{path} cannot be verified: the device is disabled, or the server does not rotate it")
+    elif find_spec("cryptography") is None:
+        manifest_problems.append(f"{path} cannot be verified without the package cryptography")
     elif any(_is_signed_by(signed, key) for key in public_keys):
         report.deleted_count = signed.manifest.deleted_count
     else:
@@ -71,7 +65,7 @@ def check_retention(
     return report
 
 
-def _is_signed_by(signed: "SignedManifest", public_key: str) -> bool:
+def _is_signed_by(signed: SignedManifest, public_key: str) -> bool:
     try:
         signed.verify(public_key)
     except ValueError:
