@@ -25,6 +25,7 @@ SOURCE = pathlib.Path(strongroom_node.__file__).parent
 EVALUATORS = (
     *("policy/", "namespaces/acl.py", "namespaces/guests.py", "core/acl_resolver.py", "core/authorizer.py"),
     "handback/converters/policies/listing.py",  # compares rules with Vault's, offline and without a caller
+    "takeover/policy_comparison/decisions.py",  # compares policies offline for a report, and has no caller
 )
 ACL_USE = re.compile(
     r"acl\w*\.check\(|\.(get_acl|load_acl|capabilities|with_canonical_names|canonicalize_acl|find_permission"
