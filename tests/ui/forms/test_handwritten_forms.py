@@ -24,7 +24,9 @@ NO_CASE = {
     **dict.fromkeys(("mfa/enroll.js", "pki/issue.js", "search.js", "setup/initialize.js", "setup/unseal.js"), _ACTION),
     **dict.fromkeys(("share/create.js", "sites/link.js", "sites/secondary.js", "sites/switchover.js"), _ACTION),
     **dict.fromkeys(("approle/index.js", "tokens/create.js", "tokens/index.js", "transit/workbench.js"), _ACTION),
-    **dict.fromkeys(("account/passkeys.js", "mfa/add_passkey.js", "mfa/login_step.js"), _ACTION),
+    **dict.fromkeys(
+        ("account/passkeys.js", "mfa/add_passkey.js", "mfa/login_step.js", "setup/recovery_keys.js"), _ACTION
+    ),
     "mfa/passkey_admin.js": _NEW,
     "backups/schedules.js": "needs Raft; tests/ui/jobs/test_backups.py compares the schedule",
     "denied.js": "adds a rule to a policy's text, which it shows in full",
