@@ -46,11 +46,11 @@ def read_versions() -> dict[str, str]:
 
 
 def write(kind: str, machine: dict[str, Any], method: dict[str, Any], **measured: Any) -> Path:
-    """Write today's result, replacing an earlier one of the same kind and day."""
+    """Write a result, replacing the earlier one of its kind."""
     date = datetime.now(UTC).strftime("%Y-%m-%d")
     result = {"kind": kind, "date": date, "machine": machine, "versions": read_versions(), "method": method, **measured}
     result["command"] = shlex.join(["python", "-m", "benchmarks", *sys.argv[1:]])
-    path = FOLDER / f"{date}-{kind}.json"
+    path = FOLDER / f"{kind}.json"
     path.write_text(format_result(result))
     print(f"written to {path.relative_to(PROJECT)}")
     return path
@@ -69,8 +69,8 @@ def format_result(result: Result) -> str:
 
 
 def load_latest(kind: str) -> Result | None:
-    files = sorted(FOLDER.glob(f"*-{kind}.json"))
-    return json.loads(files[-1].read_text()) if files else None
+    path = FOLDER / f"{kind}.json"
+    return json.loads(path.read_text()) if path.exists() else None
 
 
 def load_latest_results() -> dict[str, Result]:

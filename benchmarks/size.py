@@ -85,8 +85,7 @@ def estimate_requirements(load: Load, nodes: int = 3) -> Requirements:
 
 def load_measured_costs() -> dict[str, float]:
     """Return the latest measured CPU microseconds by workload, for requests to all of three nodes."""
-    latest = max(RESULTS.glob("*-compare.json"))
-    rows = json.loads(latest.read_text())["rows"]
+    rows = json.loads((RESULTS / "compare.json").read_text())["rows"]
     case_fields = {"workload", "nodes", "to"}
     return {
         row["case"]["workload"]: row["strongroom"]["cpu_us"]

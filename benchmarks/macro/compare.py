@@ -89,19 +89,16 @@ class Comparison:
     def _add_footprints(self, nodes: int, *peers: Peer) -> None:
         for peer in peers:
             self._progress.label(f"{peer.name} at rest")
-            footprint = measure_footprint(peer, self._options.seconds * 2)
+            footprint = measure_footprint(peer)
             self.footprints.append({"nodes": nodes, "peer": peer.name, **footprint})
             self._progress.print(f"{peer.name}, {nodes} of it: {footprint}")
 
 
-def measure_footprint(peer: Peer, seconds: float) -> dict[str, float]:
-    """Return one node's idle CPU and memory use, and its startup time."""
+def measure_footprint(peer: Peer) -> dict[str, float]:
+    """Return one idle node's resident memory, and its startup time."""
     count = len(peer.pids)
-    before = peer.cpu_seconds()
-    time.sleep(seconds)
-    idle = (peer.cpu_seconds() - before) / seconds / count
     resident = sum(map(processes.resident_bytes, peer.pids)) / count
-    usage = {"idle_core_share": round(idle, 4), "resident_mib": round(resident / 2**20, 1)}
+    usage = {"resident_mib": round(resident / 2**20, 1)}
     if peer.name == VAULT:  # it does not unseal itself, so its startup time is not comparable
         return usage
     starts = []

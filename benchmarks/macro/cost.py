@@ -225,7 +225,7 @@ def measure_all(options: argparse.Namespace, folder: Path) -> Iterator[dict[str,
 def main(arguments: Sequence[str]) -> int:
     names = [*IDLE_ROWS, *(row.name for row in ROWS)]
     parser = argparse.ArgumentParser(prog="cost", description=__doc__)
-    parser.add_argument("--before", metavar="COMMIT", help="also measure the server of this commit, in the same rounds")
+    parser.add_argument("--before", metavar="COMMIT", help="also measure the server of this commit; print only")
     parser.add_argument("--only", nargs="+", choices=names, default=names, help="measure only these rows; print only")
     parser.add_argument("--workers", type=int, default=3, help="the workers of the rows `node-*`; 0 omits that server")
     parser.add_argument("--rounds", type=int, default=3, help="alternating rounds per server")
@@ -242,7 +242,7 @@ def main(arguments: Sequence[str]) -> int:
             progress.step(f"after {row['name']}")
     missed = list_missed_targets(rows)
     print("\nmissed targets:\n  " + "\n  ".join(missed) if missed else "\nall targets were met")
-    if options.only == names and not options.no_write:
-        method = {name: getattr(options, name) for name in ("rounds", "seconds", "workers", "before")}
+    if options.only == names and not (options.no_write or options.before):
+        method = {name: getattr(options, name) for name in ("rounds", "seconds", "workers")}
         results.write("cost", machine, method, rows=rows, missed=missed)
     return 0

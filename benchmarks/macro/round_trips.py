@@ -132,7 +132,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--round-trips", type=int, nargs="+", default=[2, 20, 70], metavar="MS", help="between nodes")
     parser.add_argument("--nodes", type=int, default=3, help="voters")
     parser.add_argument("--seconds", type=float, default=8.0, help="for each server and round trip")
-    parser.add_argument("--before", metavar="COMMIT", help="also measure the server of this commit")
+    parser.add_argument("--before", metavar="COMMIT", help="also measure the server of this commit; print only")
     parser.add_argument("--no-peer", action="store_true", help="omit OpenBao; print only")
     parser.add_argument("--no-write", action="store_true", help="print only")
     add_configuration_option(parser)
@@ -148,7 +148,7 @@ def main(arguments: Sequence[str]) -> int:
     missed = list_missed_targets(rows)
     for line in missed:
         print(f"missed target: {line}")
-    if not (options.no_write or options.no_peer):
-        method = {name: getattr(options, name) for name in ("nodes", "seconds", "before", "configure")}
+    if not (options.no_write or options.no_peer or options.before):
+        method = {name: getattr(options, name) for name in ("nodes", "seconds", "configure")}
         results.write("round-trips", machine, method | {"rates": RATES}, rows=rows, missed=missed)
     return 0

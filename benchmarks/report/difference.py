@@ -2,8 +2,8 @@
 
 import argparse
 import json
+import subprocess
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from benchmarks.macro.cases import Case
@@ -30,12 +30,10 @@ def pair_rows(before: Result, after: Result) -> list[tuple[Case, dict[str, Any],
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="diff", description=__doc__)
-    parser.add_argument("results", nargs="*", type=Path, help="the older and the newer file; default: the newest two")
+    parser.add_argument("commit", nargs="?", default="HEAD", help="the commit that has the older result")
     options = parser.parse_args(arguments)
-    files = options.results or sorted(FOLDER.glob("*-compare.json"))[-2:]
-    if len(files) != 2:
-        parser.error("two results are needed")
-    before, after = (json.loads(path.read_text()) for path in files)
+    before = json.loads(subprocess.check_output(["git", "show", f"{options.commit}:./compare.json"], cwd=FOLDER))
+    after = json.loads((FOLDER / "compare.json").read_text())
     print(f"{'times cheaper than OpenBao':<38} {before['date']:>11} {after['date']:>11} {'CPU us':>15}")
     for case, old, new in pair_rows(before, after):
         spent = f"{old['strongroom']['cpu_us']:.0f} -> {new['strongroom']['cpu_us']:.0f}"

@@ -57,7 +57,11 @@ def list_missed_targets(result: Result) -> list[Part]:
 
 def report_comparison(result: Result) -> list[Part]:
     rows = [(Case(**row["case"]), row) for row in result["rows"]]
-    parts: list[Part] = [describe_conditions(result), Plot("cpu", "CPU time per request"), tabulate_closed_loop(rows)]
+    parts: list[Part] = [
+        f"{describe_conditions(result)} The benchmark `cost` covers the production configuration.",
+        Plot("cpu", "CPU time per request"),
+        tabulate_closed_loop([(case, row) for case, row in rows if not case.is_production]),
+    ]
     if any(case.loop == OPEN for case, _ in rows):
         parts += [
             "Latency at a constant rate of half of OpenBao's throughput, measured from each request's scheduled time:",
@@ -65,13 +69,13 @@ def report_comparison(result: Result) -> list[Part]:
             tabulate_open_loop(rows),
         ]
     if result["footprints"]:
-        parts += ["Resource use of an idle node, and its startup time:", tabulate_footprints(result["footprints"])]
+        parts += ["Memory of an idle node, and its startup time:", tabulate_footprints(result["footprints"])]
     return [*parts, *list_missed_targets(result)]
 
 
-def format_latencies(ours: Mapping[str, float], theirs: Mapping[str, float]) -> list[str]:
-    """Format the medians of two servers, then their 99th percentiles, in milliseconds."""
-    return [f"{figures[name] / 1000:,.2f}" for name in ("p50_us", "p99_us") for figures in (ours, theirs)]
+def format_latencies(*servers: Mapping[str, float]) -> list[str]:
+    """Format the servers' medians, then their 99th percentiles, in milliseconds."""
+    return [f"{figures[name] / 1000:,.2f}" for name in ("p50_us", "p99_us") for figures in servers]
 
 
 def tabulate_closed_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
@@ -90,15 +94,11 @@ def tabulate_closed_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
 
 
 def report_vault_comparison(result: Result) -> list[Part]:
-    lines = [
-        ["", "CPU us", "Vault", "CPU ratio", "requests/s", "Vault", "speedup", "p50 ms", "Vault", "p99 ms", "Vault"]
-    ]
+    lines = [["Vault", "CPU us", "our CPU ratio", "requests/s", "our speedup", "p50 ms", "p99 ms"]]
     for row in result["rows"]:
-        if VAULT in row:
-            ours, vault = row[OURS], row[VAULT]
-            cells = [f"{ours['cpu_us']:,.0f}", f"{vault['cpu_us']:,.0f}", f"{vault['cpu_ratio']:.1f}x"]
-            cells += [f"{ours['per_second']:,.0f}", f"{vault['per_second']:,.0f}", f"{vault['speed_ratio']:.1f}x"]
-            cells += format_latencies(ours, vault)
+        if vault := row.get(VAULT):
+            cells = [f"{vault['cpu_us']:,.0f}", f"{vault['cpu_ratio']:.1f}x"]
+            cells += [f"{vault['per_second']:,.0f}", f"{vault['speed_ratio']:.1f}x", *format_latencies(vault)]
             lines.append([str(Case(**row["case"])), *cells])
     return ["This is Vault's community edition, whose standbys forward every request.", Table(lines)]
 
@@ -113,28 +113,24 @@ def tabulate_open_loop(rows: Sequence[tuple[Case, dict[str, Any]]]) -> Table:
 
 
 def tabulate_footprints(footprints: Sequence[dict[str, Any]]) -> Table:
-    lines = [["", "CPU, share of a core", "resident MiB", "startup s"]]
+    lines = [["", "resident MiB", "startup s"]]
     for footprint in footprints:
         name = f"{footprint['peer']}, one of {footprint['nodes']}" if footprint["nodes"] > 1 else footprint["peer"]
         startup = f"{footprint['start_seconds']:.1f}" if "start_seconds" in footprint else ""
-        lines.append([name, f"{footprint['idle_core_share']:.1%}", f"{footprint['resident_mib']:.0f}", startup])
+        lines.append([name, f"{footprint['resident_mib']:.0f}", startup])
     return Table(lines)
 
 
 def report_cost(result: Result) -> list[Part]:
-    requests = [["", "server", "CPU us", "main process", "CPU ratio", "requests/s", "p50 ms", "p99 ms"]]
-    idle = [["", "server", "CPU, % of a core", "private MiB"]]
-    for row in result["rows"]:
-        for server, figures in row["servers"].items():
-            if "case" not in row:
-                idle.append([row["name"], server, f"{figures['core_percent']:.2f}", f"{figures['private_mib']:.0f}"])
-                continue
-            cells = [f"{figures['cpu_us']:,.0f}", f"{figures['core_cpu_us']:,.0f}", f"{figures['cpu_ratio']:.1f}x"]
-            cells += [f"{figures['per_second']:,.0f}", *(f"{figures[at] / 1000:,.2f}" for at in ("p50_us", "p99_us"))]
-            requests.append([str(Case(**row["case"])), server, *cells])
-    commit = result["method"]["before"]
-    before = f" The server `before` is commit {commit}." if commit else ""
-    return [describe_conditions(result) + before, Table(requests), Table(idle), *list_missed_targets(result)]
+    lines = [["", "server", "requests/s", "p50 ms", "p99 ms"]]
+    lines += [
+        [str(Case(**row["case"])), server, f"{figures['per_second']:,.0f}", *format_latencies(figures)]
+        for row in result["rows"]
+        if "case" in row
+        for server, figures in row["servers"].items()
+    ]
+    text = "`docs/performance.md` has the CPU times of this run, and its machine."
+    return [text, Table(lines), *list_missed_targets(result)]
 
 
 # --- the others --------------------------------------------------------------------------------------

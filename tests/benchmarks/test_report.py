@@ -31,13 +31,13 @@ def build_cost(*, workers=3, login_us=250):
     rows = []
     for row in cost.ROWS:
         ours = measure(login_us if row.name == "kubernetes" else 100)
-        servers = {"strongroom": ours, "before": measure(125), "openbao": measure(500)}
+        servers = {"strongroom": ours, "openbao": measure(500)}
         if workers and row.compares_workers:
             servers["strongroom+workers"] = measure(150, 60)
         rows.append(cost.summarize_rounds(row, [servers]))
     idle = {"strongroom": {"core_percent": 0.5, "private_mib": 60}, "openbao": {"core_percent": 1, "private_mib": 20}}
     rows += [{"name": name, "servers": idle} for name in cost.IDLE_ROWS]
-    return build_result("ccccccc", rows=rows, method={"workers": workers, "before": "0000000"})
+    return build_result("ccccccc", rows=rows, method={"workers": workers})
 
 
 def render(**latest):
@@ -49,10 +49,12 @@ def test_comparison_plan_includes_the_published_cases(plan):
     assert {*AUDITED, *PRODUCTION} <= set(PLANS[plan].cases())
 
 
-def test_comparison_with_each_peer_includes_the_production_configuration():
-    page = render(compare=build_comparison())
-    assert "| encrypt, production | 100 | 1,000 | 10.0x |" in page["Comparison with Vault"]
-    assert "| encrypt, production | 100 | 500 | 5.0x |" in page["Comparison with OpenBao"]
+def test_production_configuration_is_compared_once_with_each_peer():
+    page = render(compare=build_comparison(), cost=build_cost())
+    assert "| encrypt, production | 1,000 | 10.0x |" in page["Comparison with Vault"]
+    assert "| encrypt, production | openbao | 1 |" in page["Cost from idle to saturated"]
+    assert "| encrypt, audit | 100 | 500 | 5.0x |" in page["Comparison with OpenBao"]
+    assert "| encrypt, production |" not in page["Comparison with OpenBao"]
 
 
 def test_report_does_not_mention_vault_if_vault_was_not_benchmarked():
@@ -66,12 +68,6 @@ def test_performance_page_shows_ordinary_load_workers_and_where_we_are_behind():
     assert "| Idle single node, private memory | 60 MiB | 20 MiB | **0.3x, behind** |" in page
     assert "| Write, saturated | 100 | 150 | 60 | 500 |" in page
     assert "Workers" not in str(build_summary(build_cost(workers=0)))
-
-
-def test_results_show_the_earlier_commit_beside_the_current_one():
-    section = render(compare=build_comparison(), cost=build_cost())["Cost from idle to saturated"]
-    assert "`before` is commit 0000000" in section
-    assert "| encrypt, production | before | 125 | 125 | 4.0x |" in section
 
 
 def test_cost_benchmark_lists_its_missed_targets():

@@ -1,6 +1,6 @@
 """Measure latency and leader stability for 3 to 9 nodes over links of 1 to 100 ms.
 
-`make sim KIND=links` prints the table of benchmarks/README.md. Time is simulated, and the consensus code is real.
+`make sim KIND=links` prints a table. Time is simulated, and the consensus code is real.
 """
 
 import argparse
