@@ -1,6 +1,6 @@
 """The periods for which an audit log's files have no records, found from the records' sequence numbers. No I/O."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -76,6 +76,22 @@ def find_gap(earlier: RecordStamp, later: RecordStamp) -> UncoveredPeriod | None
         return None
     reason = f"records {earlier.number + 1} to {later.number - 1} are missing"
     return build_period(earlier.time, later.time, reason if earlier.number else EARLIER_FILES_MISSING)
+
+
+def iter_chain_starts(block: bytes, offset: int) -> Iterator[tuple[int, RecordStamp]]:
+    """Yield the offset and stamp of each chain's first record, in a block's complete lines from `offset` on."""
+    end = block.rfind(b"\n") + 1
+    while (index := block.rfind(b'","number":1,"previous":"', offset, end)) >= 0:
+        end = block.rfind(b"\n", 0, index) + 1
+        if (stamp := parse_stamp(block[end : block.index(b"\n", index)])).number == 1:
+            yield end, stamp
+
+
+def find_interruption(last: RecordStamp, first: RecordStamp) -> UncoveredPeriod | None:
+    """Return the period between a chain's last record and the first of a new chain, which no sequence number covers."""
+    if not last.chain or last.time >= first.time:  # another server's log, or concatenated logs
+        return None
+    return build_period(last.time, first.time, "a new hash chain starts, so the device may have been disabled")
 
 
 def build_period(start: float, end: float, reason: str) -> UncoveredPeriod:

@@ -10,7 +10,9 @@ from strongroom_node.audit.files.coverage import (
     UncoveredPeriod,
     build_period,
     find_gap,
+    find_interruption,
     find_last_stamp,
+    iter_chain_starts,
     parse_stamp,
 )
 from strongroom_node.audit.files.file_set import (
@@ -65,6 +67,8 @@ class BackwardScan:
         self._is_full = False
         self._successors: dict[str, RecordStamp] = {}
         """By chain, the first record of a later file, until the record before it is found."""
+        self._chain_start: RecordStamp | None = None
+        """The line after the next block to read, if it is the first record of a chain."""
         files = file_set.list_files()
         if not files or (files[-1].rotated_name is None and files[-1].error):
             self._require_current_file(has_rotated_files=len(files) > 1)
@@ -139,8 +143,12 @@ class BackwardScan:
         latest_start = max(file.first.time for file in self._files[: index + 1])
         for block_offset, block in reader.read_blocks(end or reader.size, BLOCK_BYTES):
             self._find_predecessors(block)
+            if self._is_full:
+                self._pause(index, block_offset + len(block), reader.size)
+                return False
             stop = self._visit(block)
             line_start = stop or 0
+            self._find_interruptions(block, line_start)
             oldest_time = parse_stamp(block[line_start : block.find(b"\n", line_start)]).time
             self.oldest_time = oldest_time or self.oldest_time
             if oldest_time and max(oldest_time, latest_start) < self._start_time - OUT_OF_ORDER_MARGIN_SECONDS:
@@ -148,7 +156,8 @@ class BackwardScan:
             self._scanned_bytes += len(block)
             is_exhausted = self._scanned_bytes >= SCAN_BYTES_MAX or time.monotonic() >= self._deadline
             self._is_full = stop is not None or is_exhausted
-            if self._is_full and block_offset + line_start:
+            # The next page would not know of a chain start, so this one reads the block before it.
+            if self._is_full and block_offset + line_start and self._chain_start is None:
                 self._pause(index, block_offset + line_start, reader.size)
                 return False
         return True
@@ -162,6 +171,7 @@ class BackwardScan:
 
     def _expect_predecessor(self, file: LogFile, later_file: LogFile) -> None:
         self.oldest_time = later_file.first.time or self.oldest_time
+        self._chain_start = later_file.first if later_file.first.number == 1 else None
         if later_file.first.number > 1:
             self._successors[later_file.first.chain] = later_file.first
         # Between different chains, as in a file that nodes share, only the names may reveal a gap.
@@ -169,7 +179,23 @@ class BackwardScan:
             reason = f"the file before {later_file.name} is missing"
             self.uncovered.append(build_period(file.first.time, later_file.first.time, reason))
 
+    def _find_interruptions(self, block: bytes, offset: int) -> None:
+        for line_start, first in iter_chain_starts(block, offset):
+            if line_start:
+                self._report_interruption(block, line_start, first)
+            else:
+                self._chain_start = first
+
+    def _report_interruption(self, block: bytes, line_start: int, first: RecordStamp) -> None:
+        previous = parse_stamp(block[block.rfind(b"\n", 0, line_start - 1) + 1 : line_start])
+        is_continued = find_last_stamp(block, previous.chain) != previous  # in a file that nodes share
+        if not is_continued and (period := find_interruption(previous, first)):
+            self.uncovered.append(period)
+
     def _find_predecessors(self, block: bytes) -> None:
+        if self._chain_start is not None:
+            self._report_interruption(block, len(block), self._chain_start)
+            self._chain_start = None
         for chain in list(self._successors):
             if (stamp := find_last_stamp(block, chain)) and (gap := find_gap(stamp, self._successors.pop(chain))):
                 self.uncovered.append(gap)

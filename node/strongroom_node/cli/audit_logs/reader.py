@@ -21,6 +21,7 @@ from strongroom_node.audit.files.coverage import (
     build_period,
     describe_uncovered,
     find_gap,
+    find_interruption,
     parse_stamp,
 )
 from strongroom_node.audit.files.file_set import (
@@ -78,6 +79,8 @@ class LogReader:
         self._line_count = 0
         self._last_line = b""
         self._last_records: dict[str, tuple[int, bytes]] = {}
+        self._interruptions: dict[str, UncoveredPeriod] = {}
+        """By chain, the period until the next chain starts. In a file that nodes share, a later record removes it."""
         paths = [path for path in paths if not is_manifest_name(Path(path).name)]
         counts = Counter(map(_get_log_path, paths))
         groups = itertools.groupby(paths, _get_log_path)
@@ -95,11 +98,13 @@ class LogReader:
                     self.uncovered.append(build_period(parse_stamp(self._last_line).time, 0, reason))
                 continue
             for path in source:
+                self._last_line = b""
                 try:
                     with self._open_path(path) as file:
                         yield from self._read_file(path, file, progress, phase)
                 except OSError as error:
                     raise FileUnreadable(f"{path}: {describe_error(error)}") from error
+        self.uncovered += self._interruptions.values()
 
     def _open_path(self, path: str) -> io.BufferedReader:
         return io.BufferedReader(cast("io.RawIOBase", self._stdin)) if path == "-" else Path(path).open("rb")
@@ -151,9 +156,15 @@ class LogReader:
 
     def _track_line(self, line: bytes) -> None:
         self._line_count += 1
+        previous_line = self._last_line
         self._last_line = line
         if (record := parse_chain_fields(line[:-1])) is None:
             return
+        if record.link.number == 1 and len(self._interruptions) < PERIODS_MAX:
+            previous = parse_stamp(previous_line)
+            if period := find_interruption(previous, parse_stamp(line)):
+                self._interruptions[previous.chain] = period
+        self._interruptions.pop(record.chain, None)
         last_number, last_line = self._last_records.get(record.chain, (0, b""))
         if record.link.number > last_number + 1 and len(self.uncovered) < PERIODS_MAX:
             gap = find_gap(parse_stamp(last_line) if last_line else RecordStamp(), parse_stamp(line))

@@ -80,6 +80,23 @@ def test_removed_file_is_reported_if_it_overlaps_the_period(tmp_path, limit, rem
     assert find(tmp_path, START + 60 * end + 1)[1] == []
 
 
+@pytest.mark.parametrize("limit", [1, 100])
+@pytest.mark.parametrize("block_bytes", [500, 4096])
+@pytest.mark.parametrize("count", range(5, 10))
+def test_period_in_which_the_device_was_disabled_is_reported(tmp_path, monkeypatch, limit, block_bytes, count):
+    monkeypatch.setattr(scan, "BLOCK_BYTES", block_bytes)
+    write_files(tmp_path, records=RECORDS[:count] + build_records(range(60, 80), "cd" * 8))
+    ids, [period] = find(tmp_path, limit=limit)
+    assert ids[::-1] == [*range(count), *range(20 - count)]
+    assert (period.start, period.end) == (format_time(START + 60 * (count - 1)), format_time(START + 3600))
+    assert find(tmp_path, START + 3601)[1] == []
+
+
+def test_chain_that_starts_beside_a_running_one_is_no_interruption(tmp_path):
+    write_files(tmp_path, "audit.log", [RECORDS[0], *build_records([0.5], "cd" * 8), RECORDS[1]])
+    assert find(tmp_path)[1] == []
+
+
 def test_period_before_the_first_record_is_reported(tmp_path):
     (tmp_path / "audit.log").touch()
     assert [period.reason for period in find(tmp_path, START)[1]] == ["it has no records"]

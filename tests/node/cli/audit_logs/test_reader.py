@@ -63,6 +63,12 @@ def test_removed_file_is_a_fault_even_after_a_restart(verify, log, indexes):
         assert [fault.split()[0] for fault in faults if "retention did not" in fault] == list(map(str, paths))
 
 
+@pytest.mark.parametrize(("later_records", "starts"), [([], ["2023-11-14T22:24:20.000000Z"]), (RECORDS[12:], [])])
+def test_period_before_a_new_chain_is_uncovered_unless_the_old_one_continues(verify, log, later_records, starts):
+    log.write_bytes(b"".join([*RECORDS[:12], *build_records([11.5], "cd" * 8), *later_records]))
+    assert [row["from"] for row in verify(log)["uncovered"]] == starts
+
+
 def test_archived_file_is_no_fault_if_it_is_named_or_retention_is_skipped(verify, log, tmp_path):
     deliver(log, RECORDS[:12], **OPTIONS)
     archived = list_rotated(log)[0].rename(tmp_path / "archived")
