@@ -1,8 +1,8 @@
 """User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
 The state is in memory on the active node, which handles all logins. It is bounded: a flood of bogus usernames evicts
-the oldest failure counters, not the active lockouts, which have their own limit. An attacker gains nothing by evicting
-a counter: eviction takes 50,000 logins, and hashing their passwords takes longer than the counter reset interval.
+the oldest failure counters of the flooded mount, not the active lockouts, which have their own limit. Names that do not
+exist are counted and evicted like the others, because any difference would reveal which users exist.
 """
 
 from collections import OrderedDict
@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, TypeVar
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names.validation import fold_case, strip_accents
+from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, fold_case, strip_accents
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 COUNTERS_MAX: Final = 50_000
 LOCKOUTS_MAX: Final = 50_000
+_SWEEP_INTERVAL_SECONDS: Final = 1.0
+"""Minimum interval between scans of a full table for expired lockouts. One scan takes up to 16 ms."""
 
 UserKey = tuple[str, str]
 """A mount accessor and an alias name.
@@ -88,14 +90,17 @@ def count_failure(settings: LockoutSettings, previous: LoginFailures | None, now
 
 
 class _UserTable(Generic[T]):
-    """A value per namespace and user. When it is full, the namespace with the most entries loses its oldest one.
+    """A value per namespace and user. When it is full, the largest mount of the largest namespace loses its oldest.
 
-    A tenant therefore cannot evict other tenants' lockouts by flooding the table.
+    A tenant therefore cannot evict other tenants' lockouts by flooding the table. Nor can failed AppRole logins, which
+    cost almost nothing, evict the lockouts that protect another mount's passwords.
     """
 
     def __init__(self, entries_max: int) -> None:
         self.size, self.entries_max = 0, entries_max
-        self._by_namespace: dict[str, OrderedDict[UserKey, T]] = {}
+        self._by_namespace: dict[str, dict[UserKey, T]] = {}
+        self._eviction_queues: dict[str, dict[str, OrderedDict[UserKey, None]]] = {}
+        """The users by namespace ID and mount accessor, oldest first."""
 
     def list_namespace_ids(self) -> list[str]:
         return list(self._by_namespace)
@@ -108,17 +113,26 @@ class _UserTable(Generic[T]):
         if users is None or user not in users:
             return None
         self.size -= 1
+        queues = self._eviction_queues[namespace_id]
+        accessor, _ = user
+        del queues[accessor][user]
+        if not queues[accessor]:
+            del queues[accessor]
         if len(users) == 1:
+            del self._eviction_queues[namespace_id]
             del self._by_namespace[namespace_id]
         return users.pop(user)
 
     def put(self, namespace_id: str, user: UserKey, value: T) -> None:
         self.pop(namespace_id, user)
-        self._by_namespace.setdefault(namespace_id, OrderedDict())[user] = value
+        self._by_namespace.setdefault(namespace_id, {})[user] = value
+        accessor, _ = user
+        self._eviction_queues.setdefault(namespace_id, {}).setdefault(accessor, OrderedDict())[user] = None
         self.size += 1
         if self.size > self.entries_max:
-            largest_id, users = max(self._by_namespace.items(), key=lambda item: len(item[1]))
-            self.pop(largest_id, next(iter(users)))
+            largest_id, _ = max(self._by_namespace.items(), key=lambda item: len(item[1]))
+            longest_queue = max(self._eviction_queues[largest_id].values(), key=len)
+            self.pop(largest_id, next(iter(longest_queue)))
 
 
 class LockoutTables:
@@ -131,6 +145,20 @@ class LockoutTables:
         self.server_config = server_config or {}
         self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
         self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX)
+        self._swept_at = -_SWEEP_INTERVAL_SECONDS
+
+    def lock_user(self, namespace_id: str, user: UserKey, locked_until: float, now: float) -> None:
+        """Add a lockout. If the table is full, delete the expired lockouts first, unless that was just done."""
+        if self.locked.size >= self.locked.entries_max and abs(now - self._swept_at) >= _SWEEP_INTERVAL_SECONDS:
+            self._swept_at = now
+            self._delete_expired_lockouts(now)
+        self.locked.put(namespace_id, user, locked_until)
+
+    def _delete_expired_lockouts(self, now: float) -> None:
+        for namespace_id in self.locked.list_namespace_ids():
+            users = self.locked.get_users(namespace_id)
+            for user in [user for user, expires_at in users.items() if expires_at <= now]:
+                self.locked.pop(namespace_id, user)
 
     def count_locked(self, now: float) -> int:
         """Count the locked-out users of all namespaces."""
@@ -195,7 +223,7 @@ class UserLockout:
         now, user = self._now(), build_user_key(mount.accessor, alias)
         failures = count_failure(settings, self._failures.pop(self._namespace_id, user), now)
         if failures.count >= settings.threshold:
-            self._lock_user(user, now + settings.duration, now)
+            self._tables.lock_user(self._namespace_id, user, now + settings.duration, now)
             return
         self._failures.put(self._namespace_id, user, failures)
 
@@ -227,19 +255,13 @@ class UserLockout:
             for user in [user for user in table.get_users(self._namespace_id) if user[0] == accessor]:
                 table.pop(self._namespace_id, user)
 
-    def _lock_user(self, user: UserKey, locked_until: float, now: float) -> None:
-        locked, namespace_id = self._locked, self._namespace_id
-        if locked.size >= locked.entries_max:
-            for expired_user in [
-                expired_user for expired_user, expires_at in locked.get_users(namespace_id).items() if expires_at <= now
-            ]:
-                locked.pop(namespace_id, expired_user)
-        locked.put(namespace_id, user, locked_until)
-
 
 def build_user_key(accessor: str, alias: str) -> UserKey:
-    """Normalize the alias, so that variants that an LDAP server treats as one name share one failure counter."""
-    return accessor, strip_accents(fold_case(alias))
+    """Normalize the alias, so that variants that an LDAP server treats as one name share one failure counter.
+
+    The result is truncated, because normalization turns some characters into as many as 18.
+    """
+    return accessor, strip_accents(fold_case(alias))[:NAME_CHARACTERS_MAX]
 
 
 def _read_positive_number(overrides: Mapping[str, Any], name: str, default: float) -> float:

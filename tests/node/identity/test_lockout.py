@@ -197,3 +197,42 @@ def test_lockout_setting_for_a_mount_type_overrides_the_setting_for_all_types(cl
 @pytest.mark.parametrize("value", [False, "false", "0", ""])
 def test_lockout_disable_set_to_any_form_of_false_leaves_the_lockout_enabled(value):
     assert not LockoutSettings().with_overrides({"lockout_disable": value}).disabled
+
+
+@pytest.mark.parametrize("failures", [1, 2], ids=["counter", "lockout"])
+def test_failed_logins_on_one_mount_evict_nothing_of_another(clock, monkeypatch, failures):
+    monkeypatch.setattr(module, "COUNTERS_MAX", 4)
+    monkeypatch.setattr(module, "LOCKOUTS_MAX", 4)
+    lockout = UserLockout(clock)
+    mount = userpass_mount(lockout_threshold=2)
+    flooded_mount = build_mount("approle", is_auth=True, user_lockout={"lockout_threshold": 2})
+    for _ in range(failures):
+        lockout.record_failure(mount, "ann")
+    for number in range(20):
+        lockout.record_failure(flooded_mount, f"role-{number // failures}")
+    for _ in range(2 - failures):
+        lockout.record_failure(mount, "ann")
+    with pytest.raises(PermissionDenied):
+        lockout.check(mount, "ann")
+
+
+@pytest.mark.parametrize("character", ["\ufdfa", "\ud7a3", "ß"])
+def test_alias_that_normalization_expands_is_truncated_and_can_be_unlocked(clock, character):
+    lockout = UserLockout(clock)
+    mount = userpass_mount(lockout_threshold=1)
+    lockout.record_failure(mount, character * 256)
+    (alias,) = lockout.list_locked(clock())[mount.accessor]
+    assert len(alias) == 256
+    lockout.unlock(mount.accessor, alias)
+    lockout.check(mount, character * 256)
+
+
+def test_full_lockout_table_is_scanned_at_most_once_a_second(clock, monkeypatch):
+    monkeypatch.setattr(module, "LOCKOUTS_MAX", 4)
+    scans = []
+    monkeypatch.setattr(module.LockoutTables, "_delete_expired_lockouts", scans.append)
+    lockout = UserLockout(clock)
+    for number in range(20):
+        lockout.record_failure(userpass_mount(lockout_threshold=1), f"user-{number}")
+        clock.advance(0.125)
+    assert len(scans) == 2
