@@ -6,7 +6,7 @@ import socket
 import ssl
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 from urllib.parse import urljoin, urlsplit
@@ -18,7 +18,7 @@ from cryptography.hazmat import asn1
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
 from strongroom_node.engines.pki.acme.records import Config, Identifier
 from strongroom_node.engines.pki.acme.targets import is_allowed_validation_target
-from strongroom_node.engines.pki.x509.name_syntax import parse_ip_address
+from strongroom_node.engines.pki.x509.name_syntax import HOST_CHARACTERS_MAX, parse_ip_address
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
 from strongroom_node.sdk.namespace import CURRENT_NAMESPACE_ID
@@ -239,16 +239,27 @@ async def _fetch_url(url: str, config: Config) -> _HTTPResponse:
         has_default_port, host, path, default_port = False, "", b"", 0
     if not has_default_port or not host or url_parts.username is not None or b" " in path:
         raise ACMEProblem("connection", "the redirect target is not an HTTP or HTTPS URL on the default port")
+    host_header = _encode_host_header(host)
     tls = _create_unverified_context() if url_parts.scheme == "https" else None
     async with _connect_to_host(host, default_port, config, tls) as (reader, writer):
-        host_header = f"[{host}]" if ":" in host else host
         connection = h11.Connection(h11.CLIENT, max_incomplete_event_size=_HEADER_BYTES_MAX)
         try:
-            headers = [(b"Host", host_header.encode("idna")), *_REQUEST_HEADERS]
+            headers = [(b"Host", host_header), *_REQUEST_HEADERS]
             writer.write(connection.send(h11.Request(method="GET", target=path, headers=headers)))
             return await _read_response(connection, reader)
         except h11.ProtocolError:
             raise ACMEProblem("connection", f"{host} did not send a valid HTTP response") from None
+
+
+def _encode_host_header(host: str) -> bytes:
+    """Encode a URL's host. Raises ACMEProblem.
+
+    A redirect can name a host of any length, which takes quadratic time to parse and is stored in a challenge's error.
+    """
+    if len(host.removesuffix(".")) <= HOST_CHARACTERS_MAX:
+        with suppress(UnicodeError):
+            return (f"[{host}]" if ":" in host else host).encode("idna")
+    raise ACMEProblem("connection", "the redirect target has an invalid host name")
 
 
 async def _read_response(connection: h11.Connection, reader: asyncio.StreamReader) -> _HTTPResponse:

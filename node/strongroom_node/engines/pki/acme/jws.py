@@ -19,6 +19,8 @@ _RSA_MODULUS_BASE64_LENGTHS: Final = range(342, 1367)
 """Valid lengths of a modulus in base64url: 2048 to 8192 bits. Smaller keys are weak, larger ones slow to verify."""
 RSA_EXPONENT_BITS_MAX: Final = 32
 """Maximum size of an RSA public exponent, because verification time grows with it. Real keys use 65537."""
+CONTAINERS_MAX: Final = 1000
+"""Maximum JSON objects and arrays, which base64 hides from the listener's limits. The largest order has 102."""
 
 _REGISTRY: Final = JWSRegistry(algorithms=[*ALGORITHMS, "HS256"])
 
@@ -50,6 +52,8 @@ def parse_jws(fields: dict[str, Any]) -> UnverifiedJWS:
 
 
 def _parse_json_object(raw: bytes, name: str) -> dict[str, Any]:
+    if raw.count(b"[") + raw.count(b"{") > CONTAINERS_MAX:
+        raise ACMEProblem("malformed", f"{name} has more than {CONTAINERS_MAX} objects and arrays")
     try:
         return msgspec.json.decode(raw, type=dict[str, Any])
     except JSON_ERRORS:

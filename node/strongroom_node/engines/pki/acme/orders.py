@@ -54,6 +54,8 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 IDENTIFIERS_MAX: Final = 100
+TIMESTAMP_CHARACTERS_MAX: Final = 64
+"""An order stores its timestamps as sent, and their fractions may have any length. With nanoseconds, one has 35."""
 OPEN_ORDERS_MAX: Final = 300
 """Maximum open orders per account."""
 ORDER_TTL_SECONDS: Final = 24 * 3600
@@ -68,6 +70,8 @@ async def new_order(acme_request: ACMERequest) -> Response:
     """Create an order. Identifiers that the role does not allow are rejected now, before any validation."""
     identifiers = _parse_identifiers(acme_request.payload)
     validity = [str(acme_request.payload.get(field) or "") for field in ("notBefore", "notAfter")]
+    if max(map(len, validity)) > TIMESTAMP_CHARACTERS_MAX:
+        raise ACMEProblem("malformed", f"a timestamp must have at most {TIMESTAMP_CHARACTERS_MAX} characters")
     await _evaluate_order(acme_request, identifiers, ValidityRequest(0, *validity), CertificateRequest())
     expires = acme_request.engine.now() + ORDER_TTL_SECONDS
     authorization_ids = [random_base62(ID_CHARACTERS) for _ in identifiers]
@@ -324,6 +328,7 @@ async def _parse_order_csr(acme_request: ACMERequest, order: Order) -> CSR:
     }
     if (
         csr_names != {name.value for name in order.identifiers}
+        or not all(name.isascii() for name in common_names)  # the lower case of the Kelvin sign is `k`
         or sans.uris
         or sans.other_sans
         or sans.unsupported_san_types

@@ -721,3 +721,24 @@ async def test_acme_requires_the_cluster_path_and_a_valid_config(ca_mount):
     for fields in ({"eab_policy": "odd"}, {"default_directory_policy": "role:none"}, *resolvers):
         with pytest.raises(BadRequest):
             await ca_mount.request("update", "config/acme", fields)
+
+
+@pytest.mark.parametrize("field", ["notBefore", "notAfter"])
+async def test_order_with_an_oversized_timestamp_is_rejected(acme, client, field):
+    for digits, status in ((9, 201), (44, 400)):
+        timestamp = format_timestamp(int(acme.clock()) + 600).replace("Z", f".{'0' * digits}Z")
+        payload = {"identifiers": [{"type": "dns", "value": "a.test"}], field: timestamp}
+        assert (await client.post("new-order", payload))[0] == status
+
+
+async def test_jws_with_too_many_json_containers_is_rejected(client):
+    for count, status in ((100, 200), (1000, 400)):
+        assert (await client.post("orders", {"padding": [{}] * count}))[0] == status
+        assert (await client.post("orders", padding=[[]] * count))[0] == status
+
+
+async def test_common_name_may_differ_from_the_identifier_only_in_ascii_case(client):
+    _, order, _ = await client.order("k.test")
+    await complete_challenges(client, order)
+    for name, status in (("\N{KELVIN SIGN}.test", 400), ("K.test", 200)):
+        assert (await client.post(order["finalize"], {"csr": make_csr(["k.test"], common=name)}))[0] == status

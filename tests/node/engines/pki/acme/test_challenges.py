@@ -69,3 +69,10 @@ async def test_invalid_exchange_is_reported_without_its_content(fetch, response,
 )
 async def test_headers_are_limited_in_total_size_and_number(fetch, count, size, body):
     assert (await fetch(OK + b"A: %s\r\n" % (b"x" * size) * count + b"\r\nproof")).body == body
+
+
+@pytest.mark.parametrize("host", ["a" * 100_000, "a." * 126 + "aa", "é." * 200, "a" * 64, "a..test"], ids=len)
+async def test_invalid_redirect_host_is_rejected_without_being_quoted(fetch, host):
+    assert (await fetch(OK + b"\r\n", f"http://{'a.' * 127}/")).status == 200
+    with pytest.raises(ACMEProblem, match=r"^the redirect target has an invalid host name$"):
+        await fetch(OK + b"\r\n", f"http://{host}/")
