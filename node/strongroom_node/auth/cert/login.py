@@ -13,7 +13,7 @@ from strongroom_node.auth.cert import ocsp, rejections
 from strongroom_node.auth.cert.constraints import CertificateNames, decode_extensions, satisfies_constraints
 from strongroom_node.auth.cert.engine import CertEngine, LoadedRole
 from strongroom_node.auth.cert.records import CRLS, REVOCATION_MARKER_KEY, ROLES, StoredCRL
-from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain
+from strongroom_node.auth.cert.trust import CertificateUntrusted, Chain, complete_pinned_chain
 from strongroom_node.sdk.concurrency._record_scan import RecordScan
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, ensure_parsed
@@ -155,7 +155,15 @@ def match_roles(roles: Mapping[str, LoadedRole], chain: Chain, now: datetime) ->
         for name, loaded_role in roles.items()
         if loaded_role.role.certificate in chains and satisfies_constraints(loaded_role.role, leaf)
     ]
-    return sorted(matches, key=lambda match: len(match.chain))
+    return [_add_issuers_if_pinned(match) for match in sorted(matches, key=lambda match: len(match.chain))]
+
+
+def _add_issuers_if_pinned(match: RoleMatch) -> RoleMatch:
+    """Complete the chain of a directly trusted certificate from its role, because a client could omit the issuers."""
+    if len(match.chain) > 1:
+        return match
+    certificates = (*match.loaded_role.certificates, *match.loaded_role.responders)
+    return match._replace(chain=complete_pinned_chain(match.chain[0], certificates))
 
 
 def _is_revoked(chain: Chain, crl: StoredCRL) -> bool:

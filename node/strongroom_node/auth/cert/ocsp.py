@@ -16,6 +16,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
 
 from strongroom_node.auth.cert.records import Role
+from strongroom_node.auth.cert.trust import has_issued
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.web import WebClient, WebRequestFailed
 
@@ -183,16 +184,8 @@ def _is_delegate(certificate: x509.Certificate, trusted: Sequence[x509.Certifica
     return (
         is_within_validity
         and ExtendedKeyUsageOID.OCSP_SIGNING in usages
-        and any(_has_issued(issuer, certificate) for issuer in trusted)
+        and any(has_issued(issuer, certificate) for issuer in trusted)
     )
-
-
-def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, *PARSE_ERRORS):
-        return False
-    return True
 
 
 def _has_signed_response(certificate: x509.Certificate, response: ocsp.OCSPResponse) -> bool:

@@ -5,6 +5,7 @@ from typing import Final
 import msgspec
 from cryptography import x509
 
+from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import ROLES, Role
 from strongroom_node.auth.cert.trust import allows_client_auth
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
@@ -12,6 +13,7 @@ from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
@@ -40,6 +42,20 @@ _FIELDS: Final[dict[str, Field]] = {
     ),
     "lease": Duration("Use token_ttl.", deprecated=True),
 }
+
+
+async def _write_role(engine: CertEngine, request: Request) -> Response | None:
+    role = await ROLES.update_from_request(engine, request, update_role)
+    if not role.ocsp_enabled:
+        return None
+    first, *others = read_certificates(role.certificate)
+    if role.ocsp_ca_certificates:
+        others += read_certificates(role.ocsp_ca_certificates)
+    if is_ca_certificate(first) or any(other.subject == first.issuer for other in others):
+        return None
+    return build_warning_response(
+        "ocsp_enabled has no effect without the client certificate's issuer: append the issuer to certificate"
+    )
 
 
 def update_role(old_role: Role | None, request: Request) -> Role:
@@ -85,6 +101,7 @@ PATHS = ROLES.paths(
     },
     describe=Role.describe,
     build_record=update_role,
+    write=_write_role,
     help="Manage roles, which define the certificates that may log in.",
     list_help="List roles.",
     title="Trusted certificate",

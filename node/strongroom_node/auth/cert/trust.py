@@ -178,6 +178,30 @@ class TrustAnchors:
         raise failure
 
 
+def complete_pinned_chain(leaf: x509.Certificate, certificates: Chain) -> Chain:
+    """Return a directly trusted certificate, followed by its issuers among a role's `certificates`.
+
+    The issuers grant no trust, but revocation checks need them. Of two with one name, the actual signer is preferred.
+    """
+    chain = [leaf]
+    while len(chain) < DEPTH_MAX + 2:
+        issuers = [issuer for issuer in certificates if issuer.subject == chain[-1].issuer]
+        signer = max(issuers, key=lambda issuer: has_issued(issuer, chain[-1]), default=None)
+        if signer is None or signer in chain:
+            break
+        chain.append(signer)
+    return tuple(chain)
+
+
+def has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Return whether the certificate names this issuer and has its signature."""
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, *PARSE_ERRORS):
+        return False
+    return True
+
+
 def _trace_issuers(leaf: x509.Certificate, intermediates_by_subject: dict[x509.Name, x509.Certificate]) -> Chain:
     """Return the intermediates that the issuer names lead to, up to one whose key is invalid or expensive to load.
 

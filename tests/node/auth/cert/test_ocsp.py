@@ -162,3 +162,21 @@ async def test_ocsp_queries_share_a_connection(ca, cert, can_log_in, server):
         assert await can_log_in(certificate, ca.build_ocsp_response(certificate))
     await cert.engine.close()
     assert server.connection_count == 1
+
+
+@pytest.mark.parametrize("issuer_field", ["certificate", "ocsp_ca_certificates"])
+async def test_pinned_certificate_is_checked_with_the_issuer_in_its_role(ca, can_log_in, issuer_field):
+    for status in (GOOD, REVOKED):
+        ann = ca.issue()
+        fields = {"certificate": ann.pem, "ocsp_ca_certificates": ""}
+        fields[issuer_field] += SampleCA("Root").pem + ca.pem
+        assert await can_log_in(ann, ca.build_ocsp_response(ann, status), **fields) is (status is GOOD)
+
+
+async def test_role_warns_if_ocsp_lacks_the_issuer_of_its_pinned_certificate(cert, ca):
+    ann = ca.issue()
+    response = await cert.request("update", "certs/web", {"certificate": ann.pem, "ocsp_enabled": True})
+    assert "ocsp_enabled has no effect" in response.warnings[0]
+    assert await cert.login(ann)
+    for pem, is_enabled in ((ann.pem + ca.pem, True), (ca.pem, True), (ann.pem, False)):
+        assert await cert.request("update", "certs/web", {"certificate": pem, "ocsp_enabled": is_enabled}) is None

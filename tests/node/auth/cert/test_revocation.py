@@ -265,3 +265,13 @@ async def test_ca_of_each_key_type_revokes_by_crl_and_ocsp(cert, key_type):
         await cert.request("update", "crls/one", {"crl": to_pem(ca.revoke(ann))})
         with pytest.raises(BadRequest, match=NO_MATCH):
             await cert.login(ann)
+
+
+async def test_pinned_certificate_is_rejected_once_an_issuer_in_its_role_is_revoked(cert, ca):
+    intermediate = SampleCA("Intermediate", ca)
+    ann = intermediate.issue()
+    await cert.request("update", "certs/web", {"certificate": ann.pem + intermediate.pem + ca.pem})
+    assert await cert.login(ann)
+    await cert.request("update", "crls/root", {"crl": to_pem(ca.revoke(intermediate))})
+    with pytest.raises(BadRequest, match="no chain matching"):
+        await cert.login(ann)
