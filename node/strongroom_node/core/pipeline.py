@@ -32,6 +32,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
 
@@ -346,11 +347,22 @@ class Pipeline:
             raise Internal("an engine returned a secret without a lease")
         has_no_envelope = response.raw is not None or response.stream is not None
         if (request.wrap_ttl or response.wrap_ttl) and response.wrap_info is None and not has_no_envelope:
-            if request.auth is None and response.auth is None:
+            if response.auth is None and not _may_create_wrapping_token(request):
                 raise PermissionDenied  # otherwise anyone could fill the store with tokens of any TTL
             info = await components.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
+
+
+def _may_create_wrapping_token(request: Request) -> bool:
+    """Return whether the caller has a token, other than a wrapping token on a path that needs no policy.
+
+    Such a path does not consume the wrapping token, so the recipient of a share link could create any number of others.
+    """
+    if request.auth is None:
+        return False
+    needs_policy = request.declaration is None or request.declaration.needs_policy
+    return needs_policy or NON_ASSIGNABLE_POLICIES.isdisjoint(request.auth.policies)
 
 
 def _postpone_limit_after_list_filter(request: Request) -> None:

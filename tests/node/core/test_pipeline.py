@@ -405,6 +405,14 @@ async def test_path_with_extra_slashes_is_rejected_so_that_it_cannot_bypass_a_de
     assert isinstance(error, errors.BadRequest)
 
 
+@pytest.mark.parametrize("path", ["sys/wrapping/lookup", "sys/internal/ui/mounts", "sys/internal/ui/mounts/cubbyhole"])
+async def test_wrapping_token_creates_another_only_in_a_request_that_consumes_it(node, path):
+    token = (await node.request("update", "sys/wrapping/wrap", a=1, wrap=60.0)).wrap_info.token
+    assert (await node.request("read", path, token)).data
+    assert isinstance(await node.expect_error("read", path, token, wrap=1e9), errors.PermissionDenied)
+    assert (await node.request("read", "cubbyhole/response", token, wrap=60.0)).wrap_info
+
+
 async def test_unauthenticated_caller_cannot_create_wrapping_tokens(node):
     before = len(node.core.components.barrier.view("token/id/").walk())
     assert isinstance(await node.expect_error("read", "sys/internal/ui/mounts", "", wrap=1e9), errors.PermissionDenied)
