@@ -124,7 +124,7 @@ def revalidate_token(token: str, now: float) -> ServiceAccount | None:
 
 
 def _read_claims(token: str) -> _Claims:
-    if len(token) > TOKEN_CHARACTERS_MAX or len(parts := token.split(".")) != 3:
+    if len(token) > TOKEN_CHARACTERS_MAX or not token.isprintable() or len(parts := token.split(".")) != 3:
         raise _reject_malformed_token()
     try:
         header = msgspec.json.decode(decode_base64url(parts[0]), type=_Header)
@@ -165,7 +165,7 @@ def _has_valid_signature(token: str, pem_keys: tuple[str, ...]) -> bool:
     for pem in pem_keys:
         try:
             jws.deserialize_compact(token, load_public_key(pem), algorithms=ALGORITHMS)
-        except (JoseError, ValueError):
+        except (JoseError, ValueError, TypeError):  # TypeError: a malformed `crit` header
             continue
         return True
     return False

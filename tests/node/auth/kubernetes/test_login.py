@@ -8,6 +8,7 @@ import trustme
 from joserfc import jws
 from support.fakes.kubernetes import AUDIENCE, REVIEWS, public_pem, running_cluster_api
 from support.fakes.vault import running_fake
+from support.samples.certificates import SampleCA
 from support.servers.server import free_port
 
 from strongroom_node.auth.kubernetes import ENGINE
@@ -396,3 +397,13 @@ async def test_token_review_is_retried_if_the_api_closes_the_connection(mount, c
     cluster.disconnects = 1
     assert (await login(mount, cluster.token())).alias == "u-1"
     assert len(cluster.requests) == 2
+
+
+@pytest.mark.parametrize(("header", "signature"), [({"crit": 1}, "AA"), ({"crit": [[]]}, "AA"), ({}, "A\r\nA")])
+async def test_malformed_header_or_signature_is_denied_instead_of_failing(mount, cluster, header, signature):
+    pem_keys = [SampleCA().pem] if header else []
+    config = {"kubernetes_host": cluster.address, "disable_local_ca_jwt": True, "pem_keys": pem_keys}
+    await mount.request("update", "config", config)
+    claims = {"kubernetes.io": {"namespace": "prod", "serviceaccount": {"name": "web", "uid": "u"}}}
+    segments = [encode_base64url(json.dumps(part).encode()) for part in ({"alg": "ES256", **header}, claims)]
+    await expect_denial(mount, ".".join([*segments, signature]))
