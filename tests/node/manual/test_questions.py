@@ -60,6 +60,13 @@ PAGE_BY_QUESTION = {
     "give a team read-only access": "policies",
     "too many leases": "operations/usage-tools",
     "which ports must be open in the firewall": "operations/configure",
+    "postgres password rotation": "reference/engines/database",
+    "primary datacenter is down what now": "deploy/runbooks/index",
+    "health check endpoint for the loadbalancer": "operations/load-balancers",
+    "failback after the outage": "operations/site-failover",
+    "cannot logon with ldap": "reference/auth/ldap",
+    "copy secrets from staging to prod": "operations/secret-tools",
+    "shut down a node for maintenance": "operations/nodes",
     "k8s login": "operations/kubernetes-login",
 }
 

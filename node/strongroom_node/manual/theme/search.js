@@ -1,12 +1,13 @@
 // Ranks the manual's sections for a query with BM25. These are classic scripts: a sandboxed page cannot load modules.
 
 const STOP_WORDS = new Set(
-	`a an and are be being can do does for from how i in is it me must my of on our s should t the this to we what which why with`.split(
-		" ",
-	),
+	`a about after an and are as at be before being but by can do does for from get getting has have how i if in into is
+	it its me must my need now of on or our s should someone t that the their there this to want was we what when where
+	which why will with you your`.split(/\s+/),
 );
 /** Each line has words that readers use for one thing. */
 const SYNONYMS = `
+accident accidentally mistake
 add create new
 allow grant give permit
 app application program service
@@ -14,23 +15,29 @@ backup snapshot
 certificate cert
 change rotate reset replace
 corrupt corruption damaged
+datacenter region site
 delete remove erase destroy
 denied forbidden 403
 employee person people staff user
+env environment
 expire expiry ttl lifetime
 gone lost forgot missing
 k8s kubernetes
+login logon signin authenticate
 mfa 2fa
 memory ram
 node server machine host
 postgres postgresql
+prod production
 restore recover
 rollback downgrade revert
 slow latency
 sso oidc
 ssl tls https
 team group
-update upgrade`;
+undo undelete
+update upgrade
+var variable`;
 const SYNONYM_WEIGHT = 0.6;
 /** A page's other sections rank lower, so that the first results offer different pages. */
 const REPEATED_PAGE_WEIGHT = 0.5;
@@ -39,6 +46,7 @@ const PAGE_TITLE_WEIGHT = 2;
 const PREFIX_WEIGHT = 0.5;
 /** The API pages repeat the same words for each path, and would otherwise displace the guides. */
 const API_WEIGHT = 0.6;
+const COMPOUND_PART_LENGTH_MIN = 3;
 const SATURATION = 1.6;
 const LENGTH_NORMALIZATION = 0.5;
 
@@ -48,7 +56,9 @@ function splitTerms(text) {
 	return words
 		.flatMap((word) => (word.includes("_") ? [word, ...word.split("_")] : word))
 		.filter((word) => word && !STOP_WORDS.has(word))
-		.map((word) => word.replace(/(?<=\w{3})(?:ies|ied|ions?|ing|ed|es|e|y|(?<!s)s)$/, ""));
+		.map((word) =>
+			word.replace(/(?<=\w{3})(?:ies|ied|ions?|ing|ed|es|e|y|(?<!s)s)$/, "").replace(/(?<=\w{2})([gnpt])\1$/, "$1"),
+		);
 }
 
 /** Return the sections of the matches, best first. A section that also matches as a task appears once. */
@@ -104,8 +114,18 @@ globalThis.createSearch = (sections) => {
 		return scores;
 	}
 
+	/** Split a compound that the manual writes as two words, such as "loadbalancer". */
+	function splitCompound(term) {
+		if (scoreWithSynonyms(term, true).size) return term;
+		for (let end = term.length - COMPOUND_PART_LENGTH_MIN; end >= COMPOUND_PART_LENGTH_MIN; end--) {
+			const parts = [...splitTerms(term.slice(0, end)), term.slice(end)];
+			if (parts.every((part) => postings.has(part))) return parts;
+		}
+		return term;
+	}
+
 	return (query) => {
-		const terms = [...new Set(splitTerms(query))];
+		const terms = [...new Set(splitTerms(query).flatMap(splitCompound))];
 		const phrase = query.trim().toLowerCase();
 		const matches = new Map();
 		for (const term of terms) {
