@@ -169,7 +169,7 @@ APPROVAL_HEADER: Final = "X-Strongroom-Approval"
 
 def build_warning_response(text: str) -> Response:
     """Return a 204 with the warning `text` in a header, which our CLI prints. Use it where Vault returns no body."""
-    header = {WARNING_HEADER: ascii(text)[1:-1]}  # a header cannot hold arbitrary characters
+    header = {WARNING_HEADER: text.encode("unicode_escape").decode()}  # a header cannot hold arbitrary characters
     return Response(raw=EncodedResponse(204, content_type=""), warnings=[text], headers=header)
 
 
