@@ -12,7 +12,7 @@ from contextvars import Context
 from typing import Final, TypeVar
 
 from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
-from strongroom_node.sdk.concurrency._fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue
+from strongroom_node.sdk.concurrency._fair_queue import FairQueue
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Request
 
@@ -54,7 +54,6 @@ class RequestAdmission:
         self._expired_turns: deque[_Turn] = deque()
         self._batch = self._credits = BATCH_MAX
         self._is_refill_scheduled = False
-        self._next_expiry_at = 0.0
 
     def try_admit(self) -> bool:
         """Return whether a request may start now. If not, pass it to `run_in_turn`."""
@@ -116,10 +115,7 @@ class RequestAdmission:
 
     def _reject_expired(self) -> None:
         """Reject at most one batch. A rejection costs almost half of a read, so more would displace the useful work."""
-        now = self._monotonic()
-        if now >= self._next_expiry_at:
-            self._next_expiry_at = now + EXPIRY_INTERVAL_SECONDS
-            self._expired_turns.extend(ticket.item for ticket in self._queue.expire(now))
+        self._expired_turns.extend(ticket.item for ticket in self._queue.expire(self._monotonic()))
         for _ in range(min(self._batch, len(self._expired_turns))):
             _resolve(self._expired_turns.popleft(), "timeout")
 

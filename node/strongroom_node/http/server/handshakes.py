@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from strongroom_node.sdk.concurrency._fair_queue import EXPIRY_INTERVAL_SECONDS, FairQueue, Ticket
+from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
 
 ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
@@ -57,7 +57,6 @@ class HandshakeQueue:
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
         self._is_batch_scheduled = False
-        self._next_expiry_at = 0.0
 
     def __len__(self) -> int:
         """Return the number of waiting sockets."""
@@ -107,10 +106,8 @@ class HandshakeQueue:
         due_count = int((cpu_seconds - self._last_start_cpu_seconds) / BUSY_CPU_SECONDS_PER_HANDSHAKE)
         batch = min(max(due_count, was_idle), HANDSHAKES_PER_ITERATION_MAX)
         now = self._monotonic()
-        if now >= self._next_expiry_at:
-            self._next_expiry_at = now + EXPIRY_INTERVAL_SECONDS
-            for ticket in self._queue.expire(now):
-                self._reject(ticket.item, "timeout")
+        for ticket in self._queue.expire(now):
+            self._reject(ticket.item, "timeout")
         started_count = skipped_count = 0
         while self._waiting and started_count < batch and skipped_count < _SKIPS_PER_ITERATION:
             client = self._queue.take()

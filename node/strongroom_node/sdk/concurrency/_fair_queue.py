@@ -42,7 +42,10 @@ FULL_WAIT_LIMIT_SECONDS: Final = 2.0
 """The waiting limit if a full queue is the only evidence. It leaves time for the work within a timeout of 5 s."""
 
 EXPIRY_INTERVAL_SECONDS: Final = 0.1
-"""How often an owner calls `expire`."""
+"""The longest time between an owner's calls of `expire`."""
+
+_SCAN_INTERVAL_SECONDS_MIN: Final = 0.9 * EXPIRY_INTERVAL_SECONDS
+"""A scan visits every source, so more frequent calls do nothing. The margin is for a timer that fires early."""
 
 
 @dataclass(slots=True)
@@ -94,6 +97,7 @@ class FairQueue(Generic[T]):
         self._root: _SourceNode[T] = _SourceNode()
         # Expiry often empties a small source, whose overload would otherwise have to be detected again.
         self._idle_states: dict[tuple[str, ...], _OverloadState] = {}
+        self._next_scan_at = -math.inf
 
     def __len__(self) -> int:
         """Return the number of waiting items."""
@@ -186,6 +190,9 @@ class FairQueue(Generic[T]):
 
     def expire(self, now: float) -> list[Ticket[T]]:
         """Remove the rejectable items that have exceeded the waiting limit of an overloaded source."""
+        if now < self._next_scan_at:
+            return []
+        self._next_scan_at = now + _SCAN_INTERVAL_SECONDS_MIN
         self._idle_states = {key: state for key, state in self._idle_states.items() if now < state.recovers_at}
         expired_tickets = list(_find_expired(self._root, None, now))
         for ticket in expired_tickets:

@@ -148,3 +148,13 @@ def test_emptied_source_stays_overloaded_unless_the_whole_queue_was_empty(has_ot
         queue.remove(ticket)
     ticket = queue.add(None, FLOOD, 8, is_rejectable=True)
     assert queue.expire(12) == [ticket] * has_other_items
+
+
+@pytest.mark.parametrize(("delay", "is_scanned"), [(0.05, False), (0.099, True)])
+def test_frequent_expiry_calls_skip_the_scan(delay, is_scanned):
+    queue, tickets = fill_queue([(FLOOD, False)] * 8)
+    for now, ticket in enumerate(tickets, 1):
+        queue.record_disconnect(ticket, now)
+    assert queue.expire(8) == []
+    overdue = queue.add(None, FLOOD, 0, is_rejectable=True)
+    assert queue.expire(8 + delay) == [overdue] * is_scanned
