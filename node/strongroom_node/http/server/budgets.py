@@ -1,7 +1,9 @@
 """The memory that a listener's clients share: for request bodies, and for responses that they have not read yet."""
 
 from collections import Counter
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
+from weakref import WeakValueDictionary
 
 import structlog
 
@@ -19,6 +21,10 @@ UNSENT_BYTES_MAX: Final = 256 << 20
 UNSENT_BYTES_LOW: Final = 8 << 20
 STALL_SECONDS_MAX: Final = 10.0
 """While more than `UNSENT_BYTES_LOW` wait, a client that reads nothing for this long is disconnected."""
+
+_ENVELOPE_START: Final = b'{"request_id":"'
+_ENVELOPE_PREFIX_BYTES: Final = len(_ENVELOPE_START) + 36
+"""Two responses with the same data differ only in these bytes, which end with a UUID."""
 
 _log = structlog.get_logger("http")
 
@@ -55,6 +61,13 @@ class _Stall(NamedTuple):
     body: bytes
 
 
+@dataclass(frozen=True, eq=False, repr=False)
+class SharedBytes:
+    """The end of a body. Responses with an equal one share it while any of them holds this object."""
+
+    data: bytes
+
+
 class UnsentBudget:
     """The connections that wait for their clients to read. Above the limit, the longest stalled ones are reset.
 
@@ -66,7 +79,19 @@ class UnsentBudget:
         self.used_bytes = 0
         self._stalls: dict[Resettable, _Stall] = {}  # oldest first
         self._body_references: Counter[int] = Counter()
+        self._shared_suffixes: WeakValueDictionary[bytes, SharedBytes] = WeakValueDictionary()
         self._reset_count = 0
+
+    def deduplicate(self, body: bytes) -> tuple[bytes, SharedBytes]:
+        """Split a body into its own prefix and a suffix that equal responses share, if much is already unsent.
+
+        A node encodes responses faster than it sends them. A fleet that reads one large secret would otherwise exhaust
+        the budget, although every client is reading. Other bodies are not hashed, because they may be cheap to request.
+        """
+        if self.used_bytes <= UNSENT_BYTES_LOW or not body.startswith(_ENVELOPE_START):
+            return b"", SharedBytes(body)
+        suffix = body[_ENVELOPE_PREFIX_BYTES:]
+        return body[:_ENVELOPE_PREFIX_BYTES], self._shared_suffixes.setdefault(suffix, SharedBytes(suffix))
 
     def charge(self, connection: Resettable, buffered_bytes: int, body: bytes, now: float) -> None:
         """Record that a connection waits with a full buffer, and retains `body`. A single response always fits."""

@@ -3,6 +3,7 @@
 import asyncio
 from typing import Final
 
+import msgspec
 import structlog
 from aiohttp import hdrs, web
 from aiohttp.abc import AbstractStreamWriter
@@ -46,14 +47,13 @@ class APIResponse(web.StreamResponse):
         """Write the whole response."""
         connection = self._connection
         head = self._head
-        response, self._response = self._response, _SENT  # aiohttp retains this object until the next request
         keeps_alive = (
             head is not None
             and head.keeps_alive
             and not (self._lingers or connection.should_close or connection.context.is_draining)
         )
         try:
-            await self._write(request, response, keeps_alive=keeps_alive)
+            await self._write(request, keeps_alive=keeps_alive)
             if connection.buffer:  # from Python 3.12 on, aiohttp would handle a whole pipeline without yielding
                 await asyncio.sleep(0)
         except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 -- the HTTP edge
@@ -68,7 +68,8 @@ class APIResponse(web.StreamResponse):
     async def write_eof(self, data: bytes = b"") -> None:
         """Do nothing, because `prepare` has ended the response."""
 
-    async def _write(self, request: web.BaseRequest, response: EncodedResponse, *, keeps_alive: bool) -> None:
+    async def _write(self, request: web.BaseRequest, *, keeps_alive: bool) -> None:
+        response, self._response = self._response, _SENT  # aiohttp retains this object until the next request
         connection = self._connection
         writer = request.writer
         static_headers = connection.context.static_headers[response.status]
@@ -86,6 +87,10 @@ class APIResponse(web.StreamResponse):
                     writer.enable_chunking()
             await writer.write_headers(static_headers.status_line, headers)
             if has_body and (response.pieces is not None or len(response.body) > SLICE_BYTES):
+                prefix, suffix = connection.context.unsent.deduplicate(response.body)
+                if prefix:
+                    response = msgspec.structs.replace(response, body=suffix.data)  # frees this response's own copy
+                    await writer.write(prefix)
                 await _write_long_body(connection, writer, response.body, response.pieces)
             else:
                 await writer.write_eof(response.body if has_body else b"")

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+import tracemalloc
 
 import pytest
 import trustme
@@ -124,3 +125,38 @@ async def test_responses_that_wait_for_a_slice_count_as_unsent(monkeypatch):
         await request_together(node, "/v1/own", 4)
         await node.until(lambda: len(node.core.requests) == 4)
         assert node.listener.context.unsent.used_bytes == 4 * BODY_BYTES
+
+
+async def test_fleet_that_reads_the_same_large_secrets_stays_within_the_budget(monkeypatch):
+    size = 1 << 18
+    monkeypatch.setattr(outbox, "SLICES_PER_ITERATION", 1)
+    monkeypatch.setattr(budgets, "UNSENT_BYTES_LOW", size)
+    monkeypatch.setattr(budgets, "UNSENT_BYTES_MAX", 12 * size)
+    values = ["x" * size + ending for ending in "ab"]
+    values_by_request = {}
+
+    async def read_secret(request):
+        values_by_request[request.id] = values[len(values_by_request) % 2]
+        return Response(data={"value": values_by_request[request.id]})
+
+    async with edge(FakeCore(read_secret)) as node:
+        await request_together(node, "/v1/secret", 30)
+        tracemalloc.start()
+        try:
+            await node.until(lambda: len(values_by_request) == 30)
+            await asyncio.sleep(0)
+            retained_bytes, _ = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        replies = await asyncio.gather(*(client.reply() for client in node.clients))
+        assert {reply.json["request_id"]: reply.data["value"] for reply in replies} == values_by_request
+        assert retained_bytes < budgets.UNSENT_BYTES_MAX
+        await node.until(lambda: not any(connection.is_busy for connection in node.listener.connections))
+        assert not node.listener.context.unsent._shared_suffixes
+
+
+@pytest.mark.parametrize(("unsent_bytes", "body"), [(0, b'{"request_id":"'), (budgets.UNSENT_BYTES_MAX, b"manual")])
+def test_body_is_not_copied_if_little_is_unsent_or_it_has_no_envelope(unsent_bytes, body):
+    budget = budgets.UnsentBudget()
+    budget.charge(FakeConnection(), unsent_bytes, b"", 0)
+    assert budget.deduplicate(body)[1].data is body
