@@ -96,12 +96,21 @@ class DotSegmentError(HTTPLayerError):
         super().__init__(400, "path may not have . or .. as a segment")
 
 
+class BodyBudgetExhausted(HTTPLayerError):
+    """Other requests' bodies use the listener's memory budget."""
+
+    def __init__(self) -> None:
+        super().__init__(503, "too many large requests are in flight; the request was not executed")
+
+
 def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
     if isinstance(error, Overloaded):
         return {"Retry-After": str(error.retry_after_seconds)}
+    if isinstance(error, BodyBudgetExhausted):
+        return {"Retry-After": str(Overloaded.retry_after_seconds), OUTCOME_HEADER: "rejected"}
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     if isinstance(error, WebSocketHandshakeInvalid):

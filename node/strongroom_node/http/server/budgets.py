@@ -7,7 +7,7 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import BodyBudgetExhausted
 
 BODIES_BYTES_MAX: Final = 256 << 20
 """Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
@@ -36,10 +36,10 @@ class BodyBudget:
         self.used_bytes = 0
 
     def reserve(self, old_bytes: int, new_bytes: int, request_bytes_max: int) -> None:
-        """Raise a body's share from `old_bytes` to `new_bytes`. Raises HTTPLayerError (503)."""
+        """Raise a body's share from `old_bytes` to `new_bytes`. Raises BodyBudgetExhausted."""
         total = self.used_bytes + new_bytes - old_bytes
         if new_bytes > _SMALL_BODY_BYTES and request_bytes_max > 0 and total > max(BODIES_BYTES_MAX, request_bytes_max):
-            raise HTTPLayerError(503, "too many large requests are in flight; the request was not executed")
+            raise BodyBudgetExhausted
         self.used_bytes = total
 
     def release(self, size: int) -> None:

@@ -458,7 +458,8 @@ async def test_total_size_of_unauthenticated_partial_bodies_is_bounded(monkeypat
         first.send(head + b" " * 140_000)
         await node.until(lambda: node.listener.context.bodies.used_bytes == 140_000)
         second.send(head + b" " * 140_000)
-        assert (await second.reply()).status == 503
+        reply = await second.reply()
+        assert (reply.status, reply["Retry-After"], reply["X-Strongroom-Outcome"]) == (503, "1", "rejected")
         assert (await small.request(message("POST", "/v1/a", body=b"{}"))).status == 200
         assert node.listener.context.bodies.used_bytes == 140_000
         first.send(b" " * 9_998 + b"{}")
