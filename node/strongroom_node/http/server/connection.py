@@ -7,6 +7,7 @@ the start of each request is known without parsing a header or a chunk.
 import asyncio
 from typing import Any, Final, Protocol
 
+from strongroom_cluster.abandonment import HALF_CLOSE_SECONDS
 from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.server.client_certificates import get_peer_certificates
 from strongroom_node.http.server.context import ListenerContext
@@ -47,7 +48,7 @@ class ConnectionOwner(Protocol):
     def create_parser(self, connection: "HTTPConnection") -> RequestParser:
         """Connect aiohttp to a connection."""
 
-    def record_impatient_client(self, address: str) -> None:
+    def record_impatient_client(self, address: str, *, may_be_half_close: bool) -> None:
         """Record that a client has left before its response."""
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
@@ -64,6 +65,8 @@ class HTTPConnection(asyncio.Protocol):
         self._input_waiter: asyncio.Future[None] | None = None
         self._is_reading_paused = False
         self._has_read_timed_out = False
+        self._has_responded = False
+        self._has_pipelined = False
         self.context = context
         self.peer = peer
         self.buffer = bytearray()  # received, but not passed to aiohttp yet
@@ -118,8 +121,16 @@ class HTTPConnection(asyncio.Protocol):
         if not self.is_busy:
             self.output.flush()
         elif is_first_report:
-            self._owner.record_impatient_client(self.peer[0])
+            self._owner.record_impatient_client(self.peer[0], may_be_half_close=self._may_be_half_closed())
         return self.is_busy and is_first_report  # TLS reports again when it shuts down
+
+    def _may_be_half_closed(self) -> bool:
+        """Return whether the client sent all its requests and its EOF at once, and so may still be reading."""
+        if self.is_lost:
+            return False
+        if self._has_pipelined or self.buffer:
+            return True
+        return not self._has_responded and self.context.loop.time() - self.last_active_at < HALF_CLOSE_SECONDS
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
         """Unregister, once the request in flight has finished."""
@@ -194,6 +205,7 @@ class HTTPConnection(asyncio.Protocol):
         """Admit the next request or close. `lingers` is for a client that may still be sending."""
         self._task = None
         self.is_busy = False
+        self._has_responded = True
         if self.is_lost:
             self.connection_lost(None)
         elif not keeps_alive or self.context.is_closed:
@@ -201,6 +213,7 @@ class HTTPConnection(asyncio.Protocol):
         else:
             self.set_deadline(self.context.settings.timeouts.idle)
             if self.buffer or self.has_received_eof or self._is_reading_paused:
+                self._has_pipelined |= bool(self.buffer)
                 self._admit_request()
 
     def close(self, *, lingers: bool = False) -> None:

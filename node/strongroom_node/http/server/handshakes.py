@@ -56,6 +56,7 @@ class HandshakeQueue:
         self._queue: FairQueue[socket.socket] = FairQueue(detects_by_group=True)
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
+        self._impatient_groups: set[str] = set()
         self._is_batch_scheduled = False
 
     def __len__(self) -> int:
@@ -66,6 +67,7 @@ class HandshakeQueue:
         """Queue a socket, whose unread input starts with `first_bytes`."""
         if not self._waiting or len(self._groups_by_address) >= _ADDRESSES_MAX:
             self._groups_by_address.clear()
+            self._impatient_groups.clear()
         groups = self._groups_by_address.setdefault(peer[0], set())
         group = first_bytes[:_RECORD_HEADER_BYTES].hex()
         if group not in groups and len(groups) >= GROUPS_PER_ADDRESS_MAX:
@@ -74,13 +76,17 @@ class HandshakeQueue:
         self._waiting[client] = self._queue.add(client, (group, peer[0]), self._monotonic(), is_rejectable=True), peer
         self._schedule_batch()
 
-    def record_abandoned_request(self, address: str) -> None:
+    def record_abandoned_request(self, address: str, *, may_be_half_close: bool = False) -> None:
         """Count a request whose client has left as a loss of the handshakes that wait for the same address.
 
         Go's client keeps dialing after a timeout, so its waiting sockets show no loss. Its requests have waited as long
-        as those sockets when they get a connection, which their timeout then closes.
+        as those sockets when they get a connection, which their timeout then closes. That looks like a half-close,
+        so it counts only for a program that has also abandoned a request unambiguously.
         """
         for group in self._groups_by_address.get(address, ()):
+            if may_be_half_close and group not in self._impatient_groups:
+                continue
+            self._impatient_groups.add(group)
             if (ticket := self._queue.find_oldest((group, address))) is not None:
                 self._queue.record_disconnect(ticket, self._monotonic())
 

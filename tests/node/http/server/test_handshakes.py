@@ -115,7 +115,9 @@ def tls(tmp_path_factory):
 
 async def test_listener_reports_only_clients_that_leave_during_a_request(tls, monkeypatch):
     reports = []
-    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda _queue, address: reports.append(address))
+    monkeypatch.setattr(
+        HandshakeQueue, "record_abandoned_request", lambda _queue, address, **_: reports.append(address)
+    )
     async with edge(FakeCore(lambda _request: asyncio.Event().wait()), tls=tls[0]) as server:
         unused = await server.connect(ssl=tls[1])
         await server.connection()
@@ -143,3 +145,52 @@ async def test_waiting_sockets_count_toward_the_connection_limit(tls, monkeypatc
 async def test_client_that_sends_no_hello_times_out(tls):
     async with edge(tls=tls[0], timeouts=Timeouts(tls_handshake=0.01)) as server:
         assert await (await server.connect()).is_closed()
+
+
+@pytest.mark.parametrize("timeout_in", ["same program", "another program", "earlier backlog"])
+async def test_possible_half_closes_count_only_after_a_timeout_of_the_same_program(sockets, timeout_in):
+    sockets.add("impatient", 517 if timeout_in == "another program" else 300)
+    sockets.queue.record_abandoned_request("impatient")
+    if timeout_in == "earlier backlog":
+        await sockets.drain()
+    for _ in range(30):
+        sockets.add()
+    while sockets.queue:
+        sockets.now += 0.5
+        sockets.queue.record_abandoned_request("app", may_be_half_close=True)
+        await asyncio.sleep(0)
+    assert bool(sockets.rejections) == (timeout_in == "same program")
+
+
+@pytest.mark.parametrize(
+    ("batches", "waited_seconds", "is_reset", "may_be_half_close"),
+    [
+        pytest.param(["slow"], -60, False, True, id="first request"),
+        pytest.param(["slow fast"], 1, False, True, id="start of a pipeline"),
+        pytest.param(["fast slow"], 1, False, True, id="end of a pipeline"),
+        pytest.param(["slow"], 1, False, False, id="after a wait"),
+        pytest.param(["fast", "slow"], -60, False, False, id="reused connection"),
+        pytest.param(["slow"], -60, True, False, id="reset"),
+    ],
+)
+async def test_listener_distinguishes_timeouts_from_possible_half_closes(
+    tls, monkeypatch, batches, waited_seconds, is_reset, may_be_half_close
+):
+    reports = []
+    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
+
+    async def respond(request):
+        if request.path == "slow":
+            await asyncio.Event().wait()
+
+    async with edge(FakeCore(respond), tls=tls[0]) as server:
+        client = await server.connect(ssl=tls[1])
+        for batch in batches:
+            client.send(b"".join(message("GET", f"/v1/{path}") for path in batch.split()))
+            if batch.startswith("fast"):
+                await client.reply()
+        await server.until(lambda: any(request.path == "slow" for request in server.core.requests))
+        (await server.connection()).last_active_at -= waited_seconds  # negative: no wait, however busy the host is
+        (client.writer.transport.abort if is_reset else client.writer.close)()
+        await server.until(lambda: reports)
+    assert reports == [{"may_be_half_close": may_be_half_close}]
