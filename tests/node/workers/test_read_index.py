@@ -12,7 +12,7 @@ from strongroom_node.workers.messages import (
     READ_INDEX_RESPONSE,
     READ_INDEX_RESPONSE_TAG,
 )
-from strongroom_node.workers.pool import WorkerPool
+from strongroom_node.workers.pool import RESTART_BACKOFF, WorkerPool
 from strongroom_node.workers.read_index import WorkerReadIndex
 
 
@@ -107,3 +107,22 @@ async def test_pipelined_requests_are_bounded_and_each_gets_only_its_own_respons
     assert not reads[3].done()
     batcher.on_response(encode_response(4, 9))
     assert await reads[3] == 9
+
+
+@pytest.mark.parametrize("are_reads_failing", [False, True])
+async def test_worker_starts_only_while_the_node_can_serve_reads(monkeypatch, are_reads_failing):
+    starts = []
+
+    def fail_to_start(*arguments):
+        starts.append(arguments)
+        raise OSError
+
+    monkeypatch.setattr("strongroom_node.workers.pool.WorkerProcess", fail_to_start)
+    core = SimpleNamespace(
+        cluster=SimpleNamespace(add_change_listener=id, are_reads_failing=are_reads_failing),
+        audit_manager=SimpleNamespace(worker_spools=SimpleNamespace(allocate_directory=str)),
+        store=SimpleNamespace(log=None),
+    )
+    delay_seconds = await WorkerPool(core, None, None, SimpleNamespace(descriptor=0), 1).run_worker(30)
+    assert bool(starts) != are_reads_failing
+    assert (delay_seconds == RESTART_BACKOFF.initial_seconds) == are_reads_failing
