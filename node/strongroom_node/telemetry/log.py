@@ -266,6 +266,8 @@ class ServerLog:
         """Log unhandled event loop exceptions by type and location. asyncio's handler would print their messages."""
 
         def handle(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+            if _is_orphaned_handshake(context):
+                return
             error = context.get("exception")
             fields = {} if error is None else {"trace": format_exception(error)}
             self.write("error", "server", "unhandled failure in the event loop", fields)
@@ -278,6 +280,14 @@ class ServerLog:
             fields.setdefault("namespace", namespace_id)  # a mount's path alone does not identify the namespace
         self.write(method, named_log.name, str(fields.pop(_EVENT_KEY, "")), fields)
         raise structlog.DropEvent
+
+
+def _is_orphaned_handshake(context: dict[str, Any]) -> bool:
+    """Return whether uvloop reports its own future: it leaves one behind if a TLS dial is canceled as it connects."""
+    error = context.get("exception")
+    if "future" not in context or not isinstance(error, OSError) or error.__traceback__ is None:
+        return False
+    return error.__traceback__.tb_frame.f_code.co_filename == "uvloop/sslproto.pyx"  # no caller has received it
 
 
 def _format_exc_info(_logger: Any, _method: str, fields: structlog.typing.EventDict) -> structlog.typing.EventDict:

@@ -1,9 +1,14 @@
 import asyncio
+import gc
 import io
 import logging
+import socket
+import ssl
+from contextlib import ExitStack, suppress
 
 import pytest
 import structlog
+import uvloop
 from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 
@@ -106,6 +111,33 @@ async def test_unhandled_loop_exception_is_logged_without_its_text(log, stream):
     assert "unhandled failure in the event loop" in stream.getvalue()
     assert "ValueError" in stream.getvalue()
     assert "hunter2" not in stream.getvalue()
+
+
+@pytest.mark.parametrize("is_canceled", [True, False])
+def test_failed_tls_dial_is_logged_as_unhandled_unless_it_was_canceled(log, stream, is_canceled):
+    async def dial(iterations):
+        loop = asyncio.get_running_loop()
+        with socket.create_server(("127.0.0.1", 0)) as server, ExitStack() as clients:
+            server.setblocking(False)
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            task = loop.create_task(loop.create_connection(asyncio.Protocol, *server.getsockname(), ssl=context))
+            while not task.done():
+                await asyncio.sleep(0)
+                with suppress(OSError):
+                    clients.enter_context(server.accept()[0]).shutdown(socket.SHUT_WR)
+                iterations -= 1
+                if is_canceled and not iterations:
+                    task.cancel()
+
+    async def dial_repeatedly():
+        log.capture_loop_exceptions(asyncio.get_running_loop())
+        for iterations in range(1, 5):
+            await dial(iterations)
+
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        runner.run(dial_repeatedly())
+        gc.collect()
+    assert ("unhandled failure" in stream.getvalue()) != is_canceled
 
 
 def test_standard_library_logging_is_captured(log, stream):
