@@ -211,3 +211,24 @@ async def test_requests_that_bypass_the_queue_are_paced_behind_other_connections
         assert [(await client.reply()).status for client in clients] == statuses
     assert max(batches) <= 2
     assert targets.index("/v1/sys/leader") < len(clients) // 2
+
+
+async def test_expired_requests_are_rejected_in_batches(monkeypatch):
+    monkeypatch.setattr(FairQueue, "expire", lambda queue, now: [queue.evict(now) for _ in range(len(queue))])
+    process = Process()
+    tasks = process.send(4 * BATCH_MAX)
+    batches = []
+    for _ in range(10):
+        await asyncio.sleep(0)
+        batches.append(process.rejections["timeout"] - sum(batches))
+    assert list(filter(None, batches)) == [BATCH_MAX] * 3
+    await asyncio.gather(*tasks)
+
+
+async def test_empty_queue_lets_the_event_loop_sleep():
+    clock_reads = []
+    admission = RequestAdmission(print, read_cpu_seconds=lambda: clock_reads.append(True) or 0.0)
+    assert all(admission.try_admit() for _ in range(BATCH_MAX))
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert len(clock_reads) == 2  # before and after one iteration

@@ -194,3 +194,33 @@ async def test_listener_distinguishes_timeouts_from_possible_half_closes(
         (client.writer.transport.abort if is_reset else client.writer.close)()
         await server.until(lambda: reports)
     assert reports == [{"may_be_half_close": may_be_half_close}]
+
+
+async def test_closed_sockets_are_skipped_in_batches(sockets, monkeypatch):
+    monkeypatch.setattr(handshakes, "_SKIPS_PER_ITERATION", 2)
+    for _ in range(5):
+        sockets.add(has_left=True)
+    await asyncio.sleep(0)
+    assert sockets.rejections == {"disconnected": 2}
+    await sockets.drain()
+
+
+async def test_long_backlog_retains_a_limited_number_of_addresses(sockets, monkeypatch):
+    monkeypatch.setattr(handshakes, "_ADDRESSES_MAX", 2)
+    for number in range(5):
+        sockets.add(f"app{number}")
+    assert len(sockets.queue._groups_by_address) <= 2
+    await sockets.drain()
+
+
+async def test_empty_queue_lets_the_event_loop_sleep(sockets):
+    sockets.add()
+    await sockets.drain()
+    assert not sockets.queue._is_batch_scheduled
+
+
+async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(sockets):
+    sockets.add()
+    await sockets.drain()
+    sockets.queue.record_abandoned_request("app")
+    assert not sockets.rejections
