@@ -1,8 +1,11 @@
 """Snapshots that the cluster takes on its own never shorten the retained period."""
 
+import os
+
 import pytest
 from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
 
+from strongroom_cluster.errors import ProposalDiskFull
 from strongroom_node.backup.object_stores.buckets import S3Bucket
 from strongroom_node.backup.snapshots.schedule import (
     ScheduleStatus,
@@ -64,3 +67,54 @@ def test_only_snapshots_that_end_an_interval_count_toward_retain(bucket, days, r
 def test_snapshots_beyond_retain_leave_room_for_the_next_one(space, expired):
     schedule = SnapshotSchedule(retain=1, archive_log=True, local_max_space=space)
     assert count_expired(dict.fromkeys("abc", 100), schedule, ScheduleStatus(unscheduled_names=("c",))) == expired
+
+
+@pytest.mark.parametrize(("needed_bytes", "expired"), [(200, 1), (300, 2), (301, 0)])
+def test_snapshots_beyond_retain_yield_to_a_rejected_one_only_if_it_then_fits(needed_bytes, expired):
+    schedule = SnapshotSchedule(retain=1, archive_log=True, local_max_space=400)
+    status = ScheduleStatus(unscheduled_names=("c",))
+    assert count_expired(dict.fromkeys("abc", 100), schedule, status, needed_bytes) == expired
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("archive_log", "retain"), [(True, 1), (False, 2)], ids=["surplus", "retain lowered"])
+async def test_schedule_resumes_after_a_larger_snapshot_exceeded_local_max_space(tmp_path, archive_log, retain):
+    async with running_backed_up_node(tmp_path, archive_log=archive_log, retain=retain) as node:
+        await node.put("a", os.urandom(50_000).hex())
+        await node.settle(DAY)
+        await node.settle(DAY)
+        size_bytes = node.cluster.auto_snapshots.get_status("daily").size_bytes
+        await node.configure(archive_log=archive_log, retain=1, local_max_space=int(size_bytes * 3.4))
+        await node.put("b", os.urandom(40_000).hex())
+        assert "local_max_space" in (await node.settle(DAY))["last_snapshot_error"]
+        assert (await node.settle(5))["last_snapshot_error"] == ""
+
+
+@pytest.mark.parametrize(
+    ("listed", "expired"),
+    [("abxyc", 0), ("0abxyc", 1), ("012c", 1)],
+    ids=["failed attempts", "expired too", "another node's directory"],
+)
+def test_files_of_failed_attempts_do_not_count_toward_retain(listed, expired):
+    schedule = SnapshotSchedule(interval=DAY, retain=3)
+    status = record_snapshot(schedule, ScheduleStatus(url="file:///b"), "file:///c", DAY, is_scheduled=True)
+    assert count_expired(dict.fromkeys(listed, 1), schedule, status) == expired
+
+
+@pytest.mark.integration
+async def test_full_storage_disk_neither_repeats_a_snapshot_nor_shortens_the_period(tmp_path, monkeypatch):
+    def reject(*_arguments):
+        raise ProposalDiskFull("no space left")
+
+    async with running_backed_up_node(tmp_path) as node:
+        index = await node.write("a")
+        with monkeypatch.context() as patch:
+            patch.setattr(type(node.store.log.core), "propose", reject)
+            await node.settle(DAY)
+            await node.settle(300)
+        assert len(node.list_objects(".snap")) == 2
+        await node.restart()
+        await node.write("b")
+        assert (await node.settle(300))["recovery_result"] == "good"
+        assert list_secrets(await node.recover(index=index)) == {"a"}
+        assert list_secrets(await node.recover()) == {"a", "b"}

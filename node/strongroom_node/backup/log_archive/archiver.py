@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -15,7 +16,7 @@ from strongroom_node.backup.log_archive.writer import LogSource, SavedSnapshot, 
 from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX
 from strongroom_node.sdk.errors import ClusterOnHold, RequestError, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_micros
-from strongroom_storage.errors import StorageError
+from strongroom_storage.errors import LogFull, StorageError
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -178,7 +179,8 @@ class LogArchiver:
         self._backlog = Backlog(self._source.history, self._source.apply_times, progress.segment.last_index)
         self._is_loaded = True
         self._gap_message = self._error = ""
-        await self._progress_store.put(self._name, progress)
+        with suppress(LogFull):  # would fail a complete snapshot, and each retry would add another
+            await self._progress_store.put(self._name, progress)
 
     def _interrupt(self) -> None:
         if self._backlog is not None:

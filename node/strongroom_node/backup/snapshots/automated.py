@@ -22,6 +22,7 @@ from strongroom_node.backup.snapshots.schedule import (
     SCHEDULES_MAX,
     ScheduleStatus,
     SnapshotSchedule,
+    SpaceExceeded,
     apply_changes,
     compute_next_start,
     compute_next_verification,
@@ -325,7 +326,10 @@ class AutoSnapshots:
             _log.error("automatic snapshot failed", schedule=name, reason=reason, errors=errors)
             self._observer().record_snapshot_failed(name)
             failed = replace(previous_status, consecutive_errors=errors, attempted_at=started_at, error=reason)
-            await self._store_status(name, schedule, replace(failed, verified_at=min(failed.verified_at, started_at)))
+            failed = replace(failed, verified_at=min(failed.verified_at, started_at))
+            if await self._store_status(name, schedule, failed) and isinstance(error, SpaceExceeded):
+                with suppress(*BACKUP_FAILURES), closing(await self.destinations.open(name, schedule)) as target:
+                    await self._rotate(name, target, failed, error.size_bytes)  # or every retry would fail too
 
     async def _store_position(self, name: str, schedule: SnapshotSchedule) -> ScheduleStatus:
         """Store the series and the index of this write, so that a cluster restored from the snapshot knows both."""
@@ -408,7 +412,9 @@ class AutoSnapshots:
         self._observer().record_snapshot_saved(name, time.monotonic() - timer_start, chunks.size)
         return url, chunks.size
 
-    async def _rotate(self, name: str, target: Destination | FlatFiles, status: ScheduleStatus) -> None:
+    async def _rotate(
+        self, name: str, target: Destination | FlatFiles, status: ScheduleStatus, needed_bytes: int = 0
+    ) -> None:
         deleted_paths = []
 
         def record_deletion(path: str) -> None:
@@ -417,7 +423,7 @@ class AutoSnapshots:
 
         timer_start = time.monotonic()
         try:
-            sizes = await target.rotate(status, record_deletion)
+            sizes = await target.rotate(status, record_deletion, needed_bytes)
             self.usage[name] = (len(sizes), sum(sizes))
         except BACKUP_FAILURES as error:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=describe_failure(error))

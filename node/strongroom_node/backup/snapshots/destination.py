@@ -14,12 +14,12 @@ from strongroom_node.backup.object_stores.store import (
     read_object,
 )
 from strongroom_node.backup.snapshots.layout import Series, list_snapshots
-from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, select_expired
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, SpaceExceeded, select_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.backup.snapshots.tenure import WriterTenure
 from strongroom_node.backup.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
-from strongroom_node.sdk.errors import ObjectUnusable, RequestError, SystemRejected, SystemUnreachable
+from strongroom_node.sdk.errors import ObjectUnusable, RequestError, SystemUnreachable
 from strongroom_storage.crypto.entropy import random_bytes
 
 GRACE_SECONDS: Final = 300.0
@@ -55,7 +55,7 @@ class Destination:
                 chunk: bytes | None = first_chunk
                 while chunk is not None:
                     if 0 < (limit := self.schedule.local_max_space) < existing_bytes + chunks.size:
-                        raise SystemRejected(f"the snapshots would exceed local_max_space, {limit} bytes")
+                        raise SpaceExceeded(limit, chunks.size)
                     yield chunk
                     chunk = await anext(chunks, None)
 
@@ -72,13 +72,15 @@ class Destination:
             return verdict.with_failure(VerificationFailed(FailureReason.MODIFIED, message))
         return verdict
 
-    async def rotate(self, status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
+    async def rotate(
+        self, status: ScheduleStatus, on_delete: Callable[[str], None], needed_bytes: int = 0
+    ) -> list[int]:
         """Delete the snapshots that `select_expired` selects, and return the sizes of the others."""
         async with self._limit_duration():
             snapshots = await list_snapshots(self.store, self.series)
             if foreign := self.tenure.find_foreign_snapshot(snapshots, self.schedule.file_prefix):
                 raise ObjectUnusable(f"another cluster has written {self.store.url}/{foreign.name}")
-            for snapshot in select_expired(snapshots, self.schedule, status):
+            for snapshot in select_expired(snapshots, self.schedule, status, needed_bytes):
                 await self.store.delete(snapshot.name)
                 snapshots.remove(snapshot)
                 on_delete(f"{self.store.url}/{snapshot.name}")

@@ -16,7 +16,7 @@ from strongroom_node.backup.snapshots.directory import (
     SnapshotFile,
 )
 from strongroom_node.backup.snapshots.layout import StoredSnapshot, format_timestamp, parse_snapshot
-from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, count_expired
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, SpaceExceeded, count_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
@@ -25,7 +25,7 @@ _TIME_AND_INDEX: Final = r"-\d{8}T\d{6}Z-\d+"
 
 
 class FlatFiles:
-    """Saves, verifies and deletes one schedule's files. Its methods raise OSError or DirectoryNotAllowed."""
+    """Saves, verifies and deletes one schedule's files. Raises OSError, DirectoryNotAllowed or SpaceExceeded."""
 
     def __init__(self, location: ConfinedPath, name: str, schedule: SnapshotSchedule) -> None:
         self._location = location
@@ -46,9 +46,9 @@ class FlatFiles:
             temporary_name = final_name + INCOMPLETE_SUFFIX
             try:
                 await self._io_thread.run(directory.create, temporary_name)
-                await self._write(first_chunk, directory, existing_bytes)
+                await self._write(first_chunk, directory, existing_bytes, chunks.size)
                 async for chunk in chunks:
-                    await self._write(chunk, directory, existing_bytes + chunks.size)
+                    await self._write(chunk, directory, existing_bytes, chunks.size)
                 await self._io_thread.run(directory.finish, temporary_name, final_name)
             except FileExistsError:
                 raise  # not our file, so do not delete it
@@ -68,7 +68,9 @@ class FlatFiles:
         with file:
             return await verifier.verify_file(file.fileno())
 
-    async def rotate(self, status: ScheduleStatus, on_delete: Callable[[str], None]) -> list[int]:
+    async def rotate(
+        self, status: ScheduleStatus, on_delete: Callable[[str], None], needed_bytes: int = 0
+    ) -> list[int]:
         """Delete the oldest snapshots in excess of `retain`, and return the sizes of the others.
 
         Files that are dated after the latest snapshot do not count, or they would displace it. If a wrong
@@ -78,7 +80,7 @@ class FlatFiles:
             stored = await self._list_files(directory, SUFFIX)
             latest = status.url.rpartition("/")[2]
             sizes = {snapshot.name: snapshot.size for snapshot in stored if snapshot.name <= latest}
-            expired = stored[: count_expired(sizes, self._schedule, status)]
+            expired = stored[: count_expired(sizes, self._schedule, status, needed_bytes)]
             expired += [snapshot for snapshot in stored[len(sizes) :] if snapshot.name in status.unscheduled_names]
             for snapshot in expired:
                 await self._io_thread.run(directory.delete, snapshot.name)
@@ -99,9 +101,9 @@ class FlatFiles:
         pattern = re.compile(re.escape(self._stem) + _TIME_AND_INDEX + re.escape(suffix))
         return await self._io_thread.run(directory.list_snapshots, pattern)
 
-    async def _write(self, data: bytes, directory: SnapshotDirectory, total_bytes: int) -> None:
-        if total_bytes > self._schedule.local_max_space:
-            raise OSError(f"the snapshots would exceed local_max_space, {self._schedule.local_max_space} bytes")
+    async def _write(self, data: bytes, directory: SnapshotDirectory, existing_bytes: int, size_bytes: int) -> None:
+        if existing_bytes + size_bytes > self._schedule.local_max_space:
+            raise SpaceExceeded(self._schedule.local_max_space, size_bytes)
         if directory.free_bytes() < FREE_BYTES_MIN:
             raise OSError(f"less than {FREE_BYTES_MIN >> 20} MiB would be left in {directory.path}")
         await self._io_thread.run(directory.write, data)

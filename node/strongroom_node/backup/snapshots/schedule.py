@@ -3,23 +3,25 @@
 import math
 import re
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 from typing import Any, Final
 
 from msgspec import Struct, field, msgpack
 from msgspec.structs import replace
 
+from strongroom_client.common.backoff import Backoff
 from strongroom_node.backup.object_stores.buckets import BUCKET_TYPES, SECRET_FIELDS, Bucket
 from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX, StoredSnapshot, parse_snapshot_url
 from strongroom_node.backup.snapshots.verdict import NOT_VERIFIED
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, SystemRejected
 
 LOCAL: Final = "local"
 STORAGE_TYPES: Final = (LOCAL, *BUCKET_TYPES)
 SCHEDULES_MAX: Final = 64
 INTERVAL_SECONDS_MIN: Final = 60
 RETAINED_MAX: Final = 1000
-RETRY_DELAY_SECONDS: Final = 300.0
-"""Retry delay after a failure, unless the schedule's interval is shorter."""
+RETRY_BACKOFF: Final = Backoff(5.0, 300.0)
+"""Starts at the default `archive_interval`, because after a restore or a gap, no write is archived until a snapshot."""
 
 _OVERDUE_SECONDS_MAX: Final = 86400
 _UNSCHEDULED_NAMES_MAX: Final = 256
@@ -33,6 +35,14 @@ _BUCKET_PREFIX_SEGMENT: Final = re.compile(r"(?!\.\.?$)[A-Za-z0-9_.=+@,:-]+")
 """A segment of `path_prefix` in a bucket, with the characters that no cloud or client escapes."""
 _COMMON_FIELDS: Final = ("interval", "retain", "path_prefix", "file_prefix", "storage_type")
 _ARCHIVE_FIELDS: Final = ("archive_log", "archive_interval")
+
+
+class SpaceExceeded(SystemRejected):
+    """A snapshot of at least `size_bytes` does not fit into `local_max_space`."""
+
+    def __init__(self, limit_bytes: int, size_bytes: int) -> None:
+        super().__init__(f"the snapshots would exceed local_max_space, {limit_bytes} bytes")
+        self.size_bytes = size_bytes
 
 
 class SnapshotSchedule(Struct, frozen=True, kw_only=True):
@@ -97,9 +107,9 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     The `verified` fields describe the snapshot at `url`, and are empty until its verification has finished.
     `passed_url` is the last snapshot that passed verification, at `verification_passed_at`. `seal_digest` identifies
     the seals and key holders that can open the snapshot at `url`. `saved_names` has the file names of the latest
-    scheduled snapshots in a bucket, where others may be able to add objects. `unscheduled_names` do not count toward
-    `retain`, and the current interval started at `scheduled_at`. `node_id` saved the snapshot at `url`, which has
-    `size_bytes` unless that is 0.
+    scheduled snapshots in a bucket, where others may be able to add objects, and `local_names` those in a directory,
+    which may be each node's own. `unscheduled_names` do not count toward `retain`, and the current interval started at
+    `scheduled_at`. `node_id` saved the snapshot at `url`, which has `size_bytes` unless that is 0.
 
     A state with this record has the writes of `series_id` up to `log_index`, which tells a copy where it branched.
     `defect` is the latest reason for a repair, and was found at `defect_found_at`.
@@ -126,6 +136,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     defect: str = ""
     defect_found_at: float = 0.0
     size_bytes: int = 0
+    local_names: tuple[str, ...] = ()
 
     @property
     def position(self) -> tuple[str, int]:
@@ -199,7 +210,7 @@ def compute_next_start(schedule: SnapshotSchedule, status: ScheduleStatus, now: 
     if not status.attempted_at or is_dated_in_future(status, now):
         return now
     if status.consecutive_errors:
-        return status.attempted_at + min(schedule.interval, RETRY_DELAY_SECONDS)
+        return status.attempted_at + min(schedule.interval, RETRY_BACKOFF.compute_delay(status.consecutive_errors))
     return (status.scheduled_at or status.attempted_at) + schedule.interval
 
 
@@ -225,7 +236,7 @@ def compute_next_verification(status: ScheduleStatus) -> float:
         return 0.0
     if status.verified_result != NOT_VERIFIED:
         return math.inf
-    return status.verified_at + max(RETRY_DELAY_SECONDS, status.verified_at - status.finished_at)
+    return status.verified_at + max(RETRY_BACKOFF.initial_seconds, status.verified_at - status.finished_at)
 
 
 def record_snapshot(
@@ -235,8 +246,11 @@ def record_snapshot(
     file_name = url.rpartition("/")[2]
     if not is_scheduled:
         status = replace(status, unscheduled_names=(*status.unscheduled_names, file_name)[-_UNSCHEDULED_NAMES_MAX:])
-    elif schedule.bucket is not None:  # each node may have its own directory, about which these names say little
+    elif schedule.bucket is not None:
         status = replace(status, saved_names=(*status.saved_names, file_name)[-schedule.retained_count :])
+    else:
+        earlier_names = status.local_names or (status.url.rpartition("/")[2],)  # version 0.5 records only the latest
+        status = replace(status, local_names=(*earlier_names, file_name)[-schedule.retained_count :])
     interval_start = status.scheduled_at or status.started_at
     is_within_interval = not is_scheduled and 0 <= started_at - interval_start < schedule.interval
     return replace(
@@ -254,7 +268,7 @@ def record_snapshot(
 
 
 def select_expired(
-    snapshots: Sequence[StoredSnapshot], schedule: SnapshotSchedule, status: ScheduleStatus
+    snapshots: Sequence[StoredSnapshot], schedule: SnapshotSchedule, status: ScheduleStatus, needed_bytes: int = 0
 ) -> list[StoredSnapshot]:
     """Return the snapshots of a series, oldest first, that may be deleted.
 
@@ -267,22 +281,27 @@ def select_expired(
     if latest not in names or passed not in names:
         return []
     sizes = {names[position]: snapshots[position].size for position in range(names.index(latest) + 1)}
-    return [
-        snapshots[position] for position in range(count_expired(sizes, schedule, status)) if names[position] != passed
-    ]
+    count = count_expired(sizes, schedule, status, needed_bytes)
+    return [snapshots[position] for position in range(count) if names[position] != passed]
 
 
-def count_expired(sizes: Mapping[str, int], schedule: SnapshotSchedule, status: ScheduleStatus) -> int:
+def count_expired(
+    sizes: Mapping[str, int], schedule: SnapshotSchedule, status: ScheduleStatus, needed_bytes: int = 0
+) -> int:
     """Return how many snapshots precede the retained period, given their sizes by file name, oldest first.
 
-    Only scheduled snapshots count, and in a bucket only `saved_names`: otherwise the right to add objects would be
-    enough to have real snapshots deleted. Those beyond `retain` yield to `local_max_space`, or backups would stop.
+    Only scheduled snapshots count that the status has recorded, or in a directory precede those. Otherwise failed
+    attempts, or the right to add objects, would be enough to have real snapshots deleted. Those beyond `retain` yield
+    to `local_max_space`, or backups would stop. `needed_bytes` is the minimum size of a snapshot that did not fit.
     """
-    scheduled_names = set(status.saved_names or sizes).difference(status.unscheduled_names)
+    local_names = (*takewhile(lambda name: name not in status.local_names, sizes), *status.local_names)
+    scheduled_names = set(status.saved_names or local_names).difference(status.unscheduled_names)
     positions = [position for position, name in enumerate(sizes) if name in scheduled_names]
     count = positions[-schedule.retained_count] if len(positions) >= schedule.retained_count else 0
     retained = list(sizes.values())[count:]
     limit = schedule.local_max_space or math.inf
-    while len(retained) > schedule.retain and sum(retained) + retained[-1] * _GROWTH_FACTOR > limit:
+    if needed_bytes and sum(retained[-schedule.retain :]) + max([needed_bytes, *retained[-1:]]) > limit:
+        return count  # further deletions would not help
+    while len(retained) > schedule.retain and sum(retained) + (needed_bytes or retained[-1] * _GROWTH_FACTOR) > limit:
         del retained[0]
     return len(sizes) - len(retained)

@@ -262,3 +262,18 @@ async def test_backup_needs_no_log_after_the_archive_is_disabled(tmp_path, monke
         del node.bucket.objects[node.list_objects(".seg")[1]]
         assert (await node.settle())["recovery_result"] == "good"
         assert list_secrets(await node.recover_as_shown()) == set("ab")
+
+
+@pytest.mark.parametrize("action", ["write", "read"])
+async def test_backup_is_good_within_seconds_of_a_failed_snapshot_or_verification_after_a_restore(
+    node, monkeypatch, action
+):
+    async def read_first_chunk(destination, _url, _verifier):
+        await anext(destination.store.read("snapshot"))
+
+    await node.restore(await node.save())
+    with monkeypatch.context() as patch:
+        patch.setattr("support.harness.clusters.log_archive._UnverifiedDestination.verify", read_first_chunk)
+        patch.setattr(node.bucket, "denied_actions", {action})
+        assert (await node.settle())["recovery_result"] == "not_verified"
+    assert (await node.settle(5))["recovery_result"] == "good"

@@ -11,7 +11,6 @@ from strongroom_cluster.snapshots import staging
 from strongroom_node.backup.snapshots import automated as module
 from strongroom_node.backup.snapshots import flat_files
 from strongroom_node.backup.snapshots.schedule import (
-    RETRY_DELAY_SECONDS,
     ScheduleStatus,
     SnapshotSchedule,
     compute_next_start,
@@ -73,16 +72,9 @@ def test_next_snapshot_is_due_after_the_interval_or_the_retry_delay():
     schedule = SnapshotSchedule(interval=3600)
     assert compute_next_start(schedule, ScheduleStatus(), 1000.0) == 1000.0
     assert compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, started_at=500.0), 1000.0) == 4100.0
-    assert (
-        compute_next_start(schedule, ScheduleStatus(attempted_at=500.0, consecutive_errors=3), 1000.0)
-        == 500.0 + RETRY_DELAY_SECONDS
-    )
-    assert (
-        compute_next_start(
-            SnapshotSchedule(interval=60), ScheduleStatus(attempted_at=500.0, consecutive_errors=3), 1000.0
-        )
-        == 560.0
-    )
+    failures = [ScheduleStatus(attempted_at=500.0, consecutive_errors=count) for count in (1, 3, 10_000)]
+    assert [compute_next_start(schedule, status, 1000.0) for status in failures] == [505.0, 520.0, 800.0]
+    assert compute_next_start(SnapshotSchedule(interval=60), failures[-1], 1000.0) == 560.0
 
 
 async def test_scheduler_takes_a_snapshot_only_when_it_is_due(node):
