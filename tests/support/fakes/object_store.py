@@ -66,7 +66,7 @@ class MemoryObjectStore:
         await self._start_call("list", prefix)
         for name, content in sorted(self.objects.items()):
             if name.startswith(prefix) and name > start_after and (is_recursive or "/" not in name[len(prefix) :]):
-                yield StoredObject(name, len(content))
+                yield StoredObject(name, len(content), str(hash(content)))
 
     async def delete(self, name: str) -> None:
         require_valid_name(name)

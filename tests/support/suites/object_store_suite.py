@@ -31,6 +31,11 @@ class ObjectStoreSuite:
             await store.delete("a/b/one")
         assert await list_names(store) == ["a/b/two"]
 
+    async def test_listed_etag_is_stable(self, store):
+        await store.create("name", b"first")
+        etags = [stored.etag for _ in range(2) async for stored in store.list()]
+        assert etags[0] == etags[1] != ""
+
     async def test_existing_object_is_not_overwritten(self, store):
         await store.create("name", b"first")
         for content in (b"second", stream(b"second"), stream(*[bytes(1 << 20)] * LONG_STREAM_CHUNKS)):

@@ -9,17 +9,18 @@ from typing import Final
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import LogHistory
+from strongroom_node.backup.health.read_back import LogObjects, LogReadBack
 from strongroom_node.backup.health.report import CheckResult
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.histories import History, assess_history, list_key_sets
 from strongroom_node.backup.log_archive.names import KeySetName, SegmentName, compute_earliest_micros
 from strongroom_node.backup.log_archive.progress import ArchiveProgress
 from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX, decrypt_segment
-from strongroom_node.backup.log_archive.selection import iter_segment_sizes
-from strongroom_node.backup.object_stores.store import read_object
+from strongroom_node.backup.log_archive.selection import iter_stored_segments
+from strongroom_node.backup.object_stores.store import StoredObject, read_object
 from strongroom_node.backup.snapshots.destination import Destination
 from strongroom_node.backup.snapshots.flat_files import FlatFiles
-from strongroom_node.backup.snapshots.layout import StoredSnapshot, list_snapshots
+from strongroom_node.backup.snapshots.layout import StoredSnapshot, find_snapshot, list_snapshots
 from strongroom_node.backup.snapshots.schedule import ScheduleStatus
 from strongroom_node.backup.snapshots.verdict import BAD, GOOD
 from strongroom_node.sdk.errors import ObjectUnusable
@@ -44,6 +45,7 @@ class BackupChecker:
     def __init__(self, barrier: Barrier, log_history: LogHistory) -> None:
         self._barrier = barrier
         self._log_history = log_history
+        self._read_back = LogReadBack(barrier)
         self._full_result = CheckResult()
         self._short_checks_left = 0
         self._compared_segments: set[SegmentName] = set()
@@ -57,8 +59,9 @@ class BackupChecker:
             return _judge(assess_history(snapshots, (), ()) if snapshots else None, status, None)
         if self._short_checks_left and (self._full_result.url, self._full_result.result) == (status.url, GOOD):
             self._short_checks_left -= 1
-            if (await self._check_series(target, status, progress, status.started_at)).result == GOOD:
-                return self._full_result
+            result = await self._check_series(target, status, progress, status.started_at)
+            if result.result == GOOD:
+                return replace(self._full_result, snapshot_etag=result.snapshot_etag)
         self._full_result = await self._check_series(target, status, progress, 0.0)
         return self._full_result
 
@@ -67,13 +70,13 @@ class BackupChecker:
     ) -> CheckResult:
         # An upload adds the snapshot, the key set and the segment in this order, so they are listed in reverse.
         earlier: deque[SegmentName] = deque(maxlen=EARLIER_SEGMENTS_MAX)
-        recent: dict[SegmentName, int] = {}
+        recent: dict[SegmentName, StoredObject] = {}
         key_sets = {}
         if target.schedule.archive_log:
             recent_micros = compute_earliest_micros(status.started_at)
-            async for segment, size in iter_segment_sizes(target.store, target.series, since):
+            async for segment, stored in iter_stored_segments(target.store, target.series, since):
                 if segment.time_micros >= recent_micros:
-                    recent[segment] = size
+                    recent[segment] = stored
                 else:
                     earlier.append(segment)
             key_sets = await list_key_sets(target.store, target.series.log_prefix)
@@ -88,9 +91,11 @@ class BackupChecker:
             return _judge(None, status, progress)
         history = await asyncio.to_thread(assess_history, snapshots, [*earlier, *recent], key_sets)
         result = _judge(history, status, progress)
-        if progress and not result.error and (error := _compare_log_sizes(history, progress, recent, key_sets)):
-            return replace(result, result=BAD, error=error)
-        return result
+        if progress is None or result.error:
+            return result
+        objects = _select_log_objects(history, progress, recent, key_sets)
+        error = _compare_log_sizes(progress, objects) or await self._read_back.find_defect(target.store, objects)
+        return replace(result, result=BAD, error=error) if error else result
 
     async def _find_foreign_object(
         self,
@@ -129,6 +134,8 @@ def _judge(history: History | None, status: ScheduleStatus, progress: ArchivePro
     result = CheckResult(url=status.url, result=BAD if error else GOOD, error=error)
     if history is None:
         return result
+    if latest := find_snapshot(history.snapshots, status.url):
+        result = replace(result, snapshot_etag=latest.etag)
     first = next(snapshot for snapshot in history.snapshots if snapshot.index == history.periods[-1].first_index)
     return replace(result, periods=history.periods, gaps=history.gaps, unbroken_since=first.started_at)
 
@@ -136,7 +143,7 @@ def _judge(history: History | None, status: ScheduleStatus, progress: ArchivePro
 def _find_defect(history: History | None, status: ScheduleStatus, progress: ArchiveProgress | None) -> str:
     url = status.url
     snapshots = () if history is None else history.snapshots
-    latest = next((snapshot for snapshot in snapshots if url.endswith(f"/{snapshot.name}")), None)
+    latest = find_snapshot(snapshots, url)
     if history is None or latest is None:
         return f"the latest snapshot {url} is missing"
     if status.size_bytes not in {0, latest.size}:
@@ -156,14 +163,27 @@ def _find_log_defect(history: History, url: str, progress: ArchiveProgress) -> s
     return ""
 
 
-def _compare_log_sizes(
-    history: History, progress: ArchiveProgress, segments: Mapping[SegmentName, int], key_sets: Mapping[KeySetName, int]
-) -> str:
-    """Return a defect if the listed sizes of a complete log differ from the uploaded ones, or else ""."""
-    if progress.key_set is not None and progress.key_set_bytes not in {0, key_sets[progress.key_set]}:
-        return f"the latest key set {progress.location}{progress.key_set.path} was truncated or overwritten"
+def _select_log_objects(
+    history: History,
+    progress: ArchiveProgress,
+    segments: Mapping[SegmentName, StoredObject],
+    key_sets: Mapping[KeySetName, StoredObject],
+) -> LogObjects:
+    """Return the segments that lead from the latest snapshot to `progress` in their order, and then its key set."""
     chain = () if history.latest_plan is None else history.latest_plan.segments
-    sizes = [segments[name] for name in chain if name <= progress.segment and name in segments]
+    objects: dict[SegmentName | KeySetName, StoredObject] = {
+        name: segments[name] for name in chain if name <= progress.segment and name in segments
+    }
+    if progress.key_set is not None:
+        objects[progress.key_set] = key_sets[progress.key_set]
+    return objects
+
+
+def _compare_log_sizes(progress: ArchiveProgress, objects: LogObjects) -> str:
+    """Return a defect if the listed sizes of a complete log differ from the uploaded ones, or else ""."""
+    if progress.key_set is not None and progress.key_set_bytes not in {0, objects[progress.key_set].size}:
+        return f"the latest key set {progress.location}{progress.key_set.path} was truncated or overwritten"
+    sizes = [stored.size for name, stored in objects.items() if isinstance(name, SegmentName)]
     if 0 < progress.tail_count <= len(sizes) and sum(sizes[-progress.tail_count :]) != progress.tail_bytes:
         return f"a segment in {progress.location} that follows the latest snapshot was truncated or overwritten"
     return ""

@@ -78,7 +78,11 @@ class BackupMonitor:
         """Return what a schedule's backup can recover now."""
         status = self._schedules.get_status(name)
         archive = self._archives.get_status(name) if schedule.archive_log else None
-        has_old_seals = self._schedules.needs_current_seals(schedule, status)
+        has_old_seals = (
+            self._schedules.needs_current_seals(schedule, status)
+            if archive is None
+            else self._archives.has_old_seals(name)
+        )
         return build_report(self.get_check(name), status, archive, has_old_seals=has_old_seals)
 
     def iter_checks(self) -> Iterator[tuple[str, CheckResult]]:
@@ -119,6 +123,8 @@ class BackupMonitor:
             defect = result.error or f"{status.url} failed verification: {status.verified_error}"
             self._schedules.report_defect(name, defect)
             await self._repair(name, health)
+        elif result.is_snapshot_modified(status):
+            self._schedules.request_verification(name)
         elif (
             result.result == status.verified_result == GOOD and self._now() > health.repaired_at + REPAIR_RESET_SECONDS
         ):

@@ -26,6 +26,12 @@ class CheckResult:
     gaps: tuple[str, ...] = ()
     unbroken_since: float = 0.0
     has_other_writer: bool = False
+    snapshot_etag: str = ""
+
+    def is_snapshot_modified(self, status: ScheduleStatus) -> bool:
+        """Return whether the snapshot was written again after it passed, possibly with the same content."""
+        is_comparable = self.url == status.url and self.result == status.verified_result == GOOD
+        return is_comparable and status.verified_etag not in {"", self.snapshot_etag}
 
 
 def build_report(
@@ -42,8 +48,9 @@ def build_report(
     obstacles = (
         (not status.url, "no snapshot has been saved yet"),
         (status.verified_result != GOOD, status.verified_error or "the latest snapshot has not been verified yet"),
+        (check.is_snapshot_modified(status), "the latest snapshot was modified after its verification"),
         (archive is not None and not archive.is_current, "the log archive waits for a snapshot"),
-        (has_old_seals, "only earlier seals or keys open the latest snapshot"),
+        (has_old_seals, "only earlier seals or keys open the backup"),
         (check.url != status.url or check.result != GOOD, "the active node has not seen the latest snapshot"),
     )
     reason = next((reason for applies, reason in obstacles if applies), "")

@@ -15,11 +15,11 @@ from strongroom_node.backup.log_archive.selection import (
     RecoveryPlan,
     describe_unreachable_segment,
     find_anchor,
-    iter_segment_sizes,
+    iter_stored_segments,
     select_latest_plan,
 )
 from strongroom_node.backup.log_archive.status import Period
-from strongroom_node.backup.object_stores.store import ObjectStore
+from strongroom_node.backup.object_stores.store import ObjectStore, StoredObject
 from strongroom_node.backup.snapshots.layout import Origin, Series, StoredSnapshot, group_by_backup, list_snapshots
 
 GAPS_MAX: Final = 10
@@ -95,16 +95,16 @@ async def list_histories(store: ObjectStore, name_part: str = "") -> list[Histor
     for name, snapshots in group_by_backup(await list_snapshots(store)).items():
         if name_part in name:
             series = snapshots[0].series
-            segments = [segment async for segment, _ in iter_segment_sizes(store, series, snapshots[0].started_at)]
+            segments = [segment async for segment, _ in iter_stored_segments(store, series, snapshots[0].started_at)]
             key_sets = {} if series is None else await list_key_sets(store, series.log_prefix)
             histories.append(assess_history(snapshots, segments, key_sets))
     return histories
 
 
-async def list_key_sets(store: ObjectStore, log_prefix: str) -> dict[KeySetName, int]:
-    """List a series' key sets with their sizes."""
+async def list_key_sets(store: ObjectStore, log_prefix: str) -> dict[KeySetName, StoredObject]:
+    """List a series' key sets."""
     return {
-        name: stored.size
+        name: stored
         async for stored in store.list(log_prefix + KEY_SETS)
         if (name := parse_key_set_name(stored.name.removeprefix(log_prefix)))
     }

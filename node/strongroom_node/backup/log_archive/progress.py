@@ -7,7 +7,9 @@ import msgspec
 
 from strongroom_cluster.errors import LogTruncated
 from strongroom_cluster.history import LogHistory
+from strongroom_node.backup.log_archive.key_set import KeySet
 from strongroom_node.backup.log_archive.names import KeySetName, SegmentName
+from strongroom_node.backup.seal_info import read_key_records
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
@@ -36,6 +38,14 @@ class ArchiveProgress(msgspec.Struct, frozen=True):
     key_set_bytes: int = 0
     tail_count: int = 0
     tail_bytes: int = 0
+
+    def has_old_seals(self, barrier: Barrier) -> bool:
+        """Return whether the seals or key holders have changed since `key_set`. A new key term alone does not count."""
+        records = read_key_records(barrier.backend)
+        return self.key_set is not None and all(
+            KeySet(self.segment.timeline, key_term.term, records).fingerprint != self.key_set.fingerprint
+            for key_term in reversed(barrier.keys.require_keyring().terms)
+        )
 
 
 _decode_progress: Final = msgspec.msgpack.Decoder(ArchiveProgress).decode

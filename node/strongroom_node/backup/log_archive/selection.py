@@ -21,7 +21,7 @@ from strongroom_node.backup.log_archive.names import (
     compute_snapshot_tag,
     parse_segment_name,
 )
-from strongroom_node.backup.object_stores.store import ObjectStore
+from strongroom_node.backup.object_stores.store import ObjectStore, StoredObject
 from strongroom_node.backup.snapshots.layout import CLOCK_SKEW_SECONDS_MAX, Series, StoredSnapshot
 from strongroom_node.sdk.concurrency.pacing import Pacer
 from strongroom_node.sdk.parsing.timestamps import format_micros, format_rfc3339, seconds_to_micros
@@ -94,7 +94,7 @@ async def find_plans(
         batch = candidates[start : 2 * start + 1]
         first_index = min(snapshot.index for snapshot in batch)
         since = min(snapshot.started_at for snapshot in snapshots if snapshot.index >= first_index)
-        chains = SegmentChains([name async for name, _ in iter_segment_sizes(store, batch[0].series, since)])
+        chains = SegmentChains([name async for name, _ in iter_stored_segments(store, batch[0].series, since)])
         for snapshot in batch:
             if (plan := _build_plan(chains, snapshot, target)) is not None:
                 has_plan = True
@@ -152,10 +152,10 @@ def _get_log_prefix(series: Series | None) -> str:
     return "" if series is None else series.log_prefix
 
 
-async def iter_segment_sizes(
+async def iter_stored_segments(
     store: ObjectStore, series: Series | None, since: float
-) -> AsyncGenerator[tuple[SegmentName, int]]:
-    """Yield the name and size of each segment that may follow a snapshot of the time `since`. Raises ArchiveError."""
+) -> AsyncGenerator[tuple[SegmentName, StoredObject]]:
+    """Yield each segment that may follow a snapshot of the time `since`. Raises ArchiveError."""
     if series is None:
         return
     prefix = series.log_prefix
@@ -165,7 +165,7 @@ async def iter_segment_sizes(
     async for stored in store.list(prefix + SEGMENTS, start_after=start_after):
         if (name := parse_segment_name(stored.name.removeprefix(prefix))) is not None:
             count += 1
-            yield name, stored.size
+            yield name, stored
         if count > SEGMENTS_MAX:
             raise ArchiveError(f"more than {SEGMENTS_MAX:,} segments follow {store.url}/{start_after}")
         await pacer.add_work()

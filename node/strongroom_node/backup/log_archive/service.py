@@ -75,6 +75,11 @@ class LogArchiveService:
         """Return the end of the timeline that a schedule with `archive_log` writes, if there is one."""
         return self._get_archiver(name).progress
 
+    def has_old_seals(self, name: str) -> bool:
+        """Return whether the current seals and key holders have not reached a schedule's archive yet."""
+        progress = self._archivers[name][0].progress if name in self._archivers else None
+        return progress is not None and progress.has_old_seals(self._barrier)
+
     def iter_lags(self) -> Iterator[tuple[str, ArchiveStatus, float]]:
         """Yield each archive's name, its status, and the age in seconds of its oldest write that is not archived."""
         for name, (archiver, _) in self._archivers.items():

@@ -189,13 +189,14 @@ class CloudObjectStore:
                 for entry in page:
                     if entry["path"] > start_after and is_valid_name(entry["path"]):
                         last_name = entry["path"]
-                        yield StoredObject(last_name, entry["size"])
+                        modified_at = entry["last_modified"].timestamp()
+                        yield StoredObject(last_name, entry["size"], entry["e_tag"] or str(modified_at), modified_at)
             return
         async for name, version in self._reader.iter_entries(
             prefix, last_name, is_recursive=is_recursive, has_versions=False
         ):
             if is_valid_name(name):
-                yield StoredObject(name, version.size)
+                yield StoredObject(name, version.size, version.digest)
 
     async def delete(self, name: str) -> None:
         """Delete an object if it exists."""

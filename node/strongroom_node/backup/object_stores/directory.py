@@ -160,7 +160,8 @@ class DirectoryObjectStore:
                         yield from self._walk(name + "/", start_after, is_recursive=True)
                 elif name > start_after and entry.is_file(follow_symlinks=False):
                     with suppress(FileNotFoundError):
-                        yield StoredObject(name, entry.stat(follow_symlinks=False).st_size)
+                        status = entry.stat(follow_symlinks=False)
+                        yield StoredObject(name, status.st_size, str(status.st_mtime_ns), status.st_mtime)
 
 
 class _Draft:

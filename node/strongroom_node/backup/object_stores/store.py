@@ -44,10 +44,15 @@ class ObjectExists(ObjectUnusable):
 
 @dataclass(frozen=True, slots=True)
 class StoredObject:
-    """An object's name, which is relative to its store, and its size in bytes."""
+    """An object's name, which is relative to its store, and its size in bytes.
+
+    An overwrite changes `etag`. `modified_at` is in Unix seconds by the store's clock, or 0 if it is unknown.
+    """
 
     name: str
     size: int
+    etag: str = field(default="", compare=False)
+    modified_at: float = field(default=0.0, compare=False)
 
 
 class ObjectStore(Protocol):

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from strongroom_node.backup.snapshots.destination import Destination
 from strongroom_node.backup.snapshots.directory import DirectoryNotAllowed
 from strongroom_node.backup.snapshots.flat_files import FlatFiles
-from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, STATUS_PREFIX, Series
+from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, STATUS_PREFIX, Series, find_snapshot
 from strongroom_node.backup.snapshots.opener import DestinationOpener
 from strongroom_node.backup.snapshots.schedule import (
     SCHEDULES_MAX,
@@ -34,7 +34,7 @@ from strongroom_node.backup.snapshots.schedule import (
     record_snapshot,
 )
 from strongroom_node.backup.snapshots.stream import ArchiveStream, SnapshotStreamer
-from strongroom_node.backup.snapshots.verdict import GOOD, FailureReason, Verdict, VerificationFailed
+from strongroom_node.backup.snapshots.verdict import BAD, GOOD, FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -113,6 +113,7 @@ class AutoSnapshots:
         self._unwritten_statuses: dict[str, tuple[ScheduleStatus | None, ...]] = {}
         self._defects: dict[str, tuple[str, float]] = {}  # stored with the next snapshot
         self._requested_names: set[str] = set()
+        self._names_to_verify: set[str] = set()
         self._listeners: list[Callable[[str], None]] = []
         self._changed = asyncio.Event()
         self.add_to_archive: list[Callable[[str, str, ArchiveStream], Awaitable[None]]] = []
@@ -228,6 +229,11 @@ class AutoSnapshots:
         self._requested_names.add(name)
         self._changed.set()
 
+    def request_verification(self, name: str) -> None:
+        """Verify a schedule's latest snapshot again."""
+        self._names_to_verify.add(name)
+        self._changed.set()
+
     def watch(self, listener: Callable[[str], None]) -> None:
         """Call `listener` with a schedule's name when this node has changed it, or saved or deleted its snapshots."""
         self._listeners.append(listener)
@@ -275,6 +281,7 @@ class AutoSnapshots:
         due = [name for start, name in sorted(next_starts) if start <= now]
         healthy = [name for name in due if not self.get_status(name).consecutive_errors]
         unverified = [name for _, name in next_starts if compute_next_verification(self.get_status(name)) <= now]
+        unverified += [name for _, name in next_starts if name in self._names_to_verify and self.get_status(name).url]
         if unverified and not healthy:
             await self.verify_snapshot(unverified[0])
         elif due:
@@ -346,16 +353,20 @@ class AutoSnapshots:
             return
         try:
             with closing(await self.destinations.open(name, schedule)) as target:
+                snapshot = find_snapshot(await target.list_snapshots(), status.url)
                 verdict = await target.verify(status.url, self._verifier)
-                verified = await self._record_verdict(name, schedule, status, verdict)
+                verified = await self._record_verdict(
+                    name, schedule, status, verdict, snapshot.etag if snapshot else ""
+                )
                 if verified is not None and schedule.has_series:  # the previous verified one is no longer needed
                     await self._rotate(name, target, verified)
         except BACKUP_FAILURES as error:
             failure = VerificationFailed(FailureReason.IO_ERROR, describe_failure(error))
             await self._record_verdict(name, schedule, status, Verdict().with_failure(failure))
+        self._names_to_verify.discard(name)
 
     async def _record_verdict(
-        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, verdict: Verdict
+        self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus, verdict: Verdict, etag: str = ""
     ) -> ScheduleStatus | None:
         """Report a verdict, and return the new status if it was committed."""
         now = self._now()
@@ -364,7 +375,10 @@ class AutoSnapshots:
             verified_at=now,
             verified_result=verdict.result,
             verified_error=verdict.error[:_ERROR_CHARACTERS_MAX],
+            verified_etag=etag,
         )
+        if verdict.result == BAD and status.passed_url == status.url:
+            verified = replace(verified, passed_url="")  # nothing is deleted until another snapshot has passed
         if verdict.result == GOOD:
             _log.info("automatic snapshot verified", schedule=name, records=verdict.records)
             verified = replace(verified, verification_passed_at=now, passed_url=status.url)

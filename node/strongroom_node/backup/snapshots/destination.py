@@ -13,7 +13,7 @@ from strongroom_node.backup.object_stores.store import (
     ObjectStore,
     read_object,
 )
-from strongroom_node.backup.snapshots.layout import Series, list_snapshots
+from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, list_snapshots
 from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, SpaceExceeded, select_expired
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.backup.snapshots.tenure import WriterTenure
@@ -85,6 +85,11 @@ class Destination:
                 snapshots.remove(snapshot)
                 on_delete(f"{self.store.url}/{snapshot.name}")
         return [snapshot.size for snapshot in snapshots]
+
+    async def list_snapshots(self) -> list[StoredSnapshot]:
+        """List the series' snapshots, oldest first."""
+        async with self._limit_duration():
+            return await list_snapshots(self.store, self.series)
 
     def close(self) -> None:
         """Close the store."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO, Final, Self
 
+from strongroom_node.backup.object_stores.store import StoredObject
 from strongroom_storage.files import open_subdirectory
 
 INCOMPLETE_SUFFIX: Final = ".incomplete"
@@ -35,14 +36,6 @@ class ConfinedPath:
     def path(self) -> Path:
         """Return the full path."""
         return self.root.joinpath(*self.parts)
-
-
-@dataclass(frozen=True, slots=True)
-class SnapshotFile:
-    """A completed snapshot file of a schedule. Names sort chronologically."""
-
-    name: str
-    size: int
 
 
 class AllowedDirectories:
@@ -144,8 +137,8 @@ class SnapshotDirectory:
         except FileNotFoundError:
             return
 
-    def list_snapshots(self, pattern: re.Pattern[str]) -> list[SnapshotFile]:
-        """List the regular, singly linked files that match `pattern` and belong to this user, oldest first."""
+    def list_snapshots(self, pattern: re.Pattern[str], *, includes_linked: bool = False) -> list[StoredObject]:
+        """List this user's regular files that match `pattern`, oldest first; by default only singly linked ones."""
         snapshot_files = []
         for name in sorted(os.listdir(self._directory_descriptor)):  # noqa: PTH208  -- pathlib does not support descriptors
             if pattern.fullmatch(name) is None:
@@ -154,6 +147,10 @@ class SnapshotDirectory:
                 status = os.stat(name, dir_fd=self._directory_descriptor, follow_symlinks=False)
             except FileNotFoundError:
                 continue
-            if stat.S_ISREG(status.st_mode) and status.st_uid == os.geteuid() and status.st_nlink == 1:
-                snapshot_files.append(SnapshotFile(name, status.st_size))
+            if (
+                stat.S_ISREG(status.st_mode)
+                and status.st_uid == os.geteuid()
+                and (includes_linked or status.st_nlink == 1)
+            ):
+                snapshot_files.append(StoredObject(name, status.st_size, str(status.st_mtime_ns)))
         return snapshot_files

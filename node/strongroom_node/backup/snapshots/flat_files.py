@@ -13,7 +13,6 @@ from strongroom_node.backup.snapshots.directory import (
     ConfinedPath,
     DirectoryNotAllowed,
     SnapshotDirectory,
-    SnapshotFile,
 )
 from strongroom_node.backup.snapshots.layout import StoredSnapshot, format_timestamp, parse_snapshot
 from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSchedule, SpaceExceeded, count_expired
@@ -90,16 +89,18 @@ class FlatFiles:
     async def list_snapshots(self) -> list[StoredSnapshot]:
         """List the schedule's snapshots on this node, oldest first."""
         with await self._io_thread.run(SnapshotDirectory, self._location) as directory:
-            files = await self._list_files(directory, SUFFIX)
-        return [snapshot for file in files if (snapshot := parse_snapshot(StoredObject(file.name, file.size)))]
+            files = await self._list_files(directory, SUFFIX, includes_linked=True)
+        return [snapshot for file in files if (snapshot := parse_snapshot(file))]
 
     def close(self) -> None:
         """Stop the I/O thread."""
         self._io_thread.close()
 
-    async def _list_files(self, directory: SnapshotDirectory, suffix: str) -> list[SnapshotFile]:
+    async def _list_files(
+        self, directory: SnapshotDirectory, suffix: str, *, includes_linked: bool = False
+    ) -> list[StoredObject]:
         pattern = re.compile(re.escape(self._stem) + _TIME_AND_INDEX + re.escape(suffix))
-        return await self._io_thread.run(directory.list_snapshots, pattern)
+        return await self._io_thread.run(lambda: directory.list_snapshots(pattern, includes_linked=includes_linked))
 
     async def _write(self, data: bytes, directory: SnapshotDirectory, existing_bytes: int, size_bytes: int) -> None:
         if existing_bytes + size_bytes > self._schedule.local_max_space:

@@ -14,7 +14,7 @@ A copy adds its tag after the schedule's name.
 import re
 import time
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
@@ -97,6 +97,7 @@ class StoredSnapshot:
     started_at: int
     index: int
     series: Series | None
+    etag: str = field(default="", compare=False)
 
     @property
     def backup_name(self) -> str:
@@ -136,7 +137,9 @@ def parse_snapshot(stored: StoredObject) -> StoredSnapshot | None:
     except ValueError:
         return None
     series = Series(match[1], match[2], match[3]) if match.re is _SERIES_NAME else None
-    return StoredSnapshot(stored.name, stored.size, int(started_at.timestamp()), int(match["index"]), series)
+    return StoredSnapshot(
+        stored.name, stored.size, int(started_at.timestamp()), int(match["index"]), series, stored.etag
+    )
 
 
 async def list_snapshots(store: ObjectStore, series: Series | None = None) -> list[StoredSnapshot]:
@@ -148,6 +151,11 @@ async def list_snapshots(store: ObjectStore, series: Series | None = None) -> li
     if series is None:
         return sorted(snapshots, key=lambda snapshot: (snapshot.started_at, snapshot.index))
     return sorted(snapshots, key=lambda snapshot: (snapshot.index, snapshot.started_at))
+
+
+def find_snapshot(snapshots: Iterable[StoredSnapshot], url: str) -> StoredSnapshot | None:
+    """Return the snapshot at a URL, if it is listed."""
+    return next((snapshot for snapshot in snapshots if url.endswith(f"/{snapshot.name}")), None)
 
 
 def group_by_backup(snapshots: Iterable[StoredSnapshot]) -> dict[str, list[StoredSnapshot]]:

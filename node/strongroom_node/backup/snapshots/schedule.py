@@ -137,6 +137,7 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     defect_found_at: float = 0.0
     size_bytes: int = 0
     local_names: tuple[str, ...] = ()
+    verified_etag: str = ""
 
     @property
     def position(self) -> tuple[str, int]:
@@ -264,6 +265,7 @@ def record_snapshot(
         verified_at=0.0,
         verified_result="",
         verified_error="",
+        verified_etag="",
     )
 
 

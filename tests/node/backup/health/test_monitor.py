@@ -1,6 +1,7 @@
 """The periodic check finds what a recovery would miss, reports it, and repairs it with a snapshot."""
 
 import asyncio
+import os
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from support.harness.clusters.log_archive import AUTO, SCHEDULE, use_object_stor
 from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
-from strongroom_node.backup.health import check, monitor
+from strongroom_node.backup.health import check, monitor, read_back
 from strongroom_node.backup.log_archive import service
 from strongroom_node.backup.log_archive.archiver import STALL_SECONDS
 from strongroom_node.backup.log_archive.progress import ArchiveProgress, ProgressStore
@@ -277,3 +278,79 @@ async def test_backup_is_good_within_seconds_of_a_failed_snapshot_or_verificatio
         patch.setattr(node.bucket, "denied_actions", {action})
         assert (await node.settle())["recovery_result"] == "not_verified"
     assert (await node.settle(5))["recovery_result"] == "good"
+
+
+def flip_last_bit(content: bytes) -> bytes:
+    return content[:-1] + bytes([content[-1] ^ 1])
+
+
+@pytest.mark.parametrize(
+    ("suffix", "position", "has_election"), [(".keys", -1, False), (".seg", -1, False), (".seg", 0, True)]
+)
+async def test_log_object_overwritten_with_the_same_size_is_repaired(node, suffix, position, has_election):
+    await write_segments(node, "ab")
+    assert (await node.check())["recovery_result"] == "good"
+    name = node.list_objects(suffix)[position]
+    node.bucket.objects[name] = flip_last_bit(node.bucket.objects[name])
+    if has_election:
+        await node.restart()
+    assert (await node.check())["recovery_result"] == "bad"
+    status = await node.settle()
+    assert (status["recovery_result"], name in status["last_defect"]) == ("good", True)
+    assert list_secrets(await node.recover_as_shown()) == set("ab")
+
+
+@pytest.mark.parametrize("limit", ["READS_MAX", "READ_BYTES_MAX"])
+async def test_objects_beyond_the_limit_of_a_check_are_read_by_the_next(node, monkeypatch, limit):
+    for name in "abc":
+        await node.put(name, "x" * 20_000)
+        await node.archive()
+    monkeypatch.setattr(read_back, limit, 2 if limit == "READS_MAX" else 30_000)
+    for count in (2, 1, 0):
+        node.bucket.calls.clear()
+        await node.check()
+        assert [action for action, _ in node.bucket.calls].count("read") == count
+
+
+@pytest.mark.parametrize("archive_log", [False, True])
+async def test_snapshot_overwritten_with_the_same_size_is_verified_again(tmp_path, monkeypatch, archive_log):
+    async def verify(*_arguments):
+        return verdicts.pop() if verdicts else Verdict()
+
+    monkeypatch.setattr(check, "SMALL_ARCHIVE_SEGMENTS_MAX", -1)
+    async with running_backed_up_node(tmp_path, archive_log=archive_log) as node:
+        monkeypatch.setattr("support.harness.clusters.log_archive._UnverifiedDestination.verify", verify)
+        monkeypatch.setattr(node.cluster.auto_snapshots._verifier, "verify_file", verify)
+        url = (await node.read_status())["last_snapshot_url"]
+        for seconds, result in enumerate(["good", "bad"]):
+            verdicts = [Verdict(result=result)]
+            if archive_log:
+                [name] = node.list_objects(".snap")
+                node.bucket.objects[name] = flip_last_bit(node.bucket.objects[name])
+            else:
+                os.utime(url.removeprefix("file://"), (seconds, seconds))
+            assert (await node.check())["recovery_result"] == "not_verified"
+            await node.cluster.auto_snapshots.run_next_step()
+            assert (await node.check())["recovery_result"] == result
+        assert node.cluster.auto_snapshots.get_status("daily").passed_url == ""
+        status = await node.settle()
+        assert (status["recovery_result"], status["last_snapshot_url"] != url) == ("good", True)
+
+
+async def test_hard_link_to_a_local_file_is_no_defect(tmp_path):
+    async with running_backed_up_node(tmp_path, archive_log=False) as node:
+        (tmp_path / "link").hardlink_to((await node.read_status())["last_snapshot_url"].removeprefix("file://"))
+        assert (await node.check())["recovery_result"] == "good"
+
+
+@pytest.mark.parametrize("change", ["change_seal", "rekey"])
+async def test_status_is_not_good_until_the_current_seals_are_archived(node, change):
+    node.bucket.is_full = True
+    await node.request("update", "sys/rotate")
+    assert (await node.settle())["recovery_result"] == "good"
+    await getattr(node, change)()
+    await node.restart()
+    assert "only earlier seals" in (await node.settle())["recovery_error"]
+    node.bucket.is_full = False
+    status = await node.settle()
+    assert (status["recovery_result"], status["last_defect"]) == ("good", "")
