@@ -24,15 +24,28 @@ MEMBERSHIP_BATCH_SIZE: Final = 1000
 _FORMER_NAMES_MAX: Final = 16
 """Bounds a group's record. A stale role is reported from the first rename on."""
 
+_OBJECT_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _GROUP_NAME_MARKER: Final = re.compile(r"group_names|groups\.names", re.IGNORECASE)
 _TEMPLATE_GROUP_NAME: Final = re.compile(r"identity\.groups\.names\.([^.]*)\.")
 
 
 def find_linked_group(tx: Transaction, client: SCIMClient, change: Change) -> Group | None:
-    """Return the unconfirmed group that a creation means. Entra ID's claim has the `externalId`, Okta's the name."""
+    """Return the unconfirmed group that a creation means. Entra ID's claim has the `externalId`, Okta's the name.
+
+    An external group never matches by its own name: the provider's group of that name may be another team.
+    """
     names = (change.attributes.get("externalId", ""), change.name) if client.alias_mount_accessor else ()
-    candidates = [*(_get_by_alias(tx, client, name) for name in names), groups.get_by_name(tx, change.name)]
+    candidates = [_get_by_alias(tx, client, name) for name in names]
+    if (namesake := groups.get_by_name(tx, change.name)) is not None and namesake.type == "internal":
+        candidates.append(namesake)
     return next((each for each in candidates if each and scim.is_unconfirmed(tx, client, "group", each.id)), None)
+
+
+def _require_same_object_id(group: Group, change: Change) -> None:
+    """Raise SCIMConflict unless a change has the ID in a group's alias. Any group can be named after that ID."""
+    alias_name = "" if group.alias is None else group.alias.name
+    if _OBJECT_ID.fullmatch(alias_name) and alias_name.lower() != change.attributes.get("externalId", "").lower():
+        raise SCIMConflict("externalId must be the object ID that the linked group has as its alias")
 
 
 def _get_by_alias(tx: Transaction, client: SCIMClient, name: str) -> Group | None:
@@ -47,7 +60,7 @@ def find_pushed_group(store: IdentityStore, client: SCIMClient, group: Group) ->
     if alias is None or alias.mount_accessor != client.alias_mount_accessor or scim.get_owner(view, "group", group.id):
         return None
     group_ids = view.list_page(scim.build_external_id_prefix(client, "group", alias.name), limit=1)
-    if not group_ids and not keys.is_uuid(alias.name):  # any owner of a group could name it after another's ID
+    if not group_ids and not _OBJECT_ID.fullmatch(alias.name):  # any owner of a group could name it after another's ID
         holder = store.get_group_by_name(alias.name)
         resource = None if holder is None else scim.get_resource(view, client, "group", holder.id)
         if resource is not None and not resource.display_name:
@@ -100,7 +113,7 @@ def _follow_new_name(tx: Transaction, client: SCIMClient, group: Group, previous
         return
     if keys.lowercase_name(alias.name) != keys.lowercase_name(previous_name):
         return
-    if alias.name in {change.name, change.attributes.get("externalId")} or keys.is_uuid(alias.name):
+    if alias.name in {change.name, change.attributes.get("externalId")} or _OBJECT_ID.fullmatch(alias.name):
         return
     if (holder := _get_by_alias(tx, client, change.name)) is not None and holder.id != group.id:
         raise SCIMConflict("displayName is already the name of another group's alias")
@@ -118,6 +131,8 @@ def put_group(engine: IdentityEngine, tx: Transaction, client: SCIMClient, group
     if is_display_name_taken(tx, client, change.name, group.id):
         raise SCIMConflict("displayName is already the name of another group")
     stored = scim.get_resource(tx, client, "group", group.id)
+    if stored is not None and stored.is_unconfirmed:
+        _require_same_object_id(group, change)
     resource = SCIMResource(attributes=change.attributes, updated=now)
     if stored is not None and stored.display_name:
         resource = msgspec.structs.replace(resource, display_name=change.name)
@@ -155,7 +170,7 @@ def change_members(tx: Transaction, client: SCIMClient, group_id: str, changes: 
     """Add users of the client to its group, and remove members. Removing one that is absent has no effect."""
     for entity_id, is_added in changes:
         is_member = keys.is_id(entity_id) and tx.get(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") is not None
-        if is_added:
+        if is_added and not is_member:
             require_own_user(tx, client, entity_id)
         if is_added != is_member:
             groups.change_members(tx, group_id, [(entity_id, is_added)])

@@ -240,7 +240,8 @@ async def _precheck_group(directory: Directory, group_id: str, state: Change | N
         await groups.reject_name_used_by_policy(engine, change.name)
     if len(change.members) > groups.MEMBERSHIP_BATCH_SIZE or change.replaces_members:
         async for entity_id, is_member in iter_time_sliced(change.members.items()):
-            if is_member:
+            # A provider sends back the members that it has read, and logins add some that it does not manage.
+            if is_member and not (group_id and identity_groups.has_member(engine.store.view, group_id, entity_id)):
                 groups.require_own_user(engine.store.view, directory.client, entity_id)
 
 

@@ -59,6 +59,7 @@ class ClientStatus:
     former_group_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The earlier names of each renamed group, by its current name."""
     stale_bindings: list[str] = field(default_factory=list)
+    stale_aliases: list[str] = field(default_factory=list)
     claim_mismatch: str = ""
     has_matched_deactivation: bool = False
     is_principal_disabled: bool = False
@@ -108,6 +109,11 @@ class ClientStatus:
                 f"External groups beside the provider's group for the same team: {self.duplicate_group_count}. "
                 "A person who leaves such a team keeps its policies until their next login. "
                 f'Run "strongroom identity link-scim {client.name}".'
+            )
+        if self.stale_aliases:
+            problems["stale_group_aliases"] = (
+                "External groups have an alias that the provider has renamed, so its removals miss them. "
+                f"Rename the group alias {'; '.join(self.stale_aliases[:_STALE_BINDINGS_MAX])}, and then link."
             )
         if self.stale_bindings:
             problems["renamed_groups"] = (
@@ -170,9 +176,7 @@ async def load_status(engine: IdentityEngine, client: SCIMClient) -> ClientStatu
     await _add_resources(store, client, "user", status)
     await _add_resources(store, client, "group", status)
     await _add_stale_bindings(engine, client, status)
-    async for group_id in logins.iter_alias_owners(store.view, keys.GROUP_ALIAS_NAME, client):
-        if (group := store.get_group(group_id)) is not None:
-            status.duplicate_group_count += groups.find_pushed_group(store, client, group) is not None
+    await _add_unlinked_groups(store, client, status)
     async for entity_id in logins.iter_alias_owners(store.view, keys.ALIAS_NAME, client):
         entity = None if scim.is_provisioned(store.view, entity_id) else store.read_entity_uncached(entity_id)
         if entity is not None and not entity.disabled:
@@ -203,6 +207,23 @@ async def _add_resources(store: IdentityStore, client: SCIMClient, kind: Kind, s
             status.unconfirmed_ids.append(record_id)
         if resource is not None and resource.former_names and (group := store.get_group(record_id)) is not None:
             status.former_group_names[groups.get_claim_name(group, resource)] = resource.former_names
+
+
+async def _add_unlinked_groups(store: IdentityStore, client: SCIMClient, status: ClientStatus) -> None:
+    """Find the external groups whose alias is the current or a former name of one of the provider's groups."""
+    new_names = {
+        keys.lowercase_name(former_name): name
+        async for name, former_names in iter_time_sliced(status.former_group_names.items())
+        for former_name in former_names
+    }
+    async for group_id in logins.iter_alias_owners(store.view, keys.GROUP_ALIAS_NAME, client):
+        group = store.get_group(group_id)
+        if group is None or group.alias is None or scim.get_owner(store.view, "group", group_id):
+            continue
+        if groups.find_pushed_group(store, client, group) is not None:
+            status.duplicate_group_count += 1
+        elif new_name := new_names.get(keys.lowercase_name(group.alias.name)):
+            status.stale_aliases.append(f'"{group.alias.name}" to "{new_name}"')
 
 
 async def _add_stale_bindings(engine: IdentityEngine, client: SCIMClient, status: ClientStatus) -> None:

@@ -131,7 +131,8 @@ async def test_principals_foreign_objects_and_groups_with_foreign_members_are_sk
     entity_ids = [okta.principal, entra.principal, await entra.create_user("eve")]
     await create_team(okta, "Sales", "object-id")
     await okta.link()
-    await okta.create_group("Sales")  # it has an alias already, so it cannot be nested
+    body = {"displayName": "Sales", "externalId": "object-id"}
+    assert (await okta.send("POST", "Groups", body)).status == 201  # it has an alias already, so it cannot be nested
     group_ids = [
         foreign_id := await entra.create_group("theirs"),
         await create(node, "group", member_entity_ids=[okta.principal]),

@@ -113,3 +113,47 @@ async def test_role_that_binds_only_a_former_group_name_is_a_problem(okta, node,
         await write_role(node, bound_claims=bound_claims, bound_claims_type=claims_type)
         problem = await read_problem(okta, "renamed_groups")
         assert '"Sales" with "Revenue" in auth/jwt/role/ci' in problem if is_stale else not problem
+
+
+@pytest.mark.parametrize(("alias", "name"), [("Admins", "team"), (OBJECT_ID, "team"), (OBJECT_ID, OBJECT_ID)])
+async def test_other_group_of_the_provider_does_not_get_a_linked_team_by_its_name(okta, alias, name):
+    team_id = await connect_team(okta, alias)
+    await okta.link()
+    eve = await okta.create_user("eve")
+    for attributes in ({}, {"externalId": OBJECT_ID[:-1] + "7"}):
+        body = {"displayName": name, "members": [{"value": eve}], **attributes}
+        assert (await okta.send("POST", "Groups", body)).status == 409
+    for group_id in await okta.find("Groups", f'displayName eq "{name}"'):
+        assert (await okta.add_members(group_id, eve)).status == 409
+    assert await okta.list_members(team_id) == set()
+    assert (await okta.send("POST", "Groups", {"displayName": "Admins", "externalId": OBJECT_ID})).json["id"] == team_id
+
+
+async def test_group_name_as_long_as_an_object_id_is_nested_and_renamed(okta):
+    name = "platform-engineering-production-team"
+    group_id = await okta.create_group(name)
+    team_id = await connect_team(okta, name)
+    assert await okta.link() == {team_id: "nest"}
+    await okta.replace(f"Groups/{group_id}", displayName="Platform")
+    assert (await okta.log_in("ann", groups=["Platform"])).identity_policies == ["team"]
+
+
+async def test_unmanaged_member_that_the_provider_sends_back_does_not_prevent_a_removal(okta):
+    team_id = await connect_team(okta, "Sales")
+    await okta.link()
+    await okta.create_group("Sales", await okta.create_user("ann"))
+    guest = (await okta.log_in("guest", groups=["Sales"])).entity_id
+    await okta.send("PUT", f"Groups/{team_id}", {"displayName": "Sales", "members": [{"value": guest}]})
+    assert await okta.list_members(team_id) == {guest}
+    assert (await okta.add_members(team_id, guest)).status == 204
+    await okta.log_in("guest", groups=[])
+    assert (await okta.add_members(team_id, guest)).status == 400
+
+
+async def test_group_that_is_renamed_before_its_team_is_linked_is_a_problem(okta):
+    group_id = await okta.create_group("Sales")
+    await connect_team(okta, "Sales")
+    await okta.replace(f"Groups/{group_id}", displayName="Revenue")
+    assert '"Sales" to "Revenue"' in await read_problem(okta, "stale_group_aliases")
+    await okta.link()  # the administrator decides that it is another team
+    assert not await read_problem(okta, "stale_group_aliases")
