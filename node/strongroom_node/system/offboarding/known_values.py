@@ -19,6 +19,8 @@ from strongroom_node.system.offboarding.access import Access
 _VERSIONS_MAX: Final = 10
 """How many of the versions that the person could read are compared: as many as a secret retains by default."""
 _KEYS_MAX: Final = 20
+_SEARCH_BYTES_MAX: Final = 10_000_000
+"""Bytes that are searched for embedded passwords, summed over the passwords of a secret: about 10 ms."""
 _FRAGMENT: Final = re.compile(r"[^\s:@/;=,&?\"']{6,}")
 """A part of a URL, a connection string or a file that could be a password."""
 
@@ -90,13 +92,15 @@ def compare_versions(current: bytes, seen: list[bytes]) -> tuple[list[str], list
     """Return the keys that have a value of a seen version, under any key, and those that have only a part of one."""
     seen_values = {value for body in seen for value in _iter_values(_decode(body))}
     seen_fragments = {fragment for value in seen_values for fragment in _FRAGMENT.findall(value)}
+    passwords = sorted(seen_values & seen_fragments)[: _SEARCH_BYTES_MAX // len(current)]
     same_keys = []
     similar_keys = []
     for key, item in sorted(_decode(current).items()):
         values = set(_iter_values(item))
+        text = " ".join(values)
         if values & seen_values:
             same_keys.append(key)
-        elif any(seen_fragments.intersection(_FRAGMENT.findall(value)) for value in values):
+        elif seen_fragments.intersection(_FRAGMENT.findall(text)) or any(each in text for each in passwords):
             similar_keys.append(key)
     return same_keys, similar_keys
 

@@ -7,7 +7,7 @@ from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.kv_tools import create_token
 from support.samples.people import People
 
-from strongroom_node.system.offboarding import report
+from strongroom_node.system.offboarding import known_values, report
 
 BASE = {"sys/offboard/*": "read sudo", "identity/entity/*": "read"}
 WHO = {**BASE, "sys/who": "update sudo"}
@@ -269,3 +269,9 @@ async def test_copy_in_a_child_namespace_is_listed_unless_the_namespace_is_locke
         assert await read_sources(people) == {"team/kv/data/copy": ("team/kv/data/db", "unchanged")}
         await people.write("sys/namespaces/api-lock/lock/team")
         assert await read_sources(people) == {}
+
+
+@pytest.mark.parametrize("value", [b"mysql -phunter22", b"<password>hunter22</password>", b"hunter22!"])
+def test_password_inside_a_longer_value_is_not_rotated(value):
+    current = b'{"a": "%s", "b": "hunter23"}' % value
+    assert known_values.compare_versions(current, [b'{"a": "hunter22"}']) == ([], ["a"])
