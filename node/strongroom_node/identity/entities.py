@@ -9,9 +9,10 @@ from strongroom_node.identity.records import Alias, Entity, decode_entity, encod
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 
-def get(tx: Transaction, entity_id: str) -> Entity | None:
+def get(tx: StorageView | Transaction, entity_id: str) -> Entity | None:
     """Return an entity by ID, as the transaction sees it."""
     return tx.get_cached(keys.ENTITY + entity_id, decode_entity) if keys.is_id(entity_id) else None
 
@@ -22,7 +23,7 @@ def get_by_name(tx: Transaction, name: str) -> Entity | None:
     return None if index_entry is None else get(tx, keys.unpack_pair(index_entry)[0])
 
 
-def get_by_alias(tx: Transaction, accessor: str, name: str) -> Entity | None:
+def get_by_alias(tx: StorageView | Transaction, accessor: str, name: str) -> Entity | None:
     """Return the entity that has this alias name on the mount, or None."""
     index_entry = alias_index.find_entry(tx, accessor, name)
     return None if index_entry is None else get(tx, index_entry[1])

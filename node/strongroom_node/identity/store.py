@@ -10,7 +10,7 @@ import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import alias_index, entities, groups, keys, offboarding, scim
+from strongroom_node.identity import alias_index, entities, groups, keys, offboarding, scim, scim_users
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
@@ -184,6 +184,8 @@ class IdentityStore:
         """
         new_metadata = dict(metadata or {}) or None
         exact_case_name = "" if is_user_input else alias_name
+        if former_names and mount.type in JWT_MOUNT_TYPES and metadata and metadata.get(PREVIOUS_ALIAS_KEY):
+            await self._merge_previous_entity(mount, alias_name, metadata[PREVIOUS_ALIAS_KEY])
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
         if alias is not None and alias_index.has_outdated_entry(self.view, alias):
@@ -205,6 +207,21 @@ class IdentityStore:
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
         return entity.id
+
+    async def _merge_previous_entity(self, mount: Mount, name: str, previous_name: str) -> None:
+        """Merge the entity of a caller's former user claim into their SCIM user. Raises PermissionDenied.
+
+        A person who was provisioned before this login would otherwise escape their own second factors and policies.
+        """
+        if scim_users.plan_login_merge(self.view, mount.accessor, name, previous_name) is None:
+            return
+        with self.view.transaction() as tx:
+            if merge := scim_users.plan_login_merge(tx, mount.accessor, name, previous_name):
+                client, user, previous = merge
+                scim_users.merge(tx, self.mfa, client, user, previous, self.now(), takes_alias=False)
+                _log.info("entity of a former user claim merged", mount=mount.path, entity=previous.id, into=user.id)
+        if not await tx.commit():
+            await wait_for_seen_writes()
 
     def is_login_admitted(self, accessor: str, alias_name: str, former_names: Sequence[str]) -> bool:
         """Return False if a SCIM client rejects the unprovisioned logins on a mount, and this login is one."""
@@ -251,8 +268,6 @@ class IdentityStore:
             if entity is None or alias is None:
                 continue
             is_declared = former_name == declared_name and alias.has_spelling(former_name)
-            if is_declared and current is not None and entity.disabled:
-                raise PermissionDenied  # a new user claim must not readmit a person who was offboarded
             if current is None and (is_declared or _is_same_caller(alias, metadata)):
                 now = self.now()
                 renamed = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
@@ -272,6 +287,9 @@ class IdentityStore:
         now = self.now()
         entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None:
+            if scim_users.is_name_of_disabled_user(tx, mount.accessor, name):
+                _log.warning("login rejected: a disabled SCIM user has its name", mount=mount.path)
+                raise PermissionDenied
             entity = entities.build_entity(tx, now)
         alias = entity.get_alias(mount.accessor)
         if alias is None:

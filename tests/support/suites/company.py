@@ -245,8 +245,8 @@ class Company:
         assert self.ids["ann"] == self.logins["ann"]["entity_id"]
         if self.needs_new_claim:
             assert self.list_problems() == {"unconfirmed_users"}
-            self.log_in("cy")
-            assert self.link() == ["merge"]
+            assert self.log_in("cy")["entity_id"] == self.ids["cy"]
+            assert self.link() == []  # the login has merged the entities
         self.call("PUT", self.client, reject_unprovisioned_logins=True)
         assert self.list_problems() == set()
         assert {person: self.list_readable(auth) for person, auth in self.logins.items()} == self.teams

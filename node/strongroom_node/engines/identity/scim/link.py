@@ -102,6 +102,8 @@ async def _apply_plan(engine: IdentityEngine, client: SCIMClient, steps: list[Li
                 if step.action == "merge":  # it may move thousands of memberships
                     break
         await tx.commit()
+        if step.user is not None and step.user.disabled:  # a merge is the last step of its transaction
+            await engine.finish_offboarding(step.user.id)
 
 
 def _is_current(tx: Transaction, client: SCIMClient, step: LinkStep) -> bool:

@@ -5,7 +5,7 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.merge import enforce_tenant_limit
 from strongroom_node.engines.identity.scim.messages import Change, build_conflict, is_valid_name
-from strongroom_node.identity import entities, groups, offboarding, scim
+from strongroom_node.identity import entities, groups, offboarding, scim, scim_users
 from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
@@ -99,10 +99,7 @@ def merge_duplicate(
     """
     if engine.store.ancestors:
         enforce_tenant_limit(tx, [duplicate.id])
-    alias = (duplicate if takes_alias else user).get_alias(client.alias_mount_accessor)
-    engine.store.mfa.merge_entities(tx, user.id, [duplicate.id], keep_target_secrets=True)
-    scim.delete_resource(tx, client, "user", duplicate.id)
-    user = entities.merge(tx, user, [duplicate], frozenset([alias.id] if alias else []), engine.store.now())
+    user = scim_users.merge(tx, engine.store.mfa, client, user, duplicate, engine.store.now(), takes_alias=takes_alias)
     is_deactivated = scim.is_deactivated_by(tx, client, user.id)
     if user.disabled and offboarding.get(tx, user.id) is not None:
         user = engine.start_offboarding(tx, user)

@@ -11,6 +11,7 @@ from strongroom_node.core.offboarding.search import has_index
 from strongroom_node.sdk.errors import PermissionDenied
 
 DAY = 86400
+NEW_CLAIM_ROLE = JWT_ROLE | {"user_claim": "oid", "claim_mappings": {"sub": "previous_alias"}}
 
 
 async def list_problems(provider):
@@ -177,7 +178,62 @@ async def test_merge_into_an_offboarded_user_revokes_the_tokens_of_the_duplicate
         await node.request("update", f"sys/offboard/{user_id}")
     await okta.configure(alias_attribute="externalId")
     assert await okta.link() == {login.entity_id: "merge"}
+    assert (node.core.components.descendants.lookup_token(login.client_token) is not None) is (steps == "disable")
     assert (await okta.replace(f"Users/{user_id}", active=True)).status == (200 if steps == "deactivate" else 400)
     await node.request("update", entity_path, disabled=False)
     send = node.request if steps == "disable" else node.expect_error
     await send("read", "auth/token/lookup-self", login.client_token)
+
+
+async def test_person_who_is_provisioned_before_using_a_new_claim_keeps_their_factors_and_metadata(okta, node):
+    async def write(path, **fields):
+        return await node.request("update", f"identity/{path}", **fields)
+
+    old = await okta.log_in("sub")
+    await write(f"entity/id/{old.entity_id}", metadata={"team": "a"})
+    await write("entity-alias", name="sub", mount_accessor=okta.accessor, custom_metadata={"site": "b"})
+    method_id = (await write("mfa/method/totp", issuer="x", qr_size=0, enable_self_enrollment=True)).data["method_id"]
+    await write("mfa/method/totp/admin-generate", method_id=method_id, entity_id=old.entity_id)
+    await write("mfa/login-enforcement/own", mfa_method_ids=method_id, identity_entity_ids=old.entity_id)
+    await okta.link()
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    user_id = await okta.create_user("oid")
+    [method] = (await okta.log_in("sub", oid="oid")).mfa_requirement["mfa_constraints"]["own"]["any"]
+    assert "self_enrollment_enabled" not in method
+    user = (await node.request("read", f"identity/entity/id/{user_id}")).data
+    assert (user["metadata"], user["aliases"][0]["custom_metadata"]) == ({"team": "a"}, {"site": "b"})
+    await okta.replace(f"Users/{user_id}", active=False)
+    await node.expect_error("read", "auth/token/lookup-self", old.client_token)
+
+
+async def test_login_merges_only_the_callers_own_linked_entity_into_an_enabled_user(okta, node):
+    for name in ("sub-ann", "sub-bob", "confirmed"):
+        await okta.log_in(name)
+    await okta.link()
+    unlinked = await okta.log_in("unlinked")
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    await okta.log_in("sub-ann", oid="ann")
+    user_ids = [await okta.create_user(name, active=name != "left") for name in ("eve", "left", "confirmed")]
+    for previous_name in ("ann", "SUB-BOB", "confirmed", "unlinked"):
+        await okta.log_in(previous_name, oid="eve")
+    await node.request("update", f"sys/offboard/{unlinked.entity_id}")
+    for previous_name, name in (("unlinked", "eve"), ("sub-bob", "EVE"), ("sub-bob", "left")):
+        with pytest.raises(PermissionDenied):
+            await okta.log_in(previous_name, oid=name)
+    assert not any(node.core.components.identity.get_entity(each).merged_ids for each in user_ids)
+
+
+async def test_disabled_user_who_is_renamed_cannot_log_in_under_the_new_name(okta, node):
+    user_ids = {name: await okta.create_user(name) for name in ("offboarded", "disabled", "deactivated", "deleted")}
+    await node.request("update", f"sys/offboard/{user_ids['offboarded']}")
+    await node.request("update", f"identity/entity/id/{user_ids['disabled']}", disabled=True)
+    for name, user_id in user_ids.items():
+        attributes = {"active": False} if name in {"deactivated", "deleted"} else {}
+        await okta.replace(f"Users/{user_id}", userName=f"{name}.new", **attributes)
+        if name == "deleted":
+            await okta.send("DELETE", f"Users/{user_id}")
+        with pytest.raises(PermissionDenied):
+            await okta.log_in(f"{name}.new")
+    unmanaged_id = (await okta.log_in("other")).entity_id
+    await node.request("update", f"identity/entity/id/{unmanaged_id}", name="namesake", disabled=True)
+    await okta.log_in("namesake")
