@@ -326,3 +326,13 @@ def test_default_follows_other_fields_and_unticking_it_is_sent(tab, ssh_mount):
     with tab.page.expect_request(lambda request: request.method == "POST" and request.url.endswith("/ca")) as sent:
         tab.page.locator("main form [type=submit]").click()
     assert sent.value.post_data_json == {"generate_signing_key": False}
+
+
+def test_warning_of_a_response_without_a_body_is_shown(tab, api):
+    mount = api.mount("pki")
+    key_id = api.write(f"{mount}/keys/generate/internal", key_type="ec")["data"]["key_id"]
+    tab.go(f"{mount}/key/{key_id}")
+    tab.click("Delete")
+    tab.page.get_by_label("to confirm").fill(key_id)
+    tab.click("Delete")
+    tab.expect_status("this was configured as the default key")

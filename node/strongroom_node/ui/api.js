@@ -160,7 +160,7 @@ function decodeResponse(request, response, text) {
 		throw new APIError(307, "A standby forwards files only once all nodes are upgraded. Use the CLI.", request);
 	const status = response.headers.has("Preference-Applied") ? 404 : response.status;
 	const body = text && isJSON(response) ? parseJSON(text, request.isExact) : text ? { data: { text } } : {};
-	const warning = request.body instanceof Blob && status === 204 && response.headers.get("X-Strongroom-Warning");
+	const warning = status === 204 && response.headers.get("X-Strongroom-Warning");
 	if (status < 300) return warning ? { warnings: [warning] } : body;
 	// The 404 for a deleted version of a secret still describes that version.
 	if (status === 404 && isReadRequest(request) && body.errors?.[0] !== "namespace not found")

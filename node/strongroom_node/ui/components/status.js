@@ -22,6 +22,10 @@ export function announce(text, tone = "ok", pending = null) {
 	if (tone === "ok") setTimeout(() => remove(message), MESSAGE_MS);
 }
 
+/** Report a completed change, with the server's warnings about it. */
+export const announceResult = (text, warnings) =>
+	announce([text, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
+
 function identifyPage() {
 	const { path, query } = currentRoute();
 	return `${path}?${query.view ?? ""}&${query.edit ?? ""}`;

@@ -39,10 +39,11 @@ function describeTolerance(tolerance) {
 async function removePeer({ id }) {
 	const effect = describeTolerance(countToleranceWithout(cluster, id));
 	const text = `${id} stops serving, and can rejoin only with an empty storage directory. ${effect}`;
-	const run = () => write(REMOVE_PEER, { server_id: id });
+	let warning = "";
+	const run = async () => (warning = (await write(REMOVE_PEER, { server_id: id })).warnings?.[0]);
 	if (!(await confirmAction({ title: `Remove ${id} from the cluster?`, text, action: "Remove", name: id, run })))
 		return;
-	announce(`Removed ${id}.`);
+	announce(warning || `Removed ${id}.`, warning ? "warning" : "ok");
 	await poll();
 }
 
