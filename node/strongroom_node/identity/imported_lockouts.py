@@ -48,6 +48,7 @@ class ImportedLockouts:
         while self._loaded_lockouts:
             lockout = self._loaded_lockouts.pop()
             user = build_user_key(lockout.accessor, lockout.alias)
+            tables.restore_user(lockout.namespace_id, user)
             if tables.locked.get_users(lockout.namespace_id).get(user) == lockout.locked_until:
                 tables.locked.pop(lockout.namespace_id, user)
         after = ""

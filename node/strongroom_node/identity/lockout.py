@@ -1,8 +1,8 @@
 """User lockout: after too many failed logins, a user is temporarily denied even with the correct password.
 
 The state is in memory on the active node, which handles all logins. It is bounded: a flood of bogus usernames evicts
-the oldest failure counters of the flooded mount, not the active lockouts, which have their own limit. Names that do not
-exist are counted and evicted like the others, because any difference would reveal which users exist.
+the oldest entries of the flooded mount into `EvictedUsers`, from which a user's next login restores them. Names that do
+not exist are counted and evicted like the others, because any difference would reveal which users exist.
 """
 
 from collections import OrderedDict
@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
+from strongroom_node.identity.evicted_users import EvictedUsers
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.mount import Mount
@@ -96,7 +97,8 @@ class _UserTable(Generic[T]):
     cost almost nothing, evict the lockouts that protect another mount's passwords.
     """
 
-    def __init__(self, entries_max: int) -> None:
+    def __init__(self, entries_max: int, *, on_evict: Callable[[str, UserKey, T], None]) -> None:
+        self._on_evict = on_evict
         self.size, self.entries_max = 0, entries_max
         self._by_namespace: dict[str, dict[UserKey, T]] = {}
         self._eviction_queues: dict[str, dict[str, OrderedDict[UserKey, None]]] = {}
@@ -130,9 +132,11 @@ class _UserTable(Generic[T]):
         self._eviction_queues.setdefault(namespace_id, {}).setdefault(accessor, OrderedDict())[user] = None
         self.size += 1
         if self.size > self.entries_max:
-            largest_id, _ = max(self._by_namespace.items(), key=lambda item: len(item[1]))
+            largest_id, users = max(self._by_namespace.items(), key=lambda item: len(item[1]))
             longest_queue = max(self._eviction_queues[largest_id].values(), key=len)
-            self.pop(largest_id, next(iter(longest_queue)))
+            oldest = next(iter(longest_queue))
+            self._on_evict(largest_id, oldest, users[oldest])
+            self.pop(largest_id, oldest)
 
 
 class LockoutTables:
@@ -143,9 +147,24 @@ class LockoutTables:
 
     def __init__(self, server_config: Mapping[str, Any] | None = None) -> None:
         self.server_config = server_config or {}
-        self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX)
-        self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX)
+        self.failures: _UserTable[LoginFailures] = _UserTable(COUNTERS_MAX, on_evict=self._evict_counter)
+        self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX, on_evict=self._evict_lockout)
         self._swept_at = -_SWEEP_INTERVAL_SECONDS
+        self._evicted = EvictedUsers()
+
+    def _evict_counter(self, namespace_id: str, user: UserKey, failures: LoginFailures) -> None:
+        self._evicted.put(namespace_id, user, failures.count, failures.last_failure_at)
+
+    def _evict_lockout(self, namespace_id: str, user: UserKey, locked_until: float) -> None:
+        self._evicted.put(namespace_id, user, 0, locked_until)  # no counter is 0
+
+    def restore_user(self, namespace_id: str, user: UserKey) -> None:
+        """Return a user's counter or lockout to its table, if it was evicted."""
+        match self._evicted.pop(namespace_id, user):
+            case (0, locked_until):
+                self.locked.put(namespace_id, user, locked_until)
+            case (count, last_failure_at):
+                self.failures.put(namespace_id, user, LoginFailures(count, last_failure_at))
 
     def lock_user(self, namespace_id: str, user: UserKey, locked_until: float, now: float) -> None:
         """Add a lockout. If the table is full, delete the expired lockouts first, unless that was just done."""
@@ -198,6 +217,7 @@ class UserLockout:
     def check(self, mount: Mount, alias: str) -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
         user = build_user_key(mount.accessor, alias)
+        self._tables.restore_user(self._namespace_id, user)
         expires_at = self._locked.get_users(self._namespace_id).get(user)
         if expires_at is None:
             return
@@ -234,8 +254,10 @@ class UserLockout:
 
     def unlock(self, accessor: str, alias: str) -> None:
         """Clear a user's lockout and failure counter."""
-        self._locked.pop(self._namespace_id, build_user_key(accessor, alias))
-        self._failures.pop(self._namespace_id, build_user_key(accessor, alias))
+        user = build_user_key(accessor, alias)
+        self._tables.restore_user(self._namespace_id, user)
+        self._locked.pop(self._namespace_id, user)
+        self._failures.pop(self._namespace_id, user)
 
     def list_namespace_ids(self) -> list[str]:
         """Return the IDs of all namespaces that may have locked-out users."""

@@ -1,9 +1,12 @@
 """User lockout."""
 
+from contextlib import nullcontext
+
 import pytest
 from support.harness.clocks import FakeClock
 from support.harness.mounted import build_mount
 
+from strongroom_node.identity import evicted_users
 from strongroom_node.identity import lockout as module
 from strongroom_node.identity.lockout import LockoutSettings, LoginFailures, UserLockout, count_failure
 from strongroom_node.sdk.errors import PermissionDenied
@@ -210,10 +213,39 @@ def test_failed_logins_on_one_mount_evict_nothing_of_another(clock, monkeypatch,
         lockout.record_failure(mount, "ann")
     for number in range(20):
         lockout.record_failure(flooded_mount, f"role-{number // failures}")
+    tables = lockout._failures, lockout._locked
+    assert (mount.accessor, "ann") in tables[failures - 1].get_users(module.ROOT_ID)
     for _ in range(2 - failures):
         lockout.record_failure(mount, "ann")
     with pytest.raises(PermissionDenied):
         lockout.check(mount, "ann")
+
+
+@pytest.mark.parametrize("failures", [1, 2], ids=["counter", "lockout"])
+@pytest.mark.parametrize("event", ["none", "unlock", "expiry"])
+def test_evicted_entry_applies_until_it_is_unlocked_or_expires(clock, monkeypatch, failures, event):
+    monkeypatch.setattr(module, "COUNTERS_MAX", 4)
+    monkeypatch.setattr(module, "LOCKOUTS_MAX", 4)
+    monkeypatch.setattr(evicted_users.secrets, "token_bytes", bytes)
+    lockout = UserLockout(clock)
+    mount = userpass_mount(lockout_threshold=2)
+    for number in range(20):
+        lockout.record_failure(mount, f"user-{number // failures}")
+    clock.advance(900 if event == "expiry" else 899)
+    if event == "unlock":
+        lockout.unlock(mount.accessor, "user-0")
+    for _ in range(2 - failures):
+        lockout.record_failure(mount, "user-0")
+    with pytest.raises(PermissionDenied) if event == "none" else nullcontext():
+        lockout.check(mount, "user-0")
+
+
+def test_evicted_entry_does_not_apply_to_another_user_of_its_slot(monkeypatch):
+    monkeypatch.setattr(evicted_users, "_SLOT_COUNT", 1)
+    users = evicted_users.EvictedUsers()
+    users.put("one", ("mount", "ann"), 3, 1.5)
+    assert users.pop("one", ("mount", "bob")) is users.pop("two", ("mount", "ann")) is None
+    assert users.pop("one", ("mount", "ann")) == (3, 1.5)
 
 
 @pytest.mark.parametrize("character", ["\ufdfa", "\ud7a3", "ß"])
