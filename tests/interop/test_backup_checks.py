@@ -164,3 +164,19 @@ def test_trial_migration_to_postgresql_starts_a_series_and_deletes_nothing(tmp_p
         assert (f"-from-{source_tag}-" in status["backup_name"], status["last_defect"]) == (True, "")
         remaining = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
         assert all(stored in remaining for stored in objects)
+
+
+def test_objects_overwritten_with_the_same_size_while_the_node_is_down_are_replaced(tmp_path, s3):
+    with closing(ArchivingCluster(tmp_path, 1, environment=PATIENT)) as cluster:
+        cluster.patience = 120
+        bucket = cluster.start_archive(s3)
+        cluster.write_secret("before")
+        for suffix in (".snap", ".seg", ".keys"):
+            assert cluster.stop(cluster["n0"]) == 0
+            objects = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
+            key, size = max((each["Key"], each["Size"]) for each in objects if each["Key"].endswith(suffix))
+            s3.call("put_object", Bucket=bucket, Key=key, Body=bytes(size))
+            cluster.start(cluster["n0"])
+            status = cluster.wait_for_status("recovery_result")
+            assert key in status["last_defect"] or suffix == ".keys"  # a new leader's first upload has a key set too
+        assert cluster.recover_secrets(status["recovery_command"]) == ["before"]

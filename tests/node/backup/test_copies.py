@@ -3,6 +3,7 @@
 import pytest
 from support.fakes.object_store import MemoryObjectStore
 from support.harness.clusters.backups import COPY_METHODS, DAY, list_secrets, running_backed_up_node
+from support.harness.clusters.log_archive import AUTO, SCHEDULE
 
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.snapshots import opener
@@ -100,3 +101,14 @@ async def test_command_from_before_a_migration_warns_of_the_series_that_continue
     assert f"-backup={current_name}" in warning
     assert (await source.recover(stored_name, time=target)).warnings == []
     assert (await source.recover(current_name)).warnings == []
+
+
+async def test_recovery_warns_if_another_schedule_has_replaced_the_named_one(tmp_path):
+    async with running_backed_up_node(tmp_path) as node:
+        await node.request("update", f"{AUTO}/config/hourly", **SCHEDULE)
+        await node.write("a")
+        await node.cluster.auto_snapshots.take_snapshot("hourly")
+        [warning] = (await node.recover_as_shown()).warnings
+        assert list_secrets(await node.recover(warning.partition("-backup=")[2])) == {"a"}
+        await node.archive()
+        assert (await node.recover_as_shown()).warnings == []

@@ -53,6 +53,7 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
     all_backups = _group_snapshots(await list_snapshots(store))
     chosen, gap_warnings = await _choose_among(store, await _select_by_name(store, all_backups, name_part), target)
     warnings = _describe_copy(chosen, all_backups, name_part) + _describe_successor(chosen, all_backups, target)
+    warnings += await _describe_later_schedule(store, chosen, all_backups, target)
     return chosen, warnings + gap_warnings
 
 
@@ -148,6 +149,24 @@ def _describe_successor(chosen: Backup, backups: list[Backup], target: RecoveryT
         f" whose writes are not recovered; unless that was only a test, use -backup={latest.name}"
     )
     return [warning]
+
+
+async def _describe_later_schedule(
+    store: ObjectStore, chosen: Backup, backups: list[Backup], target: RecoveryTarget
+) -> list[str]:
+    """Warn of a schedule that may have replaced the chosen one, which a stored command still names."""
+    if chosen.series is None or target != RecoveryTarget():  # a target that is not reached has its own warning
+        return []
+    successors = [
+        backup
+        for backup in backups
+        if _get_series_id(backup) == chosen.series.series_id and backup.snapshots[0].index > chosen.snapshots[-1].index
+    ]
+    latest = max(successors, key=lambda backup: backup.snapshots[-1].index, default=None)
+    if latest is None or latest.snapshots[-1].index <= (await _assess_backup(store, chosen, target)).index:
+        return []
+    time = format_rfc3339(latest.last_time)
+    return [f"another schedule has a later snapshot, of {time}; to recover any later writes, use -backup={latest.name}"]
 
 
 def _may_descend_from(copy: Series | None, source: Series | None) -> bool:

@@ -5,7 +5,7 @@ import dataclasses
 import os
 import shutil
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol, cast
@@ -47,6 +47,7 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import INDEX, KEYRING_KEY
+from strongroom_storage.errors import FrameInvalid
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -433,7 +434,7 @@ class SnapshotRestorer:
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
-        for path in (SITE_STATE_KEY.decode(), *site_paths, DRILL_RESULT_KEY):
+        for path in (SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
@@ -452,14 +453,23 @@ class SnapshotRestorer:
 
 
 def _read_backup_records(barrier: Barrier) -> dict[str, bytes]:
-    """Return the series and the schedules that write to it. An older snapshot must not stop or redirect the backups."""
+    """Return the series and the schedules that write to it. An older snapshot must not stop or redirect the backups.
+
+    A corrupt record is omitted, because it may be the reason for the restore.
+    """
     schedules = barrier.view(SCHEDULE_PREFIX)
-    paths = [SERIES_KEY]
+    paths = [SERIES_KEY, DRILL_RESULT_KEY]
     for name in schedules.walk():
         paths.append(STATUS_PREFIX + name)  # with an older one, a snapshot would be due and displace the latest
-        if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.has_series:
-            paths.append(SCHEDULE_PREFIX + name)
-    return {path: value for path in paths if (value := barrier.root_view.get(path)) is not None}
+        with suppress(FrameInvalid):
+            if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.has_series:
+                paths.append(SCHEDULE_PREFIX + name)
+    records = {}
+    for path in paths:
+        with suppress(FrameInvalid):
+            if (value := barrier.root_view.get(path)) is not None:
+                records[path] = value
+    return records
 
 
 def _list_local_records(live: LMDBBackend, index: int) -> list[tuple[bytes, bytes]]:

@@ -1,11 +1,11 @@
 """Warn of the cluster-wide modes that a restore has changed, which an operator does not think of as data."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX
-from strongroom_node.backup.snapshots.schedule import SCHEDULES_MAX
+from strongroom_node.backup.snapshots.schedule import SCHEDULES_MAX, SnapshotSchedule
 from strongroom_node.core.ceremonies.stored_keys import RECOVERY_PATHS, ROOT_KEY_PATH, StoredKeys
 from strongroom_node.expiration.key_scan import FOREGROUND_DELAY_FACTOR, iter_key_pages
 from strongroom_storage.backend import Backend
@@ -25,6 +25,7 @@ class ClusterModes:
     is_sync_disabled: bool
     audit_devices: set[str]
     locked_namespaces: set[str]
+    schedules: dict[str, SnapshotSchedule] = field(repr=False)
 
 
 async def read_modes(core: "Core") -> ClusterModes:
@@ -33,21 +34,28 @@ async def read_modes(core: "Core") -> ClusterModes:
     locked_namespaces: set[str] = set()
     async for ids in iter_key_pages(namespaces.records_view, "", FOREGROUND_DELAY_FACTOR):
         locked_namespaces.update(record.path for record in map(namespaces.get, ids) if record and record.lock)
+    services = core.cluster.snapshot_services
     return ClusterModes(
         is_on_hold=core.components.takeover_hold.is_on_hold(),
         is_sync_disabled=core.components.sync.get_config().disabled,
         audit_devices=set(core.audit_manager.table.all()),
         locked_namespaces=locked_namespaces,
+        schedules={} if services is None else dict(services.auto_snapshots.iter_schedules()),
     )
 
 
-def describe_changes(before: ClusterModes, after: ClusterModes) -> Iterator[str]:
+def describe_changes(before: ClusterModes | None, after: ClusterModes) -> Iterator[str]:
     """Yield a sentence for each mode that the restore has changed, and for a hold that remains."""
+    if before is None:
+        yield "A record was corrupt, so changes to audit devices, schedules, locks, sync and the hold are not listed."
+        before = after
     if after.is_on_hold:
         yield (
             "The snapshot was saved on hold, so the cluster issues, revokes and rotates no external credential until"
             " you write to sys/takeover/activate."
         )
+        if any(schedule.has_series for schedule in after.schedules.values()):
+            yield "Until then, it uploads no backup."
     elif before.is_on_hold:
         yield "The snapshot has ended the hold: the cluster now revokes and rotates external credentials."
     if before.is_sync_disabled != after.is_sync_disabled:
@@ -60,6 +68,10 @@ def describe_changes(before: ClusterModes, after: ClusterModes) -> Iterator[str]
         ("Audit devices that are enabled again", after.audit_devices - before.audit_devices),
         ("Namespaces that are no longer locked", before.locked_namespaces - after.locked_namespaces),
         ("Namespaces that are locked again", after.locked_namespaces - before.locked_namespaces),
+        (
+            "Snapshot schedules that have their earlier settings, including retain",
+            {name for name, schedule in after.schedules.items() if before.schedules.get(name, schedule) != schedule},
+        ),
     )
 
 

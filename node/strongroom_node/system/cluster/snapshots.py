@@ -22,7 +22,7 @@ from strongroom_node.system.cluster.restore_warnings import (
     list_schedule_names,
     read_modes,
 )
-from strongroom_storage.errors import StorageError
+from strongroom_storage.errors import FrameInvalid, StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -59,13 +59,19 @@ async def _restore_snapshot(engine: "SystemEngine", request: Request, *, is_forc
     snapshot_services = require_snapshot_support(engine)
     if request.upload is None:
         raise BadRequest("no snapshot provided: send it as the request body")
-    modes_before = await read_modes(engine.core)
+    modes_before = None
+    with suppress(FrameInvalid):  # a corrupt record may be the reason for the restore
+        modes_before = await read_modes(engine.core)
     barrier = engine.components.barrier
-    await snapshot_services.log_archives.flush()  # the writes that the restore discards stay recoverable
     schedules_before = list_schedule_names(barrier.backend)
     keys_before = StoredKeys.from_backend(barrier.backend.get)
     published_crls = PublishedCRLs(engine.core.namespaces)
-    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced, on_unpacked=published_crls.record)
+
+    async def record_replaced_state() -> None:
+        await snapshot_services.log_archives.flush()  # the writes that the restore discards stay recoverable
+        await published_crls.record()
+
+    await snapshot_services.restorer.restore(request.upload, is_forced=is_forced, on_unpacked=record_replaced_state)
     sentences = await published_crls.supersede()
     with suppress(StorageError):  # the snapshot has other keys, so the node is sealed; its status will show a hold
         sentences += describe_changes(modes_before, await read_modes(engine.core))
