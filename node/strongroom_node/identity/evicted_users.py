@@ -1,8 +1,8 @@
 """The counters and lockouts that a flood of failed logins has evicted, without their names. No I/O.
 
 Otherwise 50,000 logins with bogus names would reset a real user's counter. Each entry has one slot, which a secret hash
-selects, so a client cannot aim at it. An entry is lost only when another one takes its slot. That takes a million failed
-logins on average, for which a node needs about as long as a counter lasts.
+selects, so a client cannot aim at it. An entry is lost only when another one takes its slot. That takes a million
+failed logins on average, for which a node needs about as long as a counter lasts.
 """
 
 import hashlib
