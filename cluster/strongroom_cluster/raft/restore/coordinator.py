@@ -42,6 +42,9 @@ IDLE_TIMEOUT_SECONDS: Final = 60.0
 # has not responded for `SILENT_HEARTBEATS_MAX` heartbeat intervals.
 STRAGGLER_TIMEOUT_SECONDS: Final = 300.0
 SILENT_HEARTBEATS_MAX: Final = 20
+# A node with a hung disk still responds, so the wait also ends without progress: after `IDLE_TIMEOUT_SECONDS`, or after
+# this time if the node reports a hung disk. The report alone is not enough, because a quarantined node sends it too.
+HUNG_IDLE_TIMEOUT_SECONDS: Final = 10.0
 # Retry delay for a node that could not stage a state (its disk is full), if the state is still needed.
 REJECTED_RETRY_SECONDS: Final = 5.0
 # A staged state is deleted after this much inactivity, unless a log entry refers to it.
@@ -193,11 +196,8 @@ class RestoreCoordinator:
             self.abort("this node is no longer the leader")
         elif len(staged_voters) >= quorum and self._node.may_propose:
             self._quorum_staged_at = current_time if self._quorum_staged_at is None else self._quorum_staged_at
-            contact_cutoff = current_time - SILENT_HEARTBEATS_MAX * self._context.timings.heartbeat_interval_seconds
             has_stragglers = any(
-                peer in members
-                and outgoing.stage_id == request.stage_id
-                and self._raft.get_last_response_time(peer, 0.0) >= contact_cutoff
+                peer in members and outgoing.stage_id == request.stage_id and self._is_receiving(peer, current_time)
                 for peer, outgoing in self._outgoing.items()
             )
             if has_stragglers and current_time - self._quorum_staged_at < STRAGGLER_TIMEOUT_SECONDS:
@@ -215,6 +215,14 @@ class RestoreCoordinator:
             self.abort(
                 f"timed out staging the snapshot on a quorum; missing on {', '.join(sorted(voters - staged_voters))}"
             )
+
+    def _is_receiving(self, peer: str, current_time: float) -> bool:
+        contact_cutoff = current_time - SILENT_HEARTBEATS_MAX * self._context.timings.heartbeat_interval_seconds
+        timeout = HUNG_IDLE_TIMEOUT_SECONDS if self._configuration.progress[peer].is_disk_hung else IDLE_TIMEOUT_SECONDS
+        return (
+            self._raft.get_last_response_time(peer, 0.0) >= contact_cutoff
+            and current_time - self._last_progress_at <= timeout
+        )
 
     # Leader side
 

@@ -7,6 +7,7 @@ import pytest
 from sim.fault_free import build_fault_free_world
 from sim.history import Violation
 from sim.paused import PausedCluster
+from sim.slow_disk import HUNG
 from sim.world import World, plan_for
 
 from strongroom_cluster.errors import ProposalRejected
@@ -385,3 +386,20 @@ def test_node_that_disconnects_or_loses_its_staged_state_no_longer_counts_toward
     assert not restore.index
     acknowledge_stage(paused, third)
     assert restore.index
+
+
+@pytest.mark.parametrize(("is_reported", "seconds"), [(True, 10), (False, 14)])
+def test_restore_stops_waiting_for_a_standby_whose_disk_hangs(monkeypatch, is_reported, seconds) -> None:
+    monkeypatch.setattr(coordinator, "IDLE_TIMEOUT_SECONDS", 14)
+    world = build_fault_free_world(3)
+    leader_node = wait_for_leader(world)
+    standby = next(node for node in world.nodes.values() if node is not leader_node)
+    monkeypatch.setattr(standby.machine, "finish_later", lambda _finish: None)
+    if is_reported:
+        standby.slow_disk.sync_seconds = HUNG
+    restore = RestoreRequest(world, leader_node)
+    world.run_for(seconds - 1)
+    assert not restore.results
+    world.run_for(3)
+    assert restore.results == [restore.index]
+    assert read_registers(leader_node) == ARCHIVE
