@@ -47,6 +47,7 @@ class OutgoingSnapshot:
     """A snapshot that is being sent to a follower."""
 
     reader: SnapshotReader
+    store_generation: int = 0  # of the live store that the reader has pinned
     sent_bytes: int = 0
     acked_bytes: int = 0
     requested_offset: int = 0

@@ -90,8 +90,10 @@ class SnapshotCatchup:
             self._probe_disk_status(peer, round_number)
             return
         outgoing = progress.snapshot
-        if outgoing is None:
-            outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot())
+        generation = self._machine.store_generation
+        if outgoing is None or outgoing.store_generation != generation:  # a repair has replaced the store
+            progress.close_snapshot()
+            outgoing = progress.snapshot = OutgoingSnapshot(self._machine.open_snapshot(), generation)
             progress.catchup_index = outgoing.reader.index
             self._outgoing_timers[peer] = _ProgressTimer(now())
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
@@ -138,6 +140,8 @@ class SnapshotCatchup:
         outgoing = progress.snapshot if progress is not None else None
         if outgoing is None or message.last_included_index != outgoing.reader.index:
             return
+        if outgoing.store_generation != self._machine.store_generation:
+            return  # its read view is closed; the next round starts another snapshot
         if outgoing.acknowledge(message.offset):
             timer = self._outgoing_timers[peer]
             if timer.is_due(now()):

@@ -67,6 +67,7 @@ class Reader:
 
 
 class Machine:
+    store_generation = 0
     applied_index = 50
 
     def __init__(self) -> None:
@@ -269,3 +270,15 @@ def test_long_transfer_logs_its_progress(catchup_setup, clock) -> None:
     events = [entry["event"] for entry in logs]
     assert events == ["snapshot transfer started", *["sending snapshot"] * 5, "snapshot sent"]
     assert logs[-1]["bytes"] == 21 * SNAPSHOT_CHUNK_BYTES
+
+
+def test_transfer_starts_again_after_a_repair_has_replaced_the_store(catchup_setup) -> None:
+    node, machine, catchup = catchup_setup
+    progress = node.configuration.progress["n2"]
+    catchup.send("n2", progress, 1)
+    progress.snapshot.reader.read = lambda *_: pytest.fail("the old store's read view is closed")
+    machine.store_generation += 1
+    node.sent.clear()
+    catchup.on_ack("n2", wire.SnapshotAck(3, 50, SNAPSHOT_CHUNK_BYTES, 1))
+    catchup.send("n2", progress, 2)
+    assert (node.sent[0].offset, len(node.sent[0].data)) == (0, SNAPSHOT_CHUNK_BYTES)
