@@ -84,6 +84,10 @@ class StoreCorrupt(StorageError):
     """The data on disk is corrupt. The message names the file and the remedy."""
 
 
+class ReadViewClosed(StoreCorrupt):
+    """A read view was used after its owner, or a replacement of the store, had closed it."""
+
+
 class DigestMismatch(StoreCorrupt):
     """The records of a store differ from those that were written to it."""
 

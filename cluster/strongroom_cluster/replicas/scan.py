@@ -1,7 +1,7 @@
 """Hash the records that all replicas share, in constant memory and without stalling the event loop.
 
-The scan runs on the loop in short slices. LMDB releases the GIL for every record, so a thread would compete for it
-with the requests a million times.
+The scan runs on the loop in short slices. Reading a page releases the GIL, so a thread would compete for it with the
+requests for every page.
 """
 
 import asyncio
@@ -62,13 +62,8 @@ class ReplicaScan:
 
     async def _hash_records(self) -> bytes:
         digest = hashlib.sha256()
-        previous_key = b""
         slice_deadline = time.monotonic() + SLICE_SECONDS
         for key, record in self._view.items():
-            # A corrupt branch page hides records from lookups, but not from a scan.
-            if key <= previous_key or self._view.get(key) != record:
-                return UNREADABLE
-            previous_key = key
             self.record_count += 1
             is_data = key >= FIRST_DATA_KEY  # internal counters depend on the release that applied the log
             if is_data or key == MEMBERS_KEY:

@@ -13,7 +13,7 @@ import msgpack
 
 from strongroom_cluster.errors import ClusterError
 from strongroom_storage.digest import DIGEST_KEY
-from strongroom_storage.errors import DigestMismatch
+from strongroom_storage.errors import ReadViewClosed, StoreCorrupt
 
 MAGIC: Final = b"STRGSNAP"
 VERSION: Final = 1
@@ -213,7 +213,9 @@ class SnapshotStreamReader:
         while not self._is_done and self._buffer_offset + len(self._buffer) <= offset + size:
             try:
                 chunk = next(self._chunks, None)
-            except DigestMismatch:
+            except ReadViewClosed:
+                raise
+            except StoreCorrupt:
                 chunk = None  # the stream ends without its checksum, so the receiver rejects it
             if chunk is None:
                 self._is_done = True

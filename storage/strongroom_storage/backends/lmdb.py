@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from threading import Lock
 from typing import Any, Final
-from weakref import WeakSet
+from weakref import WeakSet, finalize
 from zlib import crc32
 
 import lmdb
@@ -24,7 +24,7 @@ from strongroom_storage.backends.lmdb_pages import META_PAGES, PageReader, requi
 from strongroom_storage.backends.resident import ResidentLimit
 from strongroom_storage.digest import DIGEST_KEY, compute_digest, decode_digest, encode_digest
 from strongroom_storage.entry import APPLIED_KEY
-from strongroom_storage.errors import DigestMismatch, StoreCorrupt, StoreFull
+from strongroom_storage.errors import DigestMismatch, ReadViewClosed, StoreCorrupt, StoreFull
 from strongroom_storage.files import has_space_for, sync_directory
 
 DATA_FILE: Final = "data.mdb"
@@ -92,6 +92,7 @@ class LMDBBackend:
         info = self._env.info()
         if info["last_txnid"]:
             require_all_pages(self.file, self._page_bytes, int(info["last_pgno"]) + 1)
+        self._open_descriptor()
         self.on_mismatch: list[Callable[[], object]] = []
         """Called on the reader's thread when a page is unreadable, or a read view does not match the digest."""
         self.digest: int | None = None
@@ -99,14 +100,18 @@ class LMDBBackend:
         if has_digest:
             self._load_digest(can_write=not read_only)
 
+    def _open_descriptor(self) -> None:
+        """Open the file for all read views, so that pinning a state cannot fail for lack of descriptors."""
+        self._descriptor = os.open(self.file, os.O_RDONLY | os.O_CLOEXEC)
+        self._close_descriptor = finalize(self, os.close, self._descriptor)
+
     def _load_digest(self, *, can_write: bool = True) -> None:
         stored = decode_digest(self.get(DIGEST_KEY))
         if stored is not None and stored.position == (self.get(APPLIED_KEY) or b""):
             self.digest = stored.value
         elif can_write:
-            with self.file.open("rb") as stream:
-                records = PageReader(self.file, stream.fileno()).read_records()
-                self.digest = compute_digest(item for item in records if item[0] != DIGEST_KEY)
+            records = PageReader(self.file, self._descriptor).read_records()
+            self.digest = compute_digest(item for item in records if item[0] != DIGEST_KEY)
             if self.digest:
                 with suppress(StoreFull):  # the next write stores it
                     self.apply([])
@@ -130,6 +135,8 @@ class LMDBBackend:
             listener()
 
     def _build_corruption_error(self, error: lmdb.Error) -> StoreCorrupt:
+        if isinstance(error, lmdb.CorruptedError | lmdb.PageNotFoundError | lmdb.BadTxnError):
+            self.refresh()  # LMDB would fail every later read of this transaction, whatever its key
         self.report_mismatch()
         return StoreCorrupt(
             f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
@@ -240,6 +247,7 @@ class LMDBBackend:
         self._epoch_offset = self.epoch + 1
         self.close()
         self._env = _open_environment(self.file.parent, True, self._map_bytes_min)
+        self._open_descriptor()
         self._renew_reader()
 
     def clear_stale_readers(self) -> None:
@@ -274,15 +282,20 @@ class LMDBBackend:
         return self._resident_limit.enforce()
 
     def open_read_view(self) -> "LMDBReadView":
-        """Return a point-in-time view for any one thread to read. No page is reused until it is closed."""
-        read_view = LMDBReadView(self._env.begin(), self._read_views.discard, partial(self._verify_digest, self.digest))
+        """Return a point-in-time view for any one thread to read. No page is reused until it is closed.
+
+        No other process may be writing to the store.
+        """
+        meta_pages = os.pread(self._descriptor, META_PAGES * self._page_bytes, 0)
+        read_view = LMDBReadView(
+            self._env.begin(),
+            self.digest,
+            open_pages=partial(PageReader, self.file, self._descriptor, meta_pages),
+            on_corrupt=self.report_mismatch,
+            on_close=self._read_views.discard,
+        )
         self._read_views.add(read_view)
         return read_view
-
-    def _verify_digest(self, expected: int | None, actual: int) -> None:
-        if expected not in {None, actual}:
-            self.report_mismatch()
-            raise DigestMismatch(f"{self.file} is corrupt: its records do not match their digest")
 
     def _close_read_views(self) -> None:
         for read_view in list(self._read_views):
@@ -308,6 +321,7 @@ class LMDBBackend:
         file.rename(self.file)
         sync_directory(self.file.parent)
         self._env = _open_environment(self.file.parent, False, self._map_bytes_min)
+        self._open_descriptor()
         self._renew_reader()
         if self.digest is not None:
             self._load_digest()
@@ -323,6 +337,7 @@ class LMDBBackend:
         self._reader.abort()
         self._resident_limit.invalidate_mapping()
         self._env.close()
+        self._close_descriptor()
 
 
 def _apply_changes(changes: Sequence[Change], writer: Any) -> int:
@@ -360,65 +375,71 @@ class LMDBReadView:
 
     `items` may run on a thread other than the store's, with one reader at a time. `close` is called on the store's
     thread and waits for the batch that is being read.
+
+    The transaction only pins the pages. `PageReader` reads them, because a corrupt page can make LMDB's cursor abort
+    the process.
     """
 
     def __init__(
-        self, transaction: Any, on_close: Callable[["LMDBReadView"], None], verify_digest: Callable[[int], None]
+        self,
+        transaction: Any,
+        digest: int | None,
+        *,
+        open_pages: Callable[[], PageReader],
+        on_corrupt: Callable[[], None],
+        on_close: Callable[["LMDBReadView"], None],
     ) -> None:
         self._transaction: Any = transaction
-        self._verify_digest = verify_digest
+        self._digest = digest
+        self._open_pages = open_pages
+        self._on_corrupt = on_corrupt
         self._on_close = on_close
-        # If the transaction were aborted during a cursor operation, the cursor would follow freed pages.
+        # If the transaction were aborted during a read, the reader would follow freed pages.
         self._read_lock = Lock()
 
-    def items(self, *, verify: bool = True) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt if the view has been closed.
+    def items(self) -> Iterator[tuple[bytes, bytes]]:
+        """Iterate over all (key, record) pairs in key order. Raises StoreCorrupt or ReadViewClosed.
 
-        With `verify`, raises DigestMismatch after the last record, so that no copy of a corrupt store is completed.
+        Raises DigestMismatch after the last record, so that no copy of a corrupt store is completed.
         """
         try:
-            yield from self._read_items(verify=verify)
-        except lmdb.Error as error:
-            raise StoreCorrupt(f"the store cannot be read ({error})") from error
-
-    def _read_items(self, *, verify: bool) -> Iterator[tuple[bytes, bytes]]:
-        digest = 0
-        with self._read_lock:
-            cursor = self._require_transaction().cursor()
-            has_record = cursor.set_range(_FIRST_VISIBLE_KEY)
-        while has_record:
             with self._read_lock:
-                self._require_transaction()
-                items: list[tuple[bytes, bytes]] = []
-                size = 0
-                while has_record and size < _READ_BATCH_BYTES and len(items) < _READ_BATCH_RECORDS:
-                    key, record = item = cursor.item()
-                    items.append(item)
-                    size += len(key) + len(record)
-                    has_record = cursor.next()
-            if verify:
-                digest += compute_digest(items)
-            yield from items
-        if verify:
-            self._verify_digest(digest)
+                self._require_open()
+                pages = self._open_pages()
+            records = pages.walk_records()
+            digest = 0
+            while batch := self._read_batch(records):
+                digest += compute_digest(batch)
+                yield from batch
+        except StoreCorrupt:
+            if not self.is_closed:
+                self._on_corrupt()
+            raise
+        if self._digest not in {None, digest}:
+            self._on_corrupt()
+            raise DigestMismatch(f"{pages.file} is corrupt: its records do not match their digest")
+
+    def _read_batch(self, records: Iterator[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+        batch = []
+        size = 0
+        with self._read_lock:
+            self._require_open()
+            for item in islice(records, _READ_BATCH_RECORDS):
+                if item[0] != DIGEST_KEY:
+                    batch.append(item)
+                    size += len(item[0]) + len(item[1])
+                    if size >= _READ_BATCH_BYTES:
+                        break
+        return batch
 
     @property
     def is_closed(self) -> bool:
         """Return whether the view has been closed, by its owner or by a replacement of the store."""
         return self._transaction is None
 
-    def get(self, key: bytes) -> bytes | None:
-        """Return the record stored under a key, or None. Call on the store's thread. Raises StoreCorrupt."""
-        try:
-            record: bytes | None = self._require_transaction().get(key)
-        except lmdb.Error as error:
-            raise StoreCorrupt(f"the store cannot be read ({error})") from error
-        return record
-
-    def _require_transaction(self) -> Any:
+    def _require_open(self) -> None:
         if self._transaction is None:
-            raise StoreCorrupt("the read view of the store is closed")
-        return self._transaction
+            raise ReadViewClosed("the read view of the store is closed")
 
     def close(self) -> None:
         """Allow the store to reuse the pinned pages. Idempotent."""

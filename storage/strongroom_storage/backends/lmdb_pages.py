@@ -82,10 +82,14 @@ class PageReader:
 
     def read_records(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all (key, record) pairs in key order. The file is verified once the iterator is exhausted."""
-        yield from self._walk_tree(self._meta.main_tree)
+        yield from self.walk_records()
         if self._claimed.count(1) != self._used_pages:
             raise self._build_error("its page count is wrong")
         self.verify_free_list()
+
+    def walk_records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Iterate like `read_records`, but skip the free list, whose check could stall an event loop."""
+        return self._walk_tree(self._meta.main_tree)
 
     def verify_free_list(self) -> None:
         """Check that no free page is in use, and that the file lacks only free pages.

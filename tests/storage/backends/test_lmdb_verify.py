@@ -87,7 +87,7 @@ def test_branch_key_that_hides_a_record_from_lookups_is_detected(tmp_path: Path)
     content[content.rindex(b"/a", branch, branch + 4096) + 1] ^= 2
     (tmp_path / DATA_FILE).write_bytes(content)
     with closing(LMDBBackend(tmp_path, has_digest=True)) as backend:
-        assert list(backend.open_read_view().items()) == records
+        assert backend.scan_records(b"")(len(records) + 1) == records
         assert None in [backend.get(key) for key, _ in records]
     with pytest.raises(StoreCorrupt, match="out of order"):
         verify_file(tmp_path / DATA_FILE)

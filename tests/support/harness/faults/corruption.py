@@ -32,6 +32,14 @@ def flip_after(file: Path, marker: bytes, distance: int = 20) -> None:
         start = content.find(marker, start + 1)
 
 
+def zero_leaf_pages(file: Path, key: bytes) -> None:
+    """Zero each leaf page that has `key`, as a lost write would."""
+    content = file.read_bytes()
+    for offset in range(0, len(content), 4096):
+        if content[offset + 10] == 2 and key in content[offset : offset + 4096]:
+            overwrite(file, offset, bytes(4096))
+
+
 def edit_record(file: Path, key: bytes, record: bytes | None) -> None:
     """Make a well-formed change through LMDB."""
     with lmdb.open(str(file.parent), map_size=1 << 30) as environment, environment.begin(write=True) as writer:
