@@ -1,6 +1,7 @@
 """Verify a running node's live store, checkpoint and journal on a thread, and repair any one from the other two."""
 
 import asyncio
+import errno
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -15,7 +16,13 @@ from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
 from strongroom_cluster.integrity.journal_cursor import JournalCursor
 from strongroom_cluster.integrity.live_store import REMEDY
-from strongroom_cluster.integrity.rebuild import ApplyEntry, CheckpointStatus, RebuiltStore, verify_checkpoint
+from strongroom_cluster.integrity.rebuild import (
+    ApplyEntry,
+    CheckpointStatus,
+    RebuiltStore,
+    install_repaired_store,
+    verify_checkpoint,
+)
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
@@ -33,6 +40,10 @@ _FINAL_ENTRIES_MAX: Final = 64
 # A comparison of replicas goes first, because it also takes the node out of service.
 _PEER_REPAIR_SECONDS: Final = 10.0
 _RETRY_DELAY_SECONDS: Final = 60.0  # between automatic checks of a store that could not be repaired
+_RETRY_DELAY_SECONDS_MAX: Final = 900.0  # each attempt reads all files
+# A lack of descriptors or memory says nothing about the files, so a check waits for it to end.
+_SHORTAGE_ERRNOS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM})
+_SHORTAGE_DELAY_SECONDS: Final = 2.0  # `close` may wait this long
 
 
 class CheckResult(NamedTuple):
@@ -67,6 +78,7 @@ class StoreChecker:
         self._task: asyncio.Task[CheckResult] | None = None
         self._is_closed = False
         self._retry_at = 0.0
+        self._retry_delay_seconds = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.last_result = CheckResult()
 
@@ -87,10 +99,14 @@ class StoreChecker:
             self._timer = None
 
     def request_check(self) -> None:
-        """Start a check in the background, unless one is running or has just failed."""
+        """Start a check in the background, unless one is running. After a failure, it waits for the backoff."""
         self.cancel_scheduled_check()
-        if not self._is_closed and asyncio.get_running_loop().time() >= self._retry_at:
-            self._start_task()
+        if not self._is_closed:
+            self._timer = asyncio.get_running_loop().call_at(self._retry_at, self._start_scheduled_check)
+
+    def _start_scheduled_check(self) -> None:
+        self._timer = None
+        self._start_task()
 
     async def check(self) -> CheckResult:
         """Run a check, or join the one in progress."""
@@ -116,20 +132,31 @@ class StoreChecker:
             except InterruptedError:
                 continue  # the store was replaced or remapped
             except (ClusterError, StorageError, OSError) as error:
-                is_lost = isinstance(error, ClusterError | StoreCorrupt)
-                problems.append(
-                    f"repair failed: {error}; {REMEDY if is_lost else 'check the disk and restart the node'}"
-                )
-                _log.error("corrupt storage cannot be repaired from this node's files", problems=problems)
-                self._retry_at = asyncio.get_running_loop().time() + _RETRY_DELAY_SECONDS
-                self.last_result = CheckResult(tuple(problems), is_intact=False)
+                if _is_shortage(error) and not problems:
+                    _log.warning("store check postponed", reason=str(error))
+                    await asyncio.sleep(_SHORTAGE_DELAY_SECONDS)
+                    continue
+                self._record_failure(problems, error)
             else:
+                self._retry_at = self._retry_delay_seconds = 0.0
+                if not self.last_result.is_intact:
+                    self.cancel_scheduled_check()  # the retry
                 if problems:
                     self._directory.repair_count += 1
                     _log.error("corrupt storage repaired from this node's files", problems=problems)
                 self.last_result = CheckResult(tuple(problems))
             return self.last_result
         return CheckResult(("the node is stopping",), is_intact=False)
+
+    def _record_failure(self, problems: list[str], error: Exception) -> None:
+        is_lost = isinstance(error, ClusterError | StoreCorrupt)
+        problems.append(f"repair failed: {error}; {REMEDY if is_lost else 'check the disk and restart the node'}")
+        _log.error("corrupt storage cannot be repaired from this node's files", problems=problems)
+        self.last_result = CheckResult(tuple(problems), is_intact=False)
+        self._retry_delay_seconds = min(2 * self._retry_delay_seconds or _RETRY_DELAY_SECONDS, _RETRY_DELAY_SECONDS_MAX)
+        self._retry_at = asyncio.get_running_loop().time() + self._retry_delay_seconds
+        if not is_lost:  # such as a full disk; the node serves from the corrupt store until a retry succeeds
+            self.request_check()
 
     async def _check_and_repair(self, problems: list[str]) -> None:
         async with self._checkpointer.pause():  # a new checkpoint would delete the files that are being read
@@ -145,6 +172,11 @@ class StoreChecker:
                 await asyncio.to_thread(keep_corrupt, self._directory.path, checkpoint.file.parent, "checkpoint")
         if checkpoint is not None:
             await self._checkpointer.create_now()
+        segment = self._checkpointer.find_current_segment()
+        if segment is not None and not await asyncio.to_thread(segment.exists):
+            if segment != self._checkpointer.find_current_segment():
+                raise InterruptedError
+            raise JournalCorrupt(f"{segment} was deleted while in use, so new writes are not durable")
 
     async def _check_snapshot(self, snapshot: LMDBSnapshot, problems: list[str]) -> CheckpointStatus | None:
         """Verify all files and repair the live store. Return the checkpoint if a new one must replace it."""
@@ -169,6 +201,8 @@ class StoreChecker:
                 if self._is_closed:
                     break
         except (JournalCorrupt, OSError) as error:
+            if _is_shortage(error):
+                raise
             return str(error)
         return ""
 
@@ -179,11 +213,9 @@ class StoreChecker:
         try:
             await asyncio.to_thread(self._replay_and_compare, rebuilt, snapshot, index, problems)
             await self._catch_up(rebuilt, snapshot)
-            rebuilt.backend.close()
-            old_file = self._backend.replace_with(rebuilt.file)  # unsynced, like every live store
-            self._on_repaired()
-            with suppress(OSError):  # a file system without hard links has not kept it
-                await asyncio.to_thread(keep_corrupt, self._directory.path, old_file, "store")
+            await install_repaired_store(
+                self._directory.path, self._backend, rebuilt.backend, on_replaced=self._on_repaired
+            )
         finally:
             await asyncio.to_thread(rebuilt.close)
 
@@ -223,3 +255,7 @@ class StoreChecker:
     def _require_current(self, snapshot: LMDBSnapshot) -> None:
         if self._is_stopping(snapshot):
             raise InterruptedError
+
+
+def _is_shortage(error: Exception) -> bool:
+    return isinstance(error, OSError) and error.errno in _SHORTAGE_ERRNOS

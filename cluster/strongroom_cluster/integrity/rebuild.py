@@ -1,12 +1,15 @@
 """Build a second store from the checkpoint and the journal, beside the live store."""
 
+import asyncio
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.journal_cursor import JournalCursor
 from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.recovery import StoreDirectory
@@ -86,3 +89,14 @@ class RebuiltStore:
         """Delete the store, unless its file was moved."""
         self.backend.close()
         shutil.rmtree(self.file.parent, ignore_errors=True)
+
+
+async def install_repaired_store(
+    directory: Path, live: LMDBBackend, copy: LMDBBackend, *, on_replaced: Callable[[], None]
+) -> None:
+    """Replace the live store with a copy at the same index before any other task runs, and keep the corrupt file."""
+    copy.close()
+    old_file = live.replace_with(copy.file)  # unsynced, like every live store
+    on_replaced()
+    with suppress(OSError):  # a file system without hard links has not kept it
+        await asyncio.to_thread(keep_corrupt, directory, old_file, "store")

@@ -16,7 +16,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.integrity.evidence import keep_corrupt
+from strongroom_cluster.integrity.rebuild import install_repaired_store
 from strongroom_cluster.replicas.decision import UNREADABLE
 from strongroom_cluster.replicas.messages import CheckFailed, ChunkQuery, SendMessage
 from strongroom_cluster.replicas.replica import CopySource, Replica
@@ -111,14 +111,13 @@ class ReplicaRepairer:
                 replica.quarantine.enter("the local copy differs from the database")
                 await replica.log.transfer_leadership()
             await changes.apply_to(copy)
-            copy.close()
-            old_file = replica.backend.replace_with(copy.file)
-            replica.on_repaired()
-            replica.quarantine.release()
-            self.repair_count += 1
-            with suppress(OSError):  # a file system without hard links has not kept it
-                await asyncio.to_thread(keep_corrupt, replica.directory, old_file, "store")
+            await install_repaired_store(replica.directory, replica.backend, copy, on_replaced=self._on_replaced)
             _log.warning("store repaired", index=changes.index)
+
+    def _on_replaced(self) -> None:
+        self._replica.on_repaired()
+        self._replica.quarantine.release()
+        self.repair_count += 1
 
     @asynccontextmanager
     async def _open_copy(self, source: CopySource, index: int) -> AsyncIterator[tuple[LMDBBackend, bytes]]:

@@ -1,10 +1,11 @@
 """A running node checks its own files, repairs them while it serves, and copies no corrupt store."""
 
 import asyncio
+import errno
 from contextlib import suppress
 
 import pytest
-from support.harness.faults.corruption import find_file, flip_after
+from support.harness.faults.corruption import find_file, flip_after, zero_leaf_pages
 from support.harness.polling import wait_until
 
 from strongroom_cluster.integrity import checker
@@ -91,8 +92,18 @@ async def test_copy_of_a_corrupt_store_replaces_no_checkpoint_and_starts_a_repai
     await node.assert_intact()
 
 
-async def test_snapshot_of_a_corrupt_store_never_completes_and_starts_a_repair(node) -> None:
-    flip_after(find_file(node.directory, "store"), b"k/before")
+async def fill_pages(node) -> None:
+    await asyncio.gather(*(node.put(f"many/{number:03}", bytes(200)) for number in range(100)))
+
+
+@pytest.mark.parametrize(
+    "corrupt",
+    [flip_after, lambda file, key: flip_after(file, key, -6), zero_leaf_pages],
+    ids=["value", "key out of order", "zeroed page"],
+)
+async def test_snapshot_of_a_corrupt_store_never_completes_and_starts_a_repair(node, corrupt) -> None:
+    await fill_pages(node)
+    corrupt(find_file(node.directory, "store"), b"k/many/050")
     data, is_last = SnapshotStreamReader(*node.store.open_read_view(), 1 << 20).read(0, 1 << 20)
     parser = SnapshotParser()
     parser.feed(data)
@@ -102,10 +113,50 @@ async def test_snapshot_of_a_corrupt_store_never_completes_and_starts_a_repair(n
     await node.assert_intact()
 
 
+async def test_corrupt_page_fails_only_the_reads_of_its_records(node) -> None:
+    await fill_pages(node)
+    zero_leaf_pages(find_file(node.directory, "store"), b"k/many/050")
+    with pytest.raises(StoreCorrupt):
+        node.store.barrier.read(b"k/many/050")
+    assert node.store.barrier.read(b"k/tail") == b"value"
+
+
+async def test_repair_that_the_disk_has_prevented_is_retried(node, monkeypatch) -> None:
+    monkeypatch.setattr(checker, "_RETRY_DELAY_SECONDS", 0.01)
+    flip_after(find_file(node.directory, "store"), b"k/before", 0)
+    obstacle = node.directory / "new-store"
+    obstacle.touch()
+    assert not (await node.store.checker.check()).is_intact
+    obstacle.unlink()
+    await wait_until(lambda: node.store.local_repair_count)
+    await node.assert_intact()
+
+
+@pytest.mark.parametrize("step", ["verify_checkpoint", "JournalCursor", "verify_pages"])
+async def test_lack_of_descriptors_is_not_reported_as_corruption(node, monkeypatch, step) -> None:
+    original = getattr(checker, step)
+
+    def fail_once(*_arguments, **_options):
+        monkeypatch.setattr(checker, step, original)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(checker, "_SHORTAGE_DELAY_SECONDS", 0)
+    monkeypatch.setattr(checker, step, fail_once)
+    await node.assert_intact()
+
+
+async def test_journal_that_was_deleted_while_in_use_is_not_reported_as_repaired(node) -> None:
+    find_file(node.directory, "journal").unlink()
+    for _ in range(2):
+        result = await node.store.checker.check()
+        assert not result.is_intact
+        assert "deleted while in use" in result.problems[-1]
+
+
 async def test_close_aborts_a_check(node) -> None:
     flip_after(find_file(node.directory, "store"), b"k/before")
     node.store.checker.request_check()
-    await asyncio.sleep(0)
+    await wait_until(lambda: node.store.checker._task)
     await node.stop()
     await node.start()
     await node.assert_intact()

@@ -12,6 +12,8 @@ from support.harness.faults.corruption import edit_record, find_file, flip_after
 from support.servers.released import PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
+from strongroom_storage.backends.lmdb import LMDBBackend
+
 pytestmark = pytest.mark.integration
 
 DENY_KEY = b"sys/policy/acl/no-payroll"
@@ -127,3 +129,50 @@ def test_rollback_to_the_previous_release_causes_no_false_alarm(tmp_path, storag
             cluster.wait(lambda: node.request("GET", "cubbyhole/0", token=cluster.token).status == 200, "it serves", 60)
             assert len(cluster.root(node, "LIST", "cubbyhole").data["keys"]) == number + 1
         assert not re.search("corrupt|cannot be compared|checkpoint failed", node.log)
+
+
+@pytest.mark.slow
+def test_node_with_a_corrupt_tree_repairs_itself_while_another_is_down(tmp_path):
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        node, other = cluster.standbys()
+        token = create_denied_token(cluster, node)
+        cluster.kill(other)
+        flip_after(find_file(node.data, "store"), DENY_KEY, -12)  # the key is now out of order
+        run_verify(cluster, node)
+        cluster.wait(lambda: "corrupt storage repaired" in node.log, "it repairs itself", 60)
+        assert node.request("GET", "kv/payroll", token=token).status == 403
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mebibytes", [0, 4])  # within and beyond what the leader buffers for resending
+def test_node_joins_a_leader_that_repairs_its_store_during_the_snapshot(tmp_path, mebibytes):
+    with running_cluster(tmp_path, 1, environment=PATIENT) as cluster:
+        (leader,) = cluster
+        token = create_denied_token(cluster, leader)
+        for number in range(4 * mebibytes):
+            cluster.root(leader, "PUT", f"kv/{number}", {"value": "x" * (256 << 10)})
+        snapshot = cluster.root(leader, "GET", "sys/storage/raft/snapshot").raw
+        cluster.root(leader, "POST", "sys/storage/raft/snapshot", snapshot)  # a new node now needs a snapshot
+        flip_after(find_file(leader.data, "store"), DENY_KEY, 0)
+        node = cluster.add()
+        cluster.start(node)
+        cluster.wait(lambda: not leader.is_running or len(cluster.voters()) == 2, "the node votes", 40)
+        assert leader.is_running, leader.log
+        assert node.request("GET", "kv/payroll", token=token).status == 403
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["file", "raft"])
+def test_unreadable_record_is_still_reported_after_a_restart(tmp_path, storage):
+    with running_single_node(tmp_path, storage, BINARY) as (cluster, node):
+        token = create_denied_token(cluster, node)
+        cluster.stop(node)
+        with closing(LMDBBackend(node.data / "store", has_digest=True)) as store:
+            store.apply([(DENY_KEY, store.get(DENY_KEY)[:-1])])  # the digest does not show this
+        for is_first_start in (True, False):
+            cluster.start(node)
+            cluster.leader()
+            if is_first_start:
+                assert node.request("GET", "kv/payroll", token=token).status == 500
+            assert "unreadable" in run_verify(cluster, node).stdout
+            cluster.stop(node)

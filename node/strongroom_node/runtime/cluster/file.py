@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_cluster.integrity.checker import StoreChecker
 from strongroom_cluster.replicas.decision import ReplicaState
-from strongroom_cluster.replicas.results import ClusterCheckResult, ReplicaResult
+from strongroom_cluster.replicas.messages import FIRST_CHECK_FORMAT
+from strongroom_cluster.replicas.results import ClusterCheckResult, ReplicaResult, read_result, store_result
 from strongroom_cluster.replicas.service import CHECK_INTERVAL_SECONDS
 from strongroom_cluster.store import LocalStore
 from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.ha.replica_checks import format_check_result
 from strongroom_node.runtime.cluster_backend import Loop, StandaloneBackend
+from strongroom_storage.errors import StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.runtime.core import Core
@@ -35,7 +37,11 @@ class FileBackend(StandaloneBackend):
         self._result = ClusterCheckResult()
         self._node_result = ReplicaResult()
         store.on_replaced.append(core.on_state_replaced)
-        store.barrier.unreadable.on_found.append(lambda _key: checker.request_check())
+        store.barrier.unreadable.on_found.append(self._on_unreadable_record)
+
+    def _on_unreadable_record(self, _key: bytes) -> None:
+        self.checker.request_check()  # also if the record prevents an unseal, so that no loop runs
+        self._requested.set()
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loop of the checks."""
@@ -47,7 +53,7 @@ class FileBackend(StandaloneBackend):
 
     def request_check(self) -> int:
         """Start a check, and return an index that only its result will exceed."""
-        self._result = ClusterCheckResult()  # a check writes nothing, so the last one may have the same index
+        self._result = ClusterCheckResult()  # a check rarely writes, so the last one may have the same index
         self._requested.set()
         return self._store.applied_index - 1
 
@@ -57,6 +63,9 @@ class FileBackend(StandaloneBackend):
         return format_check_result(self._result) | {"in_progress": is_busy, "repairing": "", "progress": {}}
 
     async def _run_checks(self) -> None:
+        with suppress(StorageError):
+            for key in read_result(self._store.barrier).unreadable_keys:
+                self._store.barrier.unreadable.recheck(key)
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_SECONDS):
@@ -70,6 +79,8 @@ class FileBackend(StandaloneBackend):
 
     async def _check(self) -> None:
         problems, is_intact = await self.checker.check()
+        if is_intact:
+            await self._save_unreadable_keys()
         now = self._core.now()
         backend = self._store.shared_backend
         self._node_result = ReplicaResult(
@@ -84,3 +95,11 @@ class FileBackend(StandaloneBackend):
             self._result = ClusterCheckResult(
                 index=self._store.applied_index, time=now, nodes={_NODE_NAME: self._node_result}
             )
+
+    async def _save_unreadable_keys(self) -> None:
+        """Store the keys for the next start, because a check decrypts nothing and would not find them again."""
+        barrier = self._store.barrier
+        keys = barrier.unreadable.list_keys()
+        with suppress(StorageError):  # the next check tries again
+            if self._store.format >= FIRST_CHECK_FORMAT and keys != read_result(barrier).unreadable_keys:
+                await store_result(barrier, ClusterCheckResult(unreadable_keys=keys))
