@@ -30,8 +30,12 @@ def find_majority_digest(digests: Mapping[str, bytes], voters: Collection[str]) 
 
 
 def break_tie(digests: Mapping[str, bytes], database_digest: bytes) -> bytes | None:
-    """Return the digest of the database's state, unless several nodes all contradict it."""
-    return database_digest if len(digests) == 1 or database_digest in digests.values() else None
+    """Return the digest of the database's state, unless several nodes all contradict it.
+
+    Nodes that all know their own copies to be corrupt contradict nothing.
+    """
+    is_uncontested = len(digests) == 1 or set(digests.values()) == {UNREADABLE}
+    return database_digest if is_uncontested or database_digest in digests.values() else None
 
 
 def classify_replica(node_id: str, digests: Mapping[str, bytes], agreed_digest: bytes | None) -> ReplicaState:

@@ -26,7 +26,7 @@ from strongroom_cluster.replicas.messages import (
 )
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.replicas.results import read_result
-from strongroom_storage.errors import StorageError
+from strongroom_storage.errors import BarrierSealed, StorageError
 
 _log = structlog.get_logger("strongroom.replicas")
 
@@ -147,7 +147,8 @@ class ReplicaChecks:
             while True:
                 await self._need_changed.wait()
                 self._need_changed.clear()
-                await self._request_until_checked()
+                with suppress(BarrierSealed):  # a restore has brought other keys; the next unseal starts this again
+                    await self._request_until_checked()
         finally:
             self.replica.backend.on_mismatch.remove(listener)
             await self.agent.stop()

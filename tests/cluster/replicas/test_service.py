@@ -300,7 +300,21 @@ async def test_record_that_a_corrupt_branch_page_hides_from_lookups_is_found(rep
             if not content.startswith(separator + b"value", offset):
                 stream.seek(offset + len(separator) - 1)
                 stream.write(b"z")
+    mismatches = []
+    replicas["c"].backend.on_mismatch.append(lambda: mismatches.append("c"))
     assert await replicas.check() == ["match", "match", "corrupt"]
+    assert mismatches, "without a majority, only this starts a repair"
+
+
+async def test_member_loop_survives_a_restore_that_seals_the_barrier(tmp_path):
+    async with Replicas(tmp_path, "a") as replicas:
+        await replicas.check()
+        replicas["a"].barrier.seal()
+        task = asyncio.create_task(replicas.nodes["a"].run_member())
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled()
 
 
 async def test_node_leaves_a_check_that_would_fill_its_disk(replicas, monkeypatch):
@@ -364,6 +378,7 @@ def test_majority_needs_most_voters_and_two_readable_copies(digests, voters, exp
 
 def test_database_does_not_outvote_all_of_several_nodes():
     assert break_tie({"a": b"x", "b": b"y"}, b"z") is None
+    assert break_tie({"a": UNREADABLE, "b": UNREADABLE}, b"z") == b"z"
     assert break_tie({"a": b"x", "b": b"y"}, b"y") == break_tie({"a": b"x"}, b"y") == b"y"
 
 

@@ -165,6 +165,17 @@ def test_database_decides_when_the_nodes_have_no_majority(tmp_path, postgres, co
 
 
 @pytest.mark.slow
+def test_database_repairs_two_nodes_that_are_both_corrupt(tmp_path, postgres):
+    with running_database_cluster(tmp_path, postgres.url, 2, table="both") as cluster:
+        wait_for_match(cluster)
+        paths = {node.name: corrupt_secret(cluster, node) for node in cluster}
+        verification = run_cli(cluster, cluster.leader(), "raft", "verify", "-timeout=60s")
+        assert "disputed" not in verification.stdout
+        wait_for_match(cluster)
+        assert [cluster.root(node, "GET", paths[node.name]).data for node in cluster] == [{"value": "good"}] * 2
+
+
+@pytest.mark.slow
 def test_node_that_starts_in_quarantine_is_repaired(cluster):
     node = cluster.standbys()[0]
     with expect_repair(cluster, node):
