@@ -94,6 +94,10 @@ class StatusTracker:
         report = self._reports.get(node_id)
         return report.status if report and self._monotonic() - report.time < age_seconds_max else None
 
+    def is_lagging(self, node_id: str, seconds_max: float) -> bool:
+        """Return whether a node's latest echo lacked an entry that this node had applied over `seconds_max` before."""
+        return bool((self.describe(node_id)["lag_seconds"] or 0) > seconds_max)
+
     def list_peer_disks(self) -> dict[str, PeerDisk]:
         """Return the disk health in the latest echo of each other node."""
         disks = {}

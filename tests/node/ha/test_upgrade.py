@@ -10,6 +10,7 @@ from support.harness.clusters.database_cluster import running_database, running_
 from support.harness.clusters.server_node import running_server_node
 from support.harness.polling import wait_until
 from support.servers.relay import Relay
+from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import free_port
 
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -202,14 +203,27 @@ def test_quarantined_voter_makes_the_others_unsafe_to_stop_without_a_comparison_
 
 
 @pytest.mark.slow
-async def test_active_node_is_unsafe_to_stop_while_its_standby_cannot_reach_the_database(tmp_path):
-    with running_database("postgresql") as database, running_database_cluster(tmp_path, database.url, 1) as cluster:
+@pytest.mark.parametrize("is_released", [False, True])
+async def test_active_node_is_unsafe_to_stop_while_its_standby_cannot_reach_the_database(
+    tmp_path, tmp_path_factory, is_released
+):
+    try:
+        binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.5.0"]) if is_released else None
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    with (
+        running_database("postgresql") as database,
+        running_database_cluster(tmp_path, database.url, 1, extra=LIMIT) as cluster,
+    ):
         active = cluster.leader()
         async with Relay(database.port) as relay:
             cluster.url = database.url.replace(database.address, relay.address)
             standby = cluster.add()
+            standby.binary = binary
             await asyncio.to_thread(cluster.start, standby)
             await asyncio.to_thread(wait_for_safe_nodes, cluster, active, cluster)
             relay.passes.clear()
             await asyncio.to_thread(cluster.wait, lambda: "cannot serve reads" in standby.log, "its reads fail")
+            if is_released:  # only its lag shows the failure
+                cluster.root(active, "PUT", "cubbyhole/later", {"value": "1"})
             await asyncio.to_thread(wait_for_safe_nodes, cluster, active, [standby])

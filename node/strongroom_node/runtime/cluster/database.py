@@ -371,6 +371,8 @@ class DatabaseBackend(ClusterComponents):
             status = self.statuses.find_recent_status(node_id, 2 * ECHO_INTERVAL_SECONDS)
             if status is None or not self.store.peer_connections.has_connection_from(node_id):
                 return False
+            if self.statuses.is_lagging(node_id, 2 * ECHO_INTERVAL_SECONDS):  # 0.5.0 does not report failing reads
+                return False
         return self._has_usable_store(node_id)
 
     def _list_replicas(self) -> Mapping[str, str]:
