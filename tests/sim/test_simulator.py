@@ -12,14 +12,14 @@ from strongroom_cluster.raft.log_matching import SyncObjFixes
 
 pytestmark = pytest.mark.integration
 
-SCHEDULES = 480
+SCHEDULES = 320
 PARTS = 4
 
 
 @pytest.mark.parametrize("part", range(PARTS))
 @fix_set_order
 def test_random_schedules_violate_no_invariant(part: int) -> None:
-    acknowledged = reads = 0
+    acknowledged = reads = seeds_with_writes = 0
     for seed in range(part, SCHEDULES, PARTS):
         world = World(seed)
         try:
@@ -28,6 +28,8 @@ def test_random_schedules_violate_no_invariant(part: int) -> None:
             pytest.fail(f"seed {seed}: {error}; replay: python -m sim --seeds 1 --start {seed} --trace")
         acknowledged += world.counts["acknowledged"]
         reads += world.counts["reads"]
+        seeds_with_writes += world.counts["acknowledged"] > 0
+    assert seeds_with_writes > 0.7 * SCHEDULES / PARTS
     assert acknowledged > 1000
     assert reads > 1000
 

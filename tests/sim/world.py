@@ -81,6 +81,7 @@ class Plan:
     bad_disk_every: float = 1e9  # mean seconds until a disk hangs or becomes slow, for longer than its deadline
     link: LinkShape | None = None  # ordered connections, in place of the drops, duplicates and delays above
     chunk_bytes_max: int = 40  # so that even small states are sent in several chunks
+    starts_with_leader: bool = False  # otherwise the faults often prevent every election, and so every write
     skips_iterations: bool = False  # whether nodes skip the iterations around a sync, as the asyncio driver does
     syncobj_fixes: SyncObjFixes = field(default_factory=SyncObjFixes)
 
@@ -109,6 +110,7 @@ def plan_for(seed: int) -> Plan:
         stage_fails=rng.choice([0, 0, 0.02]),
         **rng.choice([{}, {}, {"sync_loss": 0.5}, {"empty_every": 0.5}]),
         stall_every=rng.choice([0.4, 1.5, NEVER]),
+        starts_with_leader=rng.random() < 0.9,
     )
     if seed % 8 == 5:  # records are so short that most entries and chunks arrive in parts
         shape = LinkShape(rng.choice([4000, 20_000]), rng.choice([0.002, 0.07]), loss=plan.drop, record_bytes=16)
@@ -773,6 +775,10 @@ class World:
 
     def run(self) -> None:
         plan = self.plan
+        if plan.starts_with_leader:
+            self.is_hostile = False
+            self.run_for(5.0, self._has_converged)
+            self.is_hostile = True
         self._every(plan.crash_every, self.crash)
         self._every(plan.partition_every, self.partition)
         self._every(plan.change_every, self.change)
