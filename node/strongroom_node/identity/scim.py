@@ -34,6 +34,8 @@ _PRINCIPAL: Final = "scim/principal/"
 DEACTIVATED: Final = "scim/deactivated/"
 _REQUIRED: Final = "scim/required/"
 
+_LOGIN_CLIENTS_MAX: Final = 1000
+"""Clients that a first login searches, in one transaction. A namespace has one for each identity provider."""
 LINK_FORMAT: Final = 6
 """Older nodes would ignore a client's newer settings, and rename its linked groups."""
 MAX_SILENCE_SECONDS_DEFAULT: Final = 30 * 86400
@@ -153,6 +155,17 @@ def build_external_id_prefix(client: SCIMClient, kind: Kind, external_id: str) -
     """Return the prefix that lists the IDs of a client's users or groups with this `externalId`."""
     digest = sha256(normalize("NFC", external_id).encode("utf-8", "surrogatepass")).hexdigest()
     return f"scim/external-id/{kind}/{client.id}/{digest}/"
+
+
+def list_users_by_external_login(tx: Transaction, accessor: str, name: str) -> list[str]:
+    """Return the IDs of the users that log in to a mount under this `externalId`."""
+    clients = (tx.get_cached(CLIENT + key, _decode_client) for key in tx.list_page(CLIENT, limit=_LOGIN_CLIENTS_MAX))
+    return [
+        user_id
+        for client in clients
+        if client is not None and client.alias_mount_accessor == accessor and client.alias_attribute == "externalId"
+        for user_id in tx.list_page(build_external_id_prefix(client, "user", name), limit=1)
+    ]
 
 
 def build_display_name_prefix(client: SCIMClient, display_name: str) -> str:

@@ -184,8 +184,11 @@ class IdentityStore:
         """
         new_metadata = dict(metadata or {}) or None
         exact_case_name = "" if is_user_input else alias_name
-        if former_names and mount.type in JWT_MOUNT_TYPES and metadata and metadata.get(PREVIOUS_ALIAS_KEY):
-            await self._merge_previous_entity(mount, alias_name, metadata[PREVIOUS_ALIAS_KEY])
+        previous_name = (metadata or {}).get(PREVIOUS_ALIAS_KEY, "") if mount.type in JWT_MOUNT_TYPES else ""
+        if (previous := scim_users.find_previous_entity(self.view, mount.accessor, previous_name)) and previous[
+            0
+        ].disabled:
+            raise PermissionDenied  # a new user claim must not readmit a person who was offboarded
         existing = self.get_entity_by_alias(mount.accessor, alias_name)
         alias = None if existing is None else existing.get_alias(mount.accessor)
         if alias is not None and alias_index.has_outdated_entry(self.view, alias):
@@ -200,28 +203,16 @@ class IdentityStore:
         ):
             return existing.id
         with self.view.transaction() as tx:
-            self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
+            if previous_name:
+                scim_users.follow_previous_alias(tx, self.mfa, mount.accessor, alias_name, previous_name, self.now())
+            else:
+                self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
             groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
         return entity.id
-
-    async def _merge_previous_entity(self, mount: Mount, name: str, previous_name: str) -> None:
-        """Merge the entity of a caller's former user claim into their SCIM user. Raises PermissionDenied.
-
-        A person who was provisioned before this login would otherwise escape their own second factors and policies.
-        """
-        if scim_users.plan_login_merge(self.view, mount.accessor, name, previous_name) is None:
-            return
-        with self.view.transaction() as tx:
-            if merge := scim_users.plan_login_merge(tx, mount.accessor, name, previous_name):
-                client, user, previous = merge
-                scim_users.merge(tx, self.mfa, client, user, previous, self.now(), takes_alias=False)
-                _log.info("entity of a former user claim merged", mount=mount.path, entity=previous.id, into=user.id)
-        if not await tx.commit():
-            await wait_for_seen_writes()
 
     def is_login_admitted(self, accessor: str, alias_name: str, former_names: Sequence[str]) -> bool:
         """Return False if a SCIM client rejects the unprovisioned logins on a mount, and this login is one."""
@@ -257,18 +248,15 @@ class IdentityStore:
         """Rename a caller's alias to the current name, unless an alias with that name exists.
 
         An alias under one of `former_names` is the caller's if its metadata matches, ignoring case. Otherwise a user
-        could escape their entity's deny policies by typing their name in a different case. A `jwt` role declares the
-        former name itself.
+        could escape their entity's deny policies by typing their name in a different case.
         """
         current = entities.get_by_alias(tx, mount.accessor, name)
-        declared_name = (metadata or {}).get(PREVIOUS_ALIAS_KEY) if mount.type in JWT_MOUNT_TYPES else None
         for former_name in former_names:
             entity = entities.get_by_alias(tx, mount.accessor, former_name)
             alias = None if entity is None else entity.get_alias(mount.accessor)
             if entity is None or alias is None:
                 continue
-            is_declared = former_name == declared_name and alias.has_spelling(former_name)
-            if current is None and (is_declared or _is_same_caller(alias, metadata)):
+            if current is None and _is_same_caller(alias, metadata):
                 now = self.now()
                 renamed = msgspec.structs.replace(alias, name=name, exact_case_name="", updated=now)
                 entities.put_alias(tx, entity, renamed, now)
@@ -287,9 +275,7 @@ class IdentityStore:
         now = self.now()
         entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None:
-            if scim_users.is_name_of_disabled_user(tx, mount.accessor, name):
-                _log.warning("login rejected: a disabled SCIM user has its name", mount=mount.path)
-                raise PermissionDenied
+            scim_users.require_unassigned_name(tx, mount.accessor, name)
             entity = entities.build_entity(tx, now)
         alias = entity.get_alias(mount.accessor)
         if alias is None:

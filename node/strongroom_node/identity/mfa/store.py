@@ -214,6 +214,10 @@ class MFAStore:
             for method_id, entity_id in _iter_entity_records(mfa_tx, prefix, entity_ids):
                 mfa_tx.delete(f"{prefix}{method_id}/{entity_id}")
 
+    def has_any_secret(self, tx: Transaction, entity_id: str) -> bool:
+        """Return whether an entity has a secret or a passkey for any method."""
+        return any(_iter_entity_records(tx.for_view(self.view), records.SECRET_PREFIX, [entity_id]))
+
     def merge_entities(
         self, tx: Transaction, target_id: str, source_ids: Collection[str], *, keep_target_secrets: bool
     ) -> None:

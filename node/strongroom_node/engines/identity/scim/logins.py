@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from typing import Final
 
-from strongroom_node.identity import keys, scim
+from strongroom_node.identity import keys, scim, scim_users
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient
 from strongroom_node.identity.store import IdentityStore
@@ -47,7 +47,10 @@ def find_duplicate(store: IdentityStore, client: SCIMClient, user: Entity) -> En
     alias = user.get_alias(client.alias_mount_accessor)
     names = [get_expected_name(store, client, user)]
     if alias is not None and alias.mount_type in JWT_MOUNT_TYPES:
-        names.append((alias.metadata or {}).get(PREVIOUS_ALIAS_KEY, ""))
+        previous_name = (alias.metadata or {}).get(PREVIOUS_ALIAS_KEY, "")
+        previous = scim_users.find_previous_entity(store.view, alias.mount_accessor, previous_name)
+        if previous is not None and not scim_users.has_new_claim(store.view, previous[1]):
+            names.append(previous_name)
     for name in filter(None, names):
         if alias is not None and alias.name == name:
             continue

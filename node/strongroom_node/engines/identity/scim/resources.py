@@ -20,7 +20,7 @@ from strongroom_node.identity.groups import RecordReader
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMWrite
+from strongroom_node.sdk.internal._scim import MEDIA_TYPE, SCIMConflict, SCIMInvalid, SCIMWrite
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.transaction import Transaction
@@ -34,6 +34,7 @@ _BuildChange = Callable[[Change | None], Awaitable[Change]]
 
 _log = structlog.get_logger("identity")
 
+_DISABLED_BY_ADMINISTRATOR: Final = "an administrator has disabled this user, and must enable the entity again"
 _WRITE_ATTEMPTS_MAX: Final = 10
 """How often a patch is applied again because another request changed the resource in the meantime."""
 
@@ -192,7 +193,13 @@ async def _try_write(directory: Directory, request: Request, build_change: _Buil
         resource_id = put(engine, tx, client, resource_id, change)
         member_changes = groups.list_member_changes(tx, resource_id, change)
         groups.change_members(tx, client, resource_id, member_changes[: groups.MEMBERSHIP_BATCH_SIZE])
+        activated = entities.get(tx, resource_id) if change.active else None
+        is_activation_rejected = activated is not None and activated.disabled
+        if is_activation_rejected and not request.fields.get("id"):  # a confirmed user would fail the retry with 409
+            raise SCIMInvalid("mutability", _DISABLED_BY_ADMINISTRATOR)
     await tx.commit()
+    if is_activation_rejected:  # Okta sends `active` with each rename, and only a stored name blocks logins
+        raise SCIMInvalid("mutability", f"{_DISABLED_BY_ADMINISTRATOR}; the other attributes were stored")
     for start in range(groups.MEMBERSHIP_BATCH_SIZE, len(member_changes), groups.MEMBERSHIP_BATCH_SIZE):
         await asyncio.sleep(0)  # a batch that changes nothing commits without yielding
         with engine.store.view.transaction() as tx:

@@ -24,7 +24,10 @@ def find_linked_user(tx: Transaction, client: SCIMClient, change: Change) -> Ent
 
 
 def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_id: str, change: Change) -> str:
-    """Update a user that the client manages, or create one if `user_id` is empty. Return the user's ID."""
+    """Update a user that the client manages, or create one if `user_id` is empty. Return the user's ID.
+
+    A user whom an administrator has disabled stays disabled, whatever the change assigns to `active`.
+    """
     now = engine.store.now()
     before = entities.get(tx, user_id)
     linked = find_linked_user(tx, client, change) if client.alias_mount_accessor else None
@@ -37,9 +40,7 @@ def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_i
         # The person logged in under a new name before the provider sent it, and an administrator linked that entity.
         before = merge_duplicate(engine, tx, client, before, linked, takes_alias=True)
     entity = before or entities.build_entity(tx, now, change.name)
-    if change.active and entity.disabled:
-        if not scim.is_deactivated_by(tx, client, entity.id):
-            raise SCIMInvalid("mutability", "an administrator has disabled this user, and must enable the entity again")
+    if change.active and entity.disabled and scim.is_deactivated_by(tx, client, entity.id):
         scim.clear_deactivation(tx, entity.id)
         entity = msgspec.structs.replace(entity, disabled=False)
     _claim_entity_name(tx, client, change.name, entity.id, now)

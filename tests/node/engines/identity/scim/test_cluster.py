@@ -8,7 +8,7 @@ from support.harness.clients.scim import register_cluster_client
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.sites import DR, running_sites
 from support.harness.clusters.tls_cluster import running_tls_cluster
-from support.harness.inline_auth import sign_jwt
+from support.harness.inline_auth import JWT_ROLE, sign_jwt
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -18,6 +18,22 @@ HEADERS = {"Content-Type": "application/scim+json"}
 
 def build_patch(*, active):
     return {"Operations": [{"op": "replace", "value": {"active": active}}]}
+
+
+def prepare_merge(cluster, token, prefix=""):
+    """Link a person, and provision them under a new user claim. Return the IDs of both entities."""
+    cluster.wait(lambda: cluster.format() >= 6, "the format is raised")
+    leader = cluster.leader()
+    old_id = log_in_with_both_claims(leader, prefix).body["auth"]["entity_id"]
+    path = f"{prefix}identity/scim/client/idp/link"
+    cluster.root(leader, "PUT", path, {"plan_id": cluster.root(leader, "PUT", path, {}).data["plan_id"]})
+    role = JWT_ROLE | {"user_claim": "oid", "claim_mappings": {"sub": "previous_alias"}}
+    cluster.root(leader, "PUT", f"{prefix}auth/jwt/role/ci", role)
+    return old_id, leader.request("POST", prefix + USERS, {"userName": "oid"}, token, HEADERS).body["id"]
+
+
+def log_in_with_both_claims(node, prefix=""):
+    return node.request("PUT", f"{prefix}auth/jwt/login", {"jwt": sign_jwt("sub", oid="oid")})
 
 
 @pytest.fixture(scope="module")
@@ -65,19 +81,32 @@ def test_deactivated_user_has_no_valid_token_on_any_node_even_after_a_failover_a
     assert leader.request("POST", USERS, {"userName": "Ann"}, token, HEADERS).body["scimType"] == "uniqueness"
 
 
+def test_login_through_a_standby_merges_the_earlier_entity_once(cluster):
+    cluster.root(cluster.leader(), "PUT", "sys/namespaces/claim")
+    old_id, user_id = prepare_merge(cluster, register_cluster_client(cluster, "claim/"), "claim/")
+    for node in cluster.standbys():
+        assert log_in_with_both_claims(node, "claim/").body["auth"]["entity_id"] == user_id
+        assert cluster.root(node, "GET", f"claim/identity/entity/id/{user_id}").data["merged_entity_ids"] == [old_id]
+
+
 def test_secondary_site_serves_reads_redirects_writes_and_provisions_after_its_promotion(tmp_path):
     east, west = Cluster(tmp_path / "east", 1), Cluster(tmp_path / "west", 1)
     with running_sites(east, west) as sites:
         token = register_cluster_client(east)
         path = f"{USERS}/{east.leader().request('POST', USERS, {'userName': 'ann'}, token, HEADERS).body['id']}"
+        old_id, user_id = prepare_merge(east, token)
         sites.link()
         sites.succeed(west, DR + "secondary/config", {"serve_reads": True})
         node = west.running()[0]
         west.wait(lambda: west.health(node) == 473, "the secondary serves reads")
         assert node.request("GET", path, token=token).body["userName"] == "ann"
         assert node.request("PATCH", path, build_patch(active=False), token, HEADERS).status == 307
+        assert log_in_with_both_claims(node).status == 307
         sites.switch_over(east, west)
         sites.wait_for_state(west, "running")
+        assert node.request("GET", f"{USERS}/{old_id}", token=token).status == 200
+        assert log_in_with_both_claims(node).body["auth"]["entity_id"] == user_id
+        assert node.request("GET", f"{USERS}/{old_id}", token=token).status == 404
         assert node.request("PATCH", path, build_patch(active=False), token, HEADERS).body["active"] is False
         sites.succeed(west, "identity/scim/client/idp?delete-linked-resources=true", method="DELETE")
         west.wait(

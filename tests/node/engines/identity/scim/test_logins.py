@@ -51,8 +51,10 @@ async def test_new_user_claim_keeps_entities_and_readmits_no_offboarded_person(o
     await okta.create_user("eve")
     with pytest.raises(PermissionDenied):
         await okta.log_in("sub-eve", oid="eve")
-    await okta.log_in("sub-bob", oid="bob")
-    assert (await okta.link())[bob] == "merge"
+    for _ in range(2):
+        with pytest.raises(PermissionDenied, match=f"must link the earlier entity {bob}"):
+            await okta.log_in("sub-bob", oid="bob")
+    assert (await okta.link())[bob] == "link"
     assert (await okta.log_in("sub-bob", oid="bob")).entity_id == bob_user
 
 
@@ -214,8 +216,11 @@ async def test_login_merges_only_the_callers_own_linked_entity_into_an_enabled_u
     await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
     await okta.log_in("sub-ann", oid="ann")
     user_ids = [await okta.create_user(name, active=name != "left") for name in ("eve", "left", "confirmed")]
-    for previous_name in ("ann", "SUB-BOB", "confirmed", "unlinked"):
-        await okta.log_in(previous_name, oid="eve")
+    for previous_name in ("ann", "confirmed", "unlinked"):
+        with pytest.raises(PermissionDenied):
+            await okta.log_in(previous_name, oid="eve")
+    await okta.log_in("SUB-BOB", oid="eve")
+    assert "merge" not in (await okta.link()).values()
     await node.request("update", f"sys/offboard/{unlinked.entity_id}")
     for previous_name, name in (("unlinked", "eve"), ("sub-bob", "EVE"), ("sub-bob", "left")):
         with pytest.raises(PermissionDenied):
@@ -237,3 +242,91 @@ async def test_disabled_user_who_is_renamed_cannot_log_in_under_the_new_name(okt
     unmanaged_id = (await okta.log_in("other")).entity_id
     await node.request("update", f"identity/entity/id/{unmanaged_id}", name="namesake", disabled=True)
     await okta.log_in("namesake")
+
+
+@pytest.mark.parametrize(("method", "attribute"), [("PUT", "userName"), ("PATCH", "userName"), ("PUT", "externalId")])
+async def test_rename_with_a_rejected_activation_gives_the_person_no_new_entity(okta, node, method, attribute):
+    await okta.configure(alias_attribute=attribute)
+    user_id = await okta.create_user("ann", externalId="ann")
+    await node.request("update", f"identity/entity/id/{user_id}", disabled=True)
+    path = f"Users/{user_id}"
+    body = {"userName": "ann", "active": True, attribute: "anna"}
+    assert (await (okta.send("PUT", path, body) if method == "PUT" else okta.replace(path, **body))).status == 400
+    for name in ("ann", "anna"):
+        with pytest.raises(PermissionDenied):
+            await okta.log_in(name)
+    await node.request("update", f"identity/entity/id/{user_id}", disabled=False)
+    with pytest.raises(PermissionDenied, match="link-scim"):
+        await okta.log_in("anna")
+    await (okta.send("PUT", path, body) if method == "PUT" else okta.link())
+    assert (await okta.log_in("anna")).entity_id == user_id
+
+
+async def test_rejected_creation_of_a_disabled_linked_user_can_be_retried(okta, node):
+    entity_id = (await okta.log_in("ann")).entity_id
+    await okta.link()
+    for is_disabled, status in ((True, 400), (False, 201)):
+        await node.request("update", f"identity/entity/id/{entity_id}", disabled=is_disabled)
+        assert (await okta.send("POST", "Users", {"userName": "ann", "active": True})).status == status
+
+
+@pytest.mark.parametrize("credential", ["login", "factor", "alias"])
+async def test_only_an_administrator_merges_into_a_user_with_credentials(okta, node, credential):
+    async def write(path, **fields):
+        return await node.request("update", f"identity/{path}", **fields)
+
+    old_id = (await okta.log_in("sub")).entity_id
+    await okta.link()
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    user_id = await okta.create_user("oid")
+    [alias] = node.core.components.identity.get_entity(user_id).aliases
+    if credential == "login":
+        await okta.log_in("other", oid="oid")
+    elif credential == "factor":
+        method_id = (await write("mfa/method/totp", issuer="x", qr_size=0)).data["method_id"]
+        await write("mfa/method/totp/admin-generate", method_id=method_id, entity_id=user_id)
+    else:
+        accessor = (await node.request("read", "sys/auth")).data["token/"]["accessor"]
+        await write("entity-alias", name="other", mount_accessor=accessor, canonical_id=user_id)
+    with pytest.raises(PermissionDenied, match="must merge"):
+        await okta.log_in("sub", oid="oid")
+    await okta.link(unlink=True, entity_ids=[old_id, user_id])
+    await write("entity/merge", to_entity_id=user_id, from_entity_ids=old_id, conflicting_alias_ids_to_keep=alias.id)
+    assert await okta.link() == {user_id: "link"}
+    assert (await okta.log_in("sub", oid="oid")).entity_id == user_id
+
+
+async def test_former_claim_selects_no_alias_of_the_new_claim(okta, node):
+    await okta.configure(alias_attribute="externalId")
+    await okta.create_user("bob", externalId="oid-bob")
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    await okta.log_in("sub-ann", oid="oid-ann")
+    for name in ("oid-ann", "oid-bob"):
+        with pytest.raises(PermissionDenied, match="new user claim"):
+            await okta.log_in(name, oid="oid-eve")
+
+
+async def test_role_that_keeps_the_former_claim_prevents_neither_the_merge_nor_later_logins(okta, node):
+    async def log_in(user_claim, **fields):
+        await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE | {"user_claim": user_claim} | fields)
+        return (await okta.log_in("sub", oid="oid")).entity_id
+
+    old_id = await log_in("sub")
+    await okta.link()
+    user_id = await okta.create_user("oid")
+    assert node.core.components.identity.get_entity(await log_in("oid")).merged_ids == (old_id,)
+    stray_id = await log_in("sub")
+    assert await log_in("oid", claim_mappings={"sub": "previous_alias", "oid": "id"}) == user_id
+    await node.request("update", f"identity/entity/id/{stray_id}", disabled=True)
+    with pytest.raises(PermissionDenied):
+        await okta.log_in("sub", oid="oid")
+
+
+async def test_login_below_format_6_merges_nothing(okta, node, monkeypatch):
+    old_id = (await okta.log_in("sub")).entity_id
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 6)
+    await okta.create_user("oid")
+    with pytest.raises(PermissionDenied):
+        await okta.log_in("sub", oid="oid")
+    assert node.core.components.identity.get_entity(old_id).id == old_id
