@@ -18,6 +18,15 @@ _SMALL_BODY_BYTES: Final = 64 << 10
 UNSENT_BYTES_MAX: Final = 256 << 20
 """Memory budget for all responses that wait for their clients: eight of the size of the largest default request."""
 
+_EFFECT_BUDGET_FACTOR: Final = 1.5
+"""The response to a request that may have had an effect gets a reserve, because a retry may not reproduce it."""
+
+_HARD_LIMIT_FACTOR: Final = 2
+"""Buffers, streams and small responses cannot be rejected. If they reach this limit, any connection may be reset."""
+
+FULL_STALL_SECONDS_MAX: Final = 2.0
+"""A client that has read nothing for this long is disconnected if another response needs its memory."""
+
 UNSENT_BYTES_LOW: Final = 8 << 20
 STALL_SECONDS_MAX: Final = 10.0
 """While more than `UNSENT_BYTES_LOW` wait, a client that reads nothing for this long is disconnected."""
@@ -50,6 +59,10 @@ class BodyBudget:
 class Resettable(Protocol):
     """A connection that can be dropped to free its memory."""
 
+    def has_sent_within(self, seconds: float) -> bool:
+        """Return whether the kernel has recently sent data to the client."""
+        ...
+
     def reset(self) -> None:
         """Discard what is unsent, and disconnect the client."""
         ...
@@ -69,7 +82,7 @@ class SharedBytes:
 
 
 class UnsentBudget:
-    """The connections that wait for their clients to read. Above the limit, the longest stalled ones are reset.
+    """The connections that wait for their clients to read. Above the limit, further large responses are rejected.
 
     A body that several responses share, such as a file of the manual, counts once. Callers without a token could
     otherwise exhaust the budget with a few connections.
@@ -78,6 +91,7 @@ class UnsentBudget:
     def __init__(self) -> None:
         self.used_bytes = 0
         self._stalls: dict[Resettable, _Stall] = {}  # oldest first
+        self._progress_times: dict[Resettable, float] = {}  # of the connections with a full buffer, oldest first
         self._body_references: Counter[int] = Counter()
         self._shared_suffixes: WeakValueDictionary[bytes, SharedBytes] = WeakValueDictionary()
         self._reset_count = 0
@@ -93,19 +107,41 @@ class UnsentBudget:
         suffix = body[_ENVELOPE_PREFIX_BYTES:]
         return body[:_ENVELOPE_PREFIX_BYTES], self._shared_suffixes.setdefault(suffix, SharedBytes(suffix))
 
+    def make_room(self, body: bytes, now: float, *, has_effect: bool) -> bool:
+        """Return whether a new response fits, after resetting connections without progress if necessary."""
+        used_bytes_max = max(UNSENT_BYTES_MAX - len(body), UNSENT_BYTES_MAX // 2)  # a huge response must fit too
+        while self.used_bytes > used_bytes_max and self._progress_times:
+            connection, progressed_at = next(iter(self._progress_times.items()))
+            if now - progressed_at <= FULL_STALL_SECONDS_MAX:
+                break
+            if connection.has_sent_within(FULL_STALL_SECONDS_MAX):  # a slow link needs longer to drain the buffer
+                del self._progress_times[connection]
+                self._progress_times[connection] = now
+            else:
+                self._reset(connection)
+        return (
+            self.used_bytes <= used_bytes_max
+            or (has_effect and self.used_bytes + len(body) <= UNSENT_BYTES_MAX * _EFFECT_BUDGET_FACTOR)
+            or id(body) in self._body_references
+            or (body.startswith(_ENVELOPE_START) and body[_ENVELOPE_PREFIX_BYTES:] in self._shared_suffixes)
+        )
+
     def charge(self, connection: Resettable, buffered_bytes: int, body: bytes, now: float) -> None:
-        """Record that a connection waits with a full buffer, and retains `body`. A single response always fits."""
+        """Record that a connection retains `body`. Without `buffered_bytes`, it waits for the node, not its client."""
         self.release(connection)
         self._stalls[connection] = _Stall(now, buffered_bytes, body)
         self.used_bytes += buffered_bytes + (0 if id(body) in self._body_references else len(body))
         self._body_references[id(body)] += 1
-        while self.used_bytes > UNSENT_BYTES_MAX and len(self._stalls) > 1:
+        if buffered_bytes:
+            self._progress_times[connection] = now
+        while self.used_bytes > UNSENT_BYTES_MAX * _HARD_LIMIT_FACTOR and len(self._stalls) > 1:
             self._reset(next(iter(self._stalls)))
 
     def release(self, connection: Resettable) -> None:
         """Record that a connection no longer waits."""
         if (stall := self._stalls.pop(connection, None)) is None:
             return
+        self._progress_times.pop(connection, None)
         self.used_bytes -= stall.buffered_bytes
         self._body_references[id(stall.body)] -= 1
         if not self._body_references[id(stall.body)]:
@@ -116,7 +152,8 @@ class UnsentBudget:
         """Apply `STALL_SECONDS_MAX`, and log the resets since the previous call."""
         if self.used_bytes > UNSENT_BYTES_LOW and len(self._stalls) > 1:
             for connection, stall in list(self._stalls.items()):
-                if now - stall.started_at > STALL_SECONDS_MAX:
+                is_overdue = stall.buffered_bytes and now - stall.started_at > STALL_SECONDS_MAX
+                if is_overdue and not connection.has_sent_within(STALL_SECONDS_MAX):
                     self._reset(connection)
         if self._reset_count:
             _log.warning("disconnected clients that do not read their responses", count=self._reset_count)

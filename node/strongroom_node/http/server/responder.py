@@ -21,14 +21,17 @@ from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
 from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server.output import SLICE_BYTES
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import start_stream
 from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.namespaces.router import CHROOT_HEADER, NamespaceRouter
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request, Upload
-from strongroom_node.sdk.response import EncodedResponse
+from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.errors import BarrierSealed
 
 if TYPE_CHECKING:
@@ -156,9 +159,9 @@ class Responder(ABC):
         if connection.certificates:
             request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
         if request.namespace or settings.chroot_namespace:
-            pending_response = self._call_core_in_namespace(request, head.target, settings.chroot_namespace)
+            pending_response = self._call_core_in_namespace(request, head.target, connection, settings.chroot_namespace)
         else:
-            pending_response = self._call_core(request, head.target)
+            pending_response = self._call_core(request, head.target, connection)
         return (
             apply_preferences(pending_response, head.headers[_PREFER]) if _PREFER in head.headers else pending_response
         )
@@ -187,7 +190,7 @@ class Responder(ABC):
         """
 
     def _call_core_in_namespace(
-        self, request: Request, target: str, chroot: str
+        self, request: Request, target: str, connection: HTTPConnection, chroot: str
     ) -> Coroutine[Any, Any, EncodedResponse]:
         """Handle a request below the listener's `chroot` namespace, if any, and echo the request's namespace header."""
         requested_namespace = request.namespace
@@ -199,7 +202,7 @@ class Responder(ABC):
                 f"{chroot}/{requested_namespace}" if requested_namespace else chroot,
                 headers,
             )
-        pending_response = self._call_core(request, target)
+        pending_response = self._call_core(request, target, connection)
         should_echo = (
             namespace_header.isascii()
             and namespace_header.isprintable()
@@ -207,12 +210,14 @@ class Responder(ABC):
         )
         return _add_headers(pending_response, {NAMESPACE_HEADER: namespace_header}) if should_echo else pending_response
 
-    async def _call_core(self, request: Request, target: str) -> EncodedResponse:
+    async def _call_core(self, request: Request, target: str, connection: HTTPConnection) -> EncodedResponse:
         try:
             response = await self.handle(request)
             if response is not None and response.stream is not None:
                 return await start_stream(response.stream, response.headers)
             encoded_response = encode_response(request.id, response)
+            if len(encoded_response.body) > SLICE_BYTES and response is not None:
+                self._require_room(request, response, encoded_response.body, connection)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_request_error_response(error, request, target)
         if request.index:
@@ -220,6 +225,14 @@ class Responder(ABC):
                 index_header = format_index_header(self._cluster_id(), request.index)
                 return encoded_response.with_headers({INDEX_HEADER: index_header})
         return encoded_response
+
+    def _require_room(self, request: Request, response: Response, body: bytes, connection: HTTPConnection) -> None:
+        """Raise Unavailable if a large body exceeds the budget. Waiting for room would retain the body too."""
+        is_forwarded = response.raw is not None and not response.mount_type  # its effects are not reported
+        has_effect = request.has_effect or is_forwarded
+        if not connection.context.unsent.make_room(body, connection.context.loop.time(), has_effect=has_effect):
+            self.components.metrics.record_overload_rejection("responses", "full")
+            raise (Unavailable if has_effect else Overloaded)("too many large responses are waiting to be sent")
 
 
 class CoreResponder(Responder):

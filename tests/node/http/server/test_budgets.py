@@ -20,7 +20,9 @@ SHARED_BODY = bytes(BODY_BYTES)
 
 async def respond(request):
     body = SHARED_BODY if request.path == "shared" else bytes(BODY_BYTES)
-    return Response(raw=EncodedResponse(200, body, "text/plain"))
+    request.has_effect = request.path == "write"
+    mount_type = "" if request.path == "forwarded" else "kv"
+    return Response(raw=EncodedResponse(200, b"" if request.path == "small" else body), mount_type=mount_type)
 
 
 @pytest.fixture(params=["plain", "tls"])
@@ -55,6 +57,7 @@ async def stall(node, path):
 
 async def test_unsent_responses_above_the_budget_disconnect_earlier_clients(node, monkeypatch):
     monkeypatch.setattr(budgets, "UNSENT_BYTES_MAX", 3 * BODY_BYTES)
+    monkeypatch.setattr(budgets, "FULL_STALL_SECONDS_MAX", -1)
     stalled = [await stall(node, "/v1/own") for _ in range(6)]
     await node.until(lambda: len(node.listener.connections) == 2)
     assert node.listener.context.unsent.used_bytes <= 3 * BODY_BYTES
@@ -71,6 +74,10 @@ async def test_shared_body_is_neither_copied_nor_charged_for_each_client(node):
 
 class FakeConnection:
     is_reset = False
+    is_sending = False
+
+    def has_sent_within(self, _seconds):
+        return self.is_sending
 
     def reset(self):
         self.is_reset = True
@@ -79,7 +86,7 @@ class FakeConnection:
 def test_single_response_may_exceed_the_budget():
     budget = budgets.UnsentBudget()
     connection = FakeConnection()
-    budget.charge(connection, 2 * budgets.UNSENT_BYTES_MAX, b"", 0)
+    budget.charge(connection, 3 * budgets.UNSENT_BYTES_MAX, b"", 0)
     budget.expire(2 * budgets.STALL_SECONDS_MAX)
     assert not connection.is_reset
 
@@ -160,3 +167,65 @@ def test_body_is_not_copied_if_little_is_unsent_or_it_has_no_envelope(unsent_byt
     budget = budgets.UnsentBudget()
     budget.charge(FakeConnection(), unsent_bytes, b"", 0)
     assert budget.deduplicate(body)[1].data is body
+
+
+@pytest.mark.parametrize(
+    ("path", "served_count", "outcome"),
+    [("own", 2, "rejected"), ("write", 3, "unknown"), ("forwarded", 3, "unknown")],
+)
+async def test_readers_above_the_budget_get_a_response_instead_of_a_reset(monkeypatch, path, served_count, outcome):
+    monkeypatch.setattr(outbox, "SLICES_PER_ITERATION", 1)
+    monkeypatch.setattr(budgets, "UNSENT_BYTES_MAX", 2 * BODY_BYTES)
+    async with edge(FakeCore(respond)) as node:
+        await request_together(node, f"/v1/{path}", 6)
+        replies = await asyncio.gather(*(client.reply() for client in node.clients))
+        assert [len(reply.body) for reply in replies[:served_count]] == [BODY_BYTES] * served_count
+        for reply in replies[served_count:]:
+            assert (reply.status, reply["X-Strongroom-Outcome"]) == (503, outcome)
+            assert outcome == "unknown" or reply["Retry-After"] == "1"
+        assert node.core.rejections == [("responses", "full")] * (6 - served_count)
+        assert (await node.clients[-1].request(message("GET", f"/v1/{path}"))).status == 200
+
+
+@pytest.mark.parametrize("path", ["small", "shared"])
+async def test_full_budget_admits_responses_that_need_little_memory(monkeypatch, path):
+    monkeypatch.setattr(budgets, "UNSENT_BYTES_MAX", BODY_BYTES - 1)
+    async with edge(FakeCore(respond)) as node:
+        node.listener.context.unsent.charge(FakeConnection(), 0, SHARED_BODY, 0)
+        assert (await (await node.connect()).request(message("GET", f"/v1/{path}"))).status == 200
+
+
+def test_full_budget_admits_a_response_that_equals_an_unsent_one():
+    budget = budgets.UnsentBudget()
+    budget.charge(FakeConnection(), budgets.UNSENT_BYTES_MAX, b"", 0)
+    prefix, suffix = budget.deduplicate(b'{"request_id":"' + bytes(100))
+    assert budget.make_room(prefix + suffix.data, 0, has_effect=False)
+    assert not budget.make_room(prefix + b"other", 0, has_effect=False)
+
+
+@pytest.mark.parametrize("is_sweep", [False, True])
+def test_only_connections_without_progress_are_reset(is_sweep):
+    budget = budgets.UnsentBudget()
+    connections = paced, slow, stalled, recent = [FakeConnection() for _ in range(4)]
+    slow.is_sending = True
+    for connection, size, now in ((paced, 0, 0), (slow, 1, 0), (stalled, 1, 0), (recent, budgets.UNSENT_BYTES_MAX, 19)):
+        budget.charge(connection, size, b"", now)
+    if is_sweep:
+        budget.expire(20)
+    else:
+        assert not budget.make_room(b"new", 20, has_effect=False)
+    assert [connection for connection in connections if connection.is_reset] == [stalled]
+
+
+def test_buffers_cannot_exceed_twice_the_budget():
+    budget = budgets.UnsentBudget()
+    connections = [FakeConnection() for _ in range(3)]
+    for connection in connections:
+        budget.charge(connection, budgets.UNSENT_BYTES_MAX, b"", 0)
+    assert [connection.is_reset for connection in connections] == [True, False, False]
+
+
+async def test_kernel_reports_that_a_client_has_stopped_reading(node):
+    _, connection = await stall(node, "/v1/own")
+    assert connection.output.has_sent_within(3600)
+    await node.until(lambda: not connection.output.has_sent_within(0.02))
