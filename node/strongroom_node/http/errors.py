@@ -107,8 +107,8 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     """Return the response headers for an error."""
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
-    if isinstance(error, Overloaded):
-        return {"Retry-After": str(error.retry_after_seconds)}
+    if isinstance(error, Overloaded) or type(error) is storage.LogBusy:  # not its subclasses: a disk failure lasts
+        return {"Retry-After": str(Overloaded.retry_after_seconds)}
     if isinstance(error, BodyBudgetExhausted):
         return {"Retry-After": str(Overloaded.retry_after_seconds), OUTCOME_HEADER: "rejected"}
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):

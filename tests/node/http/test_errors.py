@@ -4,6 +4,7 @@ import pytest
 from support.harness.edge import FakeCore, edge, message
 from support.harness.node import running_node
 
+from strongroom_node.http.error_response import build_exception_response
 from strongroom_node.sdk import errors as sdk
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage import errors as storage
@@ -117,3 +118,10 @@ async def test_status_405_lists_the_allowed_methods(method, path, allowed):
         client = await server.connect()
         response = await client.request(message(method, f"/v1/{path}", "X-Vault-Token: root"))
         assert (response.status, response["Allow"]) == (405, allowed)
+
+
+@pytest.mark.parametrize(
+    ("error", "delay"), [(storage.LogBusy, "1"), (storage.LogFull, None), (storage.DiskHung, None)]
+)
+def test_busy_log_has_a_retry_delay_unless_the_disk_has_failed(error, delay):
+    assert build_exception_response(error(), has_effect=False).headers.get("Retry-After") == delay
