@@ -6,9 +6,13 @@ import socket
 from collections.abc import Callable
 from typing import Final
 
+from msgspec import msgpack
+
 MESSAGE_BYTES_MAX: Final = 4096
 _MESSAGES_PER_ITERATION: Final = 32
 """Messages to read before yielding to the event loop."""
+
+_LENGTH_BYTES: Final = 4
 
 MessageCallback = Callable[[bytes, socket.socket | None], None]
 
@@ -19,6 +23,25 @@ def create_socket_pair(kind: socket.SocketKind) -> tuple[socket.socket, socket.s
     for end in sockets:
         end.setblocking(False)
     return sockets
+
+
+def send_certificates(relay_socket: socket.socket, certificates: tuple[bytes, ...]) -> bool:
+    """Start a relayed connection with its client's certificates, and return whether they were written.
+
+    OpenSSL accepts a chain of 100 KiB, which fits in a new socket's buffer but not in a message.
+    """
+    data = msgpack.encode(certificates)
+    try:
+        relay_socket.sendall(len(data).to_bytes(_LENGTH_BYTES) + data)
+    except OSError:
+        return False
+    return True
+
+
+def receive_certificates(relay_socket: socket.socket) -> tuple[bytes, ...]:
+    """Read what `send_certificates` wrote before the socket was handed over, and so before any byte of the client."""
+    length = int.from_bytes(relay_socket.recv(_LENGTH_BYTES))
+    return msgpack.decode(relay_socket.recv(length), type=tuple[bytes, ...])
 
 
 class Channel:

@@ -25,6 +25,7 @@ from strongroom_node.sdk.errors import RedirectToActive, RequestError
 from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.telemetry.log import LEVELS, ServerLog
 from strongroom_node.telemetry.watchdog import STALL_METRIC
+from strongroom_node.workers.channel import receive_certificates
 from strongroom_node.workers.messages import (
     AUDIT_RECORDS,
     AUDIT_SPOOL_END,
@@ -105,7 +106,7 @@ class WorkerHandlers:
     def accept_returned_connection(self, message: bytes, client: socket.socket) -> None:
         """Serve a connection that a worker has handed back."""
         listener_index, peer = decode_connection(message)
-        self.listeners[listener_index].adopt_connection(client, peer, is_internal=True)
+        self.listeners[listener_index].adopt_connection(client, peer, relayed_certificates=receive_certificates(client))
 
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""

@@ -46,7 +46,7 @@ from strongroom_node.sites.state import SiteStore
 from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_type
 from strongroom_node.telemetry.metrics import Metrics
-from strongroom_node.workers.channel import create_socket_pair
+from strongroom_node.workers.channel import create_socket_pair, send_certificates
 from strongroom_node.workers.messages import LOCAL_ENDPOINT_REQUEST, WorkerReport
 from strongroom_storage.errors import NotActive, StorageError
 
@@ -242,7 +242,8 @@ class WorkerResponder(Responder):
     async def _relay_to_core_process(self, connection: HTTPConnection, received: bytes) -> EncodedResponse:
         own_socket, core_socket = create_socket_pair(socket.SOCK_STREAM)
         with core_socket:
-            is_socket_sent = self._send_socket_to_core(core_socket, connection.peer)
+            is_ready = send_certificates(own_socket, connection.certificates)
+            is_socket_sent = is_ready and self._send_socket_to_core(core_socket, connection.peer)
         if is_socket_sent:
             await relay_connection(connection, received, own_socket)
         else:

@@ -6,9 +6,11 @@ import signal
 import socket
 import ssl
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+import trustme
 from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.server import free_port
@@ -91,6 +93,28 @@ def test_workers_serve_tls_and_reload_certificates(nodes: KVCluster, ports: dict
     assert nodes["n0"].process is not None
     nodes["n0"].process.send_signal(signal.SIGHUP)
     nodes.eventually(is_served, "both workers show the new certificate")
+
+
+@pytest.mark.parametrize("has_certificate", [True, False])
+def test_relayed_connection_keeps_its_client_certificates(
+    nodes: KVCluster, ports: dict[str, int], has_certificate: bool
+) -> None:
+    ca = trustme.CA()
+    mount = f"auth/cert{has_certificate:d}"
+    nodes.root(nodes["n0"], "POST", f"sys/{mount}", {"type": "cert"})
+    nodes.root(nodes["n0"], "POST", f"{mount}/certs/app", {"certificate": ca.cert_pem.bytes().decode()})
+    context = ssl.create_default_context(cafile=nodes.folder / "tls/vault-ca.pem")
+    if has_certificate:  # with an intermediate CA, and larger than a message of the workers' channel
+        names = (f"app{number}.example.com" for number in range(300))
+        ca.create_child_ca().issue_cert(*names, common_name="app").configure_cert(context)
+    statuses = []
+    with closing(http.client.HTTPSConnection("localhost", ports["tls"], context=context)) as connection:
+        for method, path in (("POST", f"{mount}/login"), ("GET", "sys/monitor"), ("POST", f"{mount}/login")):
+            with send_request(connection, method, path, "") as response:
+                response.read()
+                statuses.append((response.status, response.will_close))
+    login_status = 200 if has_certificate else 400
+    assert statuses == [(login_status, False), (403, False), (login_status, False)]
 
 
 def test_workers_serve_a_unix_socket(nodes: KVCluster) -> None:

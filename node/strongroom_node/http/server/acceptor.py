@@ -55,7 +55,7 @@ class AcceptorOwner(Protocol):
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its handshake."""
 
-    def create_connection(self, peer: ClientAddress) -> asyncio.Protocol:
+    def create_connection(self, peer: ClientAddress, certificates: tuple[bytes, ...]) -> asyncio.Protocol:
         """Create the protocol for a client."""
 
     def notify_if_drained(self) -> None:
@@ -146,10 +146,12 @@ class Acceptor:
         else:
             self._inspect_input(_Arrival(client, peer, is_trusted))
 
-    def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
-        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
-        if is_internal or self._listener.tls_context is None:
-            self._start_connection(client, peer, is_internal=is_internal)
+    def adopt_connection(
+        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None = None
+    ) -> None:
+        """Serve a connection that another process accepted. One with `relayed_certificates` does not use TLS."""
+        if relayed_certificates is not None or self._listener.tls_context is None:
+            self._start_connection(client, peer, relayed_certificates=relayed_certificates)
         else:
             self._inspect_input(_Arrival(client, peer))
 
@@ -228,16 +230,21 @@ class Acceptor:
 
     # --- handshakes
 
-    def _start_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
-        task = self._context.loop.create_task(self._connect(client, peer, is_internal=is_internal))
+    def _start_connection(
+        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None = None
+    ) -> None:
+        task = self._context.loop.create_task(self._connect(client, peer, relayed_certificates=relayed_certificates))
         self._pending[task] = None
         task.add_done_callback(partial(self._finish_connecting, client, peer))
         self._enforce_limits()
 
-    async def _connect(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool) -> None:
+    async def _connect(
+        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None
+    ) -> None:
+        is_internal = relayed_certificates is not None
         handshake_seconds, shutdown_seconds = (None, None) if is_internal else self._context.settings.tls_timeouts
         await self._context.loop.connect_accepted_socket(
-            lambda: self._listener.create_connection(peer),
+            lambda: self._listener.create_connection(peer, relayed_certificates or ()),
             client,
             ssl=None if is_internal else self._listener.tls_context,
             ssl_handshake_timeout=handshake_seconds,

@@ -58,7 +58,13 @@ class ConnectionOwner(Protocol):
 class HTTPConnection(asyncio.Protocol):
     """Admits requests one at a time, in order. An admitted request outlives its client."""
 
-    def __init__(self, owner: ConnectionOwner, context: ListenerContext, peer: tuple[str, int] = ("", 0)) -> None:
+    def __init__(
+        self,
+        owner: ConnectionOwner,
+        context: ListenerContext,
+        peer: tuple[str, int] = ("", 0),
+        certificates: tuple[bytes, ...] = (),
+    ) -> None:
         self._owner = owner
         self._parser: RequestParser | None = None
         self._task: asyncio.Task[Any] | None = None
@@ -69,6 +75,7 @@ class HTTPConnection(asyncio.Protocol):
         self._has_pipelined = False
         self.context = context
         self.peer = peer
+        self.certificates = certificates  # from the TLS session, which a worker has if it relays this connection
         self.buffer = bytearray()  # received, but not passed to aiohttp yet
         self.deadline = 0.0  # in seconds of the loop's clock; 0 means never
         self.last_active_at = 0.0
@@ -90,8 +97,8 @@ class HTTPConnection(asyncio.Protocol):
         if not self.peer[0] and isinstance(peer := transport.get_extra_info("peername"), tuple):
             self.peer = (peer[0], peer[1])
         self._tls_session = transport.get_extra_info("ssl_object")
-        self.certificates = get_peer_certificates(self._tls_session)
         if self._tls_session is not None:
+            self.certificates = get_peer_certificates(self._tls_session)
             self._tls_session.transport = transport  # see `half_close.py`
         self.set_deadline(self.context.settings.timeouts.head)
         if not self._owner.register_connection(self):

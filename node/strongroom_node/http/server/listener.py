@@ -93,10 +93,12 @@ class Listener:
         self._acceptor = Acceptor(self, ())
         self._check_deadlines_periodically()
 
-    def adopt_connection(self, client: socket.socket, peer: ClientAddress, *, is_internal: bool = False) -> None:
-        """Serve a connection that another process accepted. Connections from inside the node do not use TLS."""
+    def adopt_connection(
+        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None = None
+    ) -> None:
+        """Serve a connection that another process accepted. One with `relayed_certificates` does not use TLS."""
         if self._acceptor is not None and not self.context.is_closed:
-            self._acceptor.adopt_connection(client, peer, is_internal=is_internal)
+            self._acceptor.adopt_connection(client, peer, relayed_certificates=relayed_certificates)
         else:
             client.close()
 
@@ -160,9 +162,9 @@ class Listener:
 
     # --- connections ---------------------------------------------------------------------------------
 
-    def create_connection(self, peer: ClientAddress = ("", 0)) -> HTTPConnection:
+    def create_connection(self, peer: ClientAddress = ("", 0), certificates: tuple[bytes, ...] = ()) -> HTTPConnection:
         """Create the protocol for a client. Without `peer`, its address is that of the socket."""
-        return HTTPConnection(self, self.context, peer)
+        return HTTPConnection(self, self.context, peer, certificates)
 
     def create_parser(self, connection: HTTPConnection) -> APIProtocol:
         """Connect aiohttp's server to a connection."""
