@@ -26,10 +26,11 @@ def measure_server(name: str, generator: Path, seconds: int, progress: Progress)
         peer.enable_audit()
         peer.request("POST", "kv/data/a", {"data": {"value": "x" * 1024}})
         load = OpenLoop(generator, peer.tls_ports["n0"], peer.token, "kv/data/a", timeout=TIMEOUT_SECONDS)
-        capacity = load.measure_capacity()
+        load.measure_capacity()  # warms the server up
         for multiple in LOADS:
             progress.step(f"{name} at {multiple:.0%}")
             peer.cluster.leader()  # waits until the server responds again
+            capacity = load.measure_capacity()  # it drifts on a shared machine
             outcomes = load.run((WARM_SECONDS, LOADS[0] * capacity), (seconds, multiple * capacity))
             served = round(statistics.mean(second["served"] for second in outcomes[-seconds // 2 :]))
             offered = round(multiple * capacity)
