@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
+from strongroom_node.sdk.concurrency._fair_queue import WAIT_LIMIT_SECONDS_MIN, FairQueue, Ticket
 
 ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
@@ -20,6 +20,15 @@ IDLE_ITERATION_CPU_SECONDS: Final = 0.0001
 
 BUSY_CPU_SECONDS_PER_HANDSHAKE: Final = 0.008
 """A loop that is never idle starts one handshake in this time. A handshake takes 1 to 3 ms of it."""
+
+SHEDDING_SOCKETS_MAX: Final = 16
+"""Waiting sockets of an overloaded program. Further ones are closed on arrival, except each address's first.
+
+Go's client dials for every request while any of its requests lacks a connection. Expiry alone never empties that queue.
+"""
+
+SHEDDING_SECONDS: Final = 2.0
+"""Shedding starts when a program's socket expires, and ends once none has had a long wait for this time."""
 
 HANDSHAKES_PER_ITERATION_MAX: Final = 4
 
@@ -57,6 +66,7 @@ class HandshakeQueue:
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
         self._impatient_groups: set[str] = set()
+        self._shedding_deadlines: dict[str, float] = {}
         self._is_batch_scheduled = False
 
     def __len__(self) -> int:
@@ -73,7 +83,15 @@ class HandshakeQueue:
         if group not in groups and len(groups) >= GROUPS_PER_ADDRESS_MAX:
             group = ""
         groups.add(group)
-        self._waiting[client] = self._queue.add(client, (group, peer[0]), self._monotonic(), is_rejectable=True), peer
+        now = self._monotonic()
+        if (
+            self._is_shedding(group, now)
+            and self._queue.count_rejectable(group) >= SHEDDING_SOCKETS_MAX
+            and self._queue.find_oldest((group, peer[0])) is not None
+        ):
+            self._reject(client, "full")
+            return
+        self._waiting[client] = self._queue.add(client, (group, peer[0]), now, is_rejectable=True), peer
         self._schedule_batch()
 
     def record_abandoned_request(self, address: str, *, may_be_half_close: bool = False) -> None:
@@ -109,26 +127,38 @@ class HandshakeQueue:
         self._is_batch_scheduled = False
         cpu_seconds = self._read_cpu_seconds()
         was_idle = cpu_seconds - previous_cpu_seconds < IDLE_ITERATION_CPU_SECONDS
+        now = self._monotonic()
+        self._expire(now)
         due_count = int((cpu_seconds - self._last_start_cpu_seconds) / BUSY_CPU_SECONDS_PER_HANDSHAKE)
         batch = min(max(due_count, was_idle), HANDSHAKES_PER_ITERATION_MAX)
-        now = self._monotonic()
-        for ticket in self._queue.expire(now):
-            self._reject(ticket.item, "timeout")
         started_count = skipped_count = 0
         while self._waiting and started_count < batch and skipped_count < _SKIPS_PER_ITERATION:
             client = self._queue.take()
             if _is_connected(client):
                 started_count += 1
                 self._last_start_cpu_seconds = cpu_seconds
-                self._start_handshake(client, self._waiting.pop(client)[1])
+                ticket, peer = self._waiting.pop(client)
+                if self._is_shedding(ticket.source[0], now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
+                    self._shedding_deadlines[ticket.source[0]] = now + SHEDDING_SECONDS
+                self._start_handshake(client, peer)
             else:
                 skipped_count += 1
                 self._queue.record_disconnect(self._waiting[client][0], now)
                 self._reject(client, "disconnected")
         self._schedule_batch()
 
+    def _expire(self, now: float) -> None:
+        if tickets := self._queue.expire(now):
+            self._shedding_deadlines = {group: end for group, end in self._shedding_deadlines.items() if now < end}
+        for ticket in tickets:
+            self._shedding_deadlines[ticket.source[0]] = now + SHEDDING_SECONDS
+            self._reject(ticket.item, "timeout")
+
+    def _is_shedding(self, group: str, now: float) -> bool:
+        return now < self._shedding_deadlines.get(group, now)
+
     def _reject(self, client: socket.socket, reason: str) -> None:
-        del self._waiting[client]
+        self._waiting.pop(client, None)
         client.close()
         self._record_rejection(_QUEUE_NAME, reason)
 

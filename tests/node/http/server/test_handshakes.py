@@ -224,3 +224,37 @@ async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(socke
     await sockets.drain()
     sockets.queue.record_abandoned_request("app")
     assert not sockets.rejections
+
+
+async def start_shedding(sockets):
+    for _ in range(30):
+        sockets.add()
+    for _ in range(8):
+        sockets.now += 0.5
+        sockets.queue.record_abandoned_request("app")
+    await sockets.drain()
+    assert sockets.rejections.pop("timeout") == 30
+
+
+async def test_surplus_dials_of_an_overloaded_program_are_closed_on_arrival(sockets):
+    await start_shedding(sockets)
+    dials = [sockets.add() for _ in range(handshakes.SHEDDING_SOCKETS_MAX + 3)]
+    others = [sockets.add("quiet"), *(sockets.add("app", 517) for _ in range(30))]
+    assert [dial.fileno() for dial in dials[-3:]] == [-1] * 3
+    await sockets.drain()
+    assert (set(sockets.started), sockets.rejections) == ({*dials[:-3], *others}, {"full": 3})
+
+
+@pytest.mark.parametrize(
+    ("length", "waited_seconds", "is_shedding"), [(300, 0.1, False), (300, 1, True), (517, 1, False)]
+)
+async def test_shedding_lasts_only_while_the_overloaded_program_waits(sockets, length, waited_seconds, is_shedding):
+    await start_shedding(sockets)
+    sockets.add("app", length)
+    sockets.now += waited_seconds
+    await sockets.drain()
+    sockets.now += handshakes.SHEDDING_SECONDS - 0.05
+    for _ in range(30):
+        sockets.add("app", length)
+    await sockets.drain()
+    assert bool(sockets.rejections) == is_shedding
