@@ -15,7 +15,7 @@ _TLS_HIDDEN_BYTES: Final = (64 << 10) + SLICE_BYTES
 """A TLS transport does not report the buffer of the TCP transport below it: its high-water mark and one write."""
 
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
-_LAST_DATA_SENT: Final = struct.Struct("44xI")  # `tcpi_last_data_sent` of Linux's `tcp_info`, in milliseconds
+_TCP_INFO: Final = struct.Struct("44xI96xI")  # Linux's `tcpi_last_data_sent` and `tcpi_notsent_bytes`
 
 
 class Output(asyncio.Transport):
@@ -91,15 +91,15 @@ class Output(asyncio.Transport):
             raise ConnectionResetError
 
     def has_sent_within(self, seconds: float) -> bool:
-        """Return whether the kernel has recently sent data. It sends none while the client's window is closed."""
+        """Return whether the kernel has recently sent data, or has sent everything and waits for a busy node."""
         if (client_socket := self._transport.get_extra_info("socket")) is None:
             return False
         try:
-            tcp_info = client_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA_SENT.size)
-        except OSError:  # a Unix socket, or a closed one
+            tcp_info = client_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            idle_milliseconds, unsent_bytes = _TCP_INFO.unpack(tcp_info)
+        except (OSError, struct.error):  # a Unix socket, a closed one, or a sandbox without these fields
             return False
-        idle_milliseconds: int = _LAST_DATA_SENT.unpack(tcp_info)[0]
-        return idle_milliseconds < seconds * 1000
+        return bool(idle_milliseconds < seconds * 1000 or not unsent_bytes)
 
     def reset(self) -> None:
         """Abort with a TCP reset, which frees the kernel's buffer. HTTP/1.0 takes a normal close as a body's end."""

@@ -58,6 +58,7 @@ async def stall(node, path):
 async def test_unsent_responses_above_the_budget_disconnect_earlier_clients(node, monkeypatch):
     monkeypatch.setattr(budgets, "UNSENT_BYTES_MAX", 3 * BODY_BYTES)
     monkeypatch.setattr(budgets, "FULL_STALL_SECONDS_MAX", -1)
+    monkeypatch.setattr(Output, "has_sent_within", lambda *_: False)
     stalled = [await stall(node, "/v1/own") for _ in range(6)]
     await node.until(lambda: len(node.listener.connections) == 2)
     assert node.listener.context.unsent.used_bytes <= 3 * BODY_BYTES
@@ -229,3 +230,9 @@ async def test_kernel_reports_that_a_client_has_stopped_reading(node):
     _, connection = await stall(node, "/v1/own")
     assert connection.output.has_sent_within(3600)
     await node.until(lambda: not connection.output.has_sent_within(0.02))
+
+
+async def test_client_that_waits_for_the_node_is_not_stalled():
+    async with edge() as node:
+        await node.connect()
+        assert (await node.connection()).output.has_sent_within(0)
