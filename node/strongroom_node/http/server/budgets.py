@@ -1,5 +1,6 @@
 """The memory that a listener's clients share: for request bodies, and for responses that they have not read yet."""
 
+import asyncio
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
@@ -30,6 +31,9 @@ FULL_STALL_SECONDS_MAX: Final = 2.0
 UNSENT_BYTES_LOW: Final = 8 << 20
 STALL_SECONDS_MAX: Final = 10.0
 """While more than `UNSENT_BYTES_LOW` wait, a client that reads nothing for this long is disconnected."""
+
+_REJECTION_POLL_SECONDS: Final = 0.25
+_REJECTION_POLLS_MAX: Final = 20
 
 _ENVELOPE_START: Final = b'{"request_id":"'
 _ENVELOPE_PREFIX_BYTES: Final = len(_ENVELOPE_START) + 36
@@ -125,6 +129,13 @@ class UnsentBudget:
             or id(body) in self._body_references
             or (body.startswith(_ENVELOPE_START) and body[_ENVELOPE_PREFIX_BYTES:] in self._shared_suffixes)
         )
+
+    async def delay_rejection(self) -> None:
+        """Wait up to five seconds for room. Earlier retries would use the CPU time that sending needs."""
+        for _ in range(_REJECTION_POLLS_MAX):
+            if self.used_bytes <= UNSENT_BYTES_MAX // 2:
+                return
+            await asyncio.sleep(_REJECTION_POLL_SECONDS)
 
     def charge(self, connection: Resettable, buffered_bytes: int, body: bytes, now: float) -> None:
         """Record that a connection retains `body`. Without `buffered_bytes`, it waits for the node, not its client."""

@@ -217,7 +217,11 @@ class Responder(ABC):
                 return await start_stream(response.stream, response.headers)
             encoded_response = encode_response(request.id, response)
             if len(encoded_response.body) > SLICE_BYTES and response is not None:
-                self._require_room(request, response, encoded_response.body, connection)
+                rejection = self._check_room(request, response, encoded_response.body, connection)
+                if rejection is not None:
+                    del response, encoded_response  # the wait must not retain the body
+                    await connection.context.unsent.delay_rejection()
+                    return build_request_error_response(rejection, request, target)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             return build_request_error_response(error, request, target)
         if request.index:
@@ -226,13 +230,16 @@ class Responder(ABC):
                 return encoded_response.with_headers({INDEX_HEADER: index_header})
         return encoded_response
 
-    def _require_room(self, request: Request, response: Response, body: bytes, connection: HTTPConnection) -> None:
-        """Raise Unavailable if a large body exceeds the budget. Waiting for room would retain the body too."""
+    def _check_room(
+        self, request: Request, response: Response, body: bytes, connection: HTTPConnection
+    ) -> Unavailable | None:
+        """Return an error if a large body exceeds the budget."""
         is_forwarded = response.raw is not None and not response.mount_type  # its effects are not reported
         has_effect = request.has_effect or is_forwarded
         if not connection.context.unsent.make_room(body, connection.context.loop.time(), has_effect=has_effect):
             self.components.metrics.record_overload_rejection("responses", "full")
-            raise (Unavailable if has_effect else Overloaded)("too many large responses are waiting to be sent")
+            return (Unavailable if has_effect else Overloaded)("too many large responses are waiting to be sent")
+        return None
 
 
 class CoreResponder(Responder):
