@@ -10,7 +10,7 @@ from support.handback.servers import Origin
 from support.servers.go_plugins import build_plugin
 from support.takeover.servers import retry
 
-pytestmark = [pytest.mark.interop, pytest.mark.slow]
+pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
 class OriginWithPlugins(Origin):

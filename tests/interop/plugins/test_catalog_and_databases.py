@@ -19,7 +19,7 @@ from support.takeover.servers import API, RequestFailed, retry
 
 from strongroom_node.engines.database.plugins.resp import RedisError
 
-pytestmark = [pytest.mark.interop, pytest.mark.slow]
+pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 REDIS_PACKAGE = "github.com/hashicorp/vault-plugin-database-redis/cmd/vault-plugin-database-redis"
 PEM = serialization.Encoding.PEM

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import serialization
 from support.servers.go_plugins import build_plugin
 from support.takeover.servers import Source
 
-pytestmark = [pytest.mark.interop, pytest.mark.slow]
+pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
 class SourceWithPlugins(Source):
