@@ -79,7 +79,7 @@ class BackwardReader:
     def __init__(self, source: io.BufferedReader) -> None:
         self._source = source
         status = os.fstat(source.fileno())
-        self._file_size = status.st_size
+        self.file_size = status.st_size
         compression = detect_compression(os.pread(source.fileno(), MAGIC_BYTES, 0))
         version = (status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
         self._index = _get_index(compression, version) if compression else None
@@ -89,7 +89,7 @@ class BackwardReader:
     @property
     def size(self) -> int:
         """The size of the content that can be read."""
-        return self._file_size if self._index is None else self._index.size
+        return self.file_size if self._index is None else self._index.size
 
     @property
     def error(self) -> str:

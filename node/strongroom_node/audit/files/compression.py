@@ -10,6 +10,8 @@ from typing import IO, Any, Final
 
 MAGIC_BYTES: Final = 6
 _INPUT_BYTES: Final = 16 << 10
+_BUFFER_BYTES: Final = 8 << 10
+"""Each page of a search reads the first line of every file. The default of Python 3.14 is 128 KiB."""
 _XZ_MEMORY_BYTES_MAX: Final = 128 << 20
 """Twice what `xz -9` needs."""
 
@@ -94,7 +96,7 @@ def detect_compression(head: bytes) -> str:
 def open_decompressed(source: io.BufferedReader) -> IO[bytes]:
     """Return the content of a file or pipe, decompressed if necessary. Raises OSError, also while reading."""
     compression = detect_compression(source.peek(MAGIC_BYTES))
-    return io.BufferedReader(_DecompressedStream(source, compression)) if compression else source
+    return io.BufferedReader(_DecompressedStream(source, compression), _BUFFER_BYTES) if compression else source
 
 
 def _create_decoder(compression: str) -> tuple[Any, type[Exception]]:

@@ -144,7 +144,7 @@ class BackwardScan:
         for block_offset, block in reader.read_blocks(end or reader.size, BLOCK_BYTES):
             self._find_predecessors(block)
             if self._is_full:
-                self._pause(index, block_offset + len(block), reader.size)
+                self._pause(index, block_offset + len(block), reader)
                 return False
             stop = self._visit(block)
             line_start = stop or 0
@@ -158,16 +158,16 @@ class BackwardScan:
             self._is_full = stop is not None or is_exhausted
             # The next page would not know of a chain start, so this one reads the block before it.
             if self._is_full and block_offset + line_start and self._chain_start is None:
-                self._pause(index, block_offset + line_start, reader.size)
+                self._pause(index, block_offset + line_start, reader)
                 return False
         return True
 
-    def _pause(self, index: int, offset: int, content_bytes: int = 0) -> None:
+    def _pause(self, index: int, offset: int, reader: BackwardReader | None = None) -> None:
         """End the page. `remaining_bytes` counts bytes on the disk, so it is proportional in a compressed file."""
         file = self._files[index]
         self.position = _get_file_id(file), offset
         self.remaining_bytes = sum(earlier.size for earlier in self._files[:index])
-        self.remaining_bytes += file.size * offset // content_bytes if content_bytes else file.size
+        self.remaining_bytes += reader.file_size * offset // reader.size if reader else file.size
 
     def _expect_predecessor(self, file: LogFile, later_file: LogFile) -> None:
         self.oldest_time = later_file.first.time or self.oldest_time
