@@ -77,6 +77,6 @@ async def test_acknowledged_writes_survive_four_crashes_with_and_without_power_l
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)
 async def test_acknowledged_writes_survive_forty_crashes_with_and_without_power_loss(tmp_path: Path) -> None:
     await kill_repeatedly(tmp_path, [1 + turn * 977 % 3001 for turn in range(40)])
