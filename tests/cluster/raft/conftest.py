@@ -2,8 +2,6 @@
 
 import asyncio
 import contextlib
-import random
-import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
@@ -11,6 +9,7 @@ from pathlib import Path
 import pytest
 from support.harness.polling import wait_until
 from support.harness.simulated import restoring_real_clock
+from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members
@@ -35,13 +34,13 @@ class Cluster:
     def __init__(self, folder: Path, count: int = 3) -> None:
         self.folder = folder
         self.ca = certificates.generate_ca(time.time())
-        self.addresses = {f"n{number}": f"127.0.0.1:{find_free_port()}" for number in range(count)}
+        self.addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(count)}
         self.initial_members = Members(self.addresses)
         self.stores: dict[str, RaftStore] = {}
         self.failures: list[BaseException] = []
 
     async def start(self, name: str, *, bootstrap: bool = True, joins: Members | None = None) -> RaftStore:
-        address = self.addresses.setdefault(name, f"127.0.0.1:{find_free_port()}")
+        address = self.addresses.setdefault(name, f"127.0.0.1:{free_port()}")
         host, _, port = address.rpartition(":")
         settings = RaftSettings(name, host, int(port), address, TIMINGS)
         store = open_raft_store(self.folder / name, settings, on_failure=self.failures.append)
@@ -81,18 +80,6 @@ class Cluster:
 
     async def close(self) -> None:
         await asyncio.gather(*(store.close() for store in self.stores.values()))
-
-
-def find_free_port() -> int:
-    """Return a port below the ephemeral range, because nodes dial before all of them listen."""
-    while True:
-        port = random.SystemRandom().randrange(12_000, 30_000)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            return port
 
 
 @pytest.fixture(autouse=True)

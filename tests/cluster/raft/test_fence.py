@@ -5,11 +5,12 @@ import shutil
 from contextlib import suppress
 
 import pytest
-from cluster.raft.conftest import Cluster, find_free_port
+from cluster.raft.conftest import Cluster
 from cluster.raft.disk.test_quorum_recovery import write_peers_files
 from cluster.raft.test_store import fill, read, start_cluster
 from sim.paused import PausedCluster
 from support.harness.polling import wait_until
+from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members
@@ -311,9 +312,9 @@ async def test_lost_node_is_fenced_although_a_new_member_has_its_id(create_clust
 async def test_address_hint_fences_a_lost_node_that_dials_and_never_admits_it(create_cluster):
     cluster = create_cluster(2)
     await lose_quorum(cluster)
-    cluster.addresses["n0"] = f"127.0.0.1:{find_free_port()}"
+    cluster.addresses["n0"] = f"127.0.0.1:{free_port()}"
     survivor = await recover(cluster, "n0")
-    await cluster.change_members(lambda members: members.with_learner("n1", f"127.0.0.1:{find_free_port()}"))
+    await cluster.change_members(lambda members: members.with_learner("n1", f"127.0.0.1:{free_port()}"))
     lost = await cluster.start("n1")
     survivor.set_address_hints({"n1": cluster.addresses["n1"]})
     await wait_until(lambda: survivor.peer_connections.rejection_log.count or lost.log.leader)

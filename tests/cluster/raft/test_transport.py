@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import msgpack
 import pytest
-from cluster.raft.conftest import find_free_port
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
+from support.servers.server import free_port
 
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT, WireMessage
 from strongroom_cluster.network import listener
@@ -629,7 +629,7 @@ async def test_address_hint_connects_only_the_named_member_until_a_recovery() ->
         node.listen(recorders[name])
     dialer = nodes["n3"]
     try:
-        dialer.set_peers({"n1": f"127.0.0.1:{find_free_port()}"})
+        dialer.set_peers({"n1": f"127.0.0.1:{free_port()}"})
         dialer.address_hints = {"n1": f"127.0.0.1:{nodes['n2'].port}"}
         await wait_until(lambda: dialer.rejection_log.count)
         dialer.address_hints = {"n1": f"127.0.0.1:{nodes['n1'].port}"}

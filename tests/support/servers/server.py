@@ -4,8 +4,8 @@
 (`STRONGROOM_TEST_BINARY=.venv/bin/bao`): what fails there is a mistake of the test.
 """
 
+import getpass
 import os
-import secrets
 import signal
 import socket
 import subprocess
@@ -25,7 +25,8 @@ STOP_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.05
 START_ATTEMPTS = 3  # another process may take a free port before the server binds it
 PORTS = range(10_000, 30_000)
-_given: set[int] = set()  # ports are often bound much later than they are chosen
+_PORT_COUNTER = Path(tempfile.gettempdir(), f"strongroom-test-ports-{getpass.getuser()}")
+_PORT_STRIDE = 7919  # a prime; a server may also take the port after its own
 
 # The command in the directory of the running interpreter, so that no activated environment is needed.
 BINARY = Path(os.environ.get("STRONGROOM_TEST_BINARY") or Path(sys.executable).with_name("strongroom")).absolute()
@@ -66,13 +67,17 @@ class Server:
 def free_port() -> int:
     """Return a free loopback port below the ephemeral range, so that no client connection takes it."""
     while True:
-        port = PORTS.start + secrets.randbelow(len(PORTS))
-        if port in _given:
-            continue
+        port = PORTS[_increment_port_counter() * _PORT_STRIDE % len(PORTS)]
         with socket.socket() as listener, suppress(OSError):
             listener.bind(("127.0.0.1", port))
-            _given.add(port)
             return port
+
+
+def _increment_port_counter() -> int:
+    """Return a number that no other test process gets. A port looks free until its server has started."""
+    with _PORT_COUNTER.open("ab", buffering=0) as file:
+        file.write(b".")
+        return file.tell()
 
 
 def clean_environment(home: Path, extra: Mapping[str, str] | None = None) -> dict[str, str]:
