@@ -68,6 +68,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(request_observer)
     config.pluginmanager.register(key_ownership)
     config.pluginmanager.register(CredentialChecks())
+    # On newer Pythons, `gc.freeze` hides the reference that Hypothesis has to its own random generator.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random`")
     if config.option.quick:
         settings.load_profile("quick")
 

@@ -153,12 +153,10 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 
 # The environment is created again for each run. The second installation lifts the limits that only a test tool sets.
 # Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it. Only tests use Authlib.
-# On Python 3.15, Hypothesis warns about its own random generator.
 NEWEST := $(VENV)/newest
 NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
 NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -n $(WORKERS) --dist worksteal \
-  -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning \
-  -W 'ignore:It looks like `register_random`'
+  -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning
 
 .PHONY: full-newest
 full-newest: ## Test the newest allowed libraries on the newest Python, with deprecation warnings as errors (needs micromamba)
