@@ -3,7 +3,7 @@
 import argparse
 import statistics
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -20,22 +20,21 @@ WARM_SECONDS = 2
 TIMEOUT_SECONDS = 2.0
 
 
-def measure_server(name: str, generator: Path, seconds: int, progress: Progress) -> Iterator[dict[str, Any]]:
-    """Yield one row for each load. Each has new clients, which first open their connections at the lowest load."""
-    with running_peer(name, generator.parent / name, prefixes=[SERVER_PREFIX]) as peer, slow_down_servers():
+def measure_point(name: str, multiple: float, generator: Path, seconds: int, progress: Progress) -> dict[str, Any]:
+    """Measure one load on a new server, because an earlier overload may leave a backlog."""
+    progress.step(f"{name} at {multiple:.0%}")
+    directory = generator.parent / f"{name}-{multiple}"
+    with running_peer(name, directory, prefixes=[SERVER_PREFIX]) as peer, slow_down_servers():
         peer.enable_audit()
         peer.request("POST", "kv/data/a", {"data": {"value": "x" * 1024}})
         load = OpenLoop(generator, peer.tls_ports["n0"], peer.token, "kv/data/a", timeout=TIMEOUT_SECONDS)
         load.measure_capacity()  # warms the server up
-        for multiple in LOADS:
-            progress.step(f"{name} at {multiple:.0%}")
-            peer.cluster.leader()  # waits until the server responds again
-            capacity = load.measure_capacity()  # it drifts on a shared machine
-            outcomes = load.run((WARM_SECONDS, LOADS[0] * capacity), (seconds, multiple * capacity))
-            served = round(statistics.mean(second["served"] for second in outcomes[-seconds // 2 :]))
-            offered = round(multiple * capacity)
-            progress.print(f"{name}: {served} of {offered} requests a second")
-            yield {"server": LABELS[name], "capacity": capacity, "offered": offered, "served": served}
+        capacity = load.measure_capacity()
+        outcomes = load.run((WARM_SECONDS, LOADS[0] * capacity), (seconds, multiple * capacity))
+    served = round(statistics.mean(second["served"] for second in outcomes[-seconds // 2 :]))
+    offered = round(multiple * capacity)
+    progress.print(f"{name}: {served} of {offered} requests a second")
+    return {"server": LABELS[name], "capacity": capacity, "offered": offered, "served": served}
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -46,7 +45,9 @@ def main(arguments: Sequence[str]) -> int:
     machine = results.describe_machine()
     with tempfile.TemporaryDirectory(prefix="strongroom-overload-") as directory, Progress(2 * len(LOADS)) as progress:
         generator = build_generator(Path(directory))
-        rows = [row for name in (OURS, THEIRS) for row in measure_server(name, generator, options.seconds, progress)]
+        rows = [
+            measure_point(name, load, generator, options.seconds, progress) for name in (OURS, THEIRS) for load in LOADS
+        ]
     if not options.no_write:
         results.write("overload", machine, {"seconds": options.seconds, "timeout_seconds": TIMEOUT_SECONDS}, rows=rows)
     return 0
