@@ -12,7 +12,7 @@ from pathlib import Path
 
 RESULTS = Path(__file__).with_name("results")
 
-READ_US, WRITE_US, LOGIN_US = 220, 890, 80_000
+READ_US, WRITE_US, LOGIN_US = 500, 1680, 100_000
 """CPU time of all nodes for a read or write through any of three nodes, and for a password login."""
 
 MIXED = 1.5
@@ -21,7 +21,7 @@ MIXED = 1.5
 BUSY = 0.5
 """The planned utilization of a core, which leaves headroom for bursts."""
 
-WRITES_MAX = 2800
+WRITES_MAX = 1000
 """Writes per second in one cluster, limited by the single process that orders them."""
 
 SECRET_BYTES, VERSION_BYTES = 860, 500

@@ -15,7 +15,7 @@ def test_sizing_model_matches_the_latest_measurement():
 
 
 def test_estimated_memory_holds_the_workers_and_caches_that_the_node_plans():
-    for reads, worker_count in ((100, 0), (16_000, 3), (100_000, 7)):
+    for reads, worker_count in ((100, 0), (7_000, 3), (100_000, 7)):
         memory_bytes = estimate_requirements(Load(reads=reads, secrets=100_000)).memory_bytes
         plan = plan_memory(memory_bytes, worker_count, is_fixed=False)
         assert plan.worker_count == worker_count
@@ -30,5 +30,5 @@ def test_estimated_hardware_requirements_do_not_decrease_with_more_load():
         assert after.disk_bytes >= before.disk_bytes
         assert after.memory_bytes >= before.memory_bytes
         before = after
-    assert estimate_requirements(Load(writes=10_000)).clusters == 4
+    assert estimate_requirements(Load(writes=3_500)).clusters == 4
     assert estimate_requirements(Load(secrets=1_000_000)).disk_bytes > 2400 * MIB
