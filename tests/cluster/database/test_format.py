@@ -30,6 +30,7 @@ async def upgrade_format(harness: DatabaseHarness, node_ids: list[str]) -> None:
     async with asyncio.timeout(20):
         while not leader.barrier.is_format_readable(LATEST_FORMAT + 1):
             await leader.log.upgrade_format(node_ids, LATEST_FORMAT + 1)
+            await asyncio.sleep(0)  # on an inactive node, the call returns without yielding
 
 
 async def test_format_is_raised_once_every_node_supports_it(isolated_harness: DatabaseHarness, monkeypatch):

@@ -63,13 +63,15 @@ class Cluster:
         await store.close()
 
     async def leader(self, among: list[str] | None = None) -> RaftStore:
+        """Wait for an active node. Always let the nodes run first: a loop that retries a rejection would block them."""
+        await asyncio.sleep(0)
         await wait_until(lambda: any(self.stores[name].log.is_active for name in among or self.stores))
         return next(self.stores[name] for name in among or self.stores if self.stores[name].log.is_active)
 
     async def change_members(self, change: Callable[[Members], Members]) -> None:
         """Change the members on the current leader.
 
-        Retry, because a node that opens its files stalls all nodes and can cause an election.
+        Retry, because a format upgrade may be uncommitted, and a node that opens its files can cause an election.
         """
         async with asyncio.timeout(60):
             while True:

@@ -85,7 +85,7 @@ async def test_node_removed_while_down_detects_its_removal(cluster):
     await fill(leader, 3)
     name = next(name for name, store in cluster.stores.items() if store is not leader)
     await cluster.kill(name)
-    await leader.log.change_members(lambda members: members.without(name))
+    await cluster.change_members(lambda members: members.without(name))
     others = dict(cluster.stores)
     await wait_until(lambda: all(name not in store.log.members for store in others.values()))
     # As if the grace period for replicating the removal had expired.

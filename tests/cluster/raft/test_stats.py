@@ -60,7 +60,7 @@ async def test_proposals_reads_elections_and_traffic_are_counted(cluster):
     await wait_until(lambda: any(store.log.is_active for store in others))
     successor = next(store for store in others if store.log.is_active)
     await wait_until(lambda: successor.log.stats.last_contact_seconds.count >= 2)
-    await successor.log.change_members(lambda members: members.without(name))
+    await cluster.change_members(lambda members: members.without(name))
     await wait_until(lambda: name not in successor.log.stats.traffic)
     await asyncio.sleep(0)
 
@@ -73,7 +73,7 @@ async def test_snapshot_is_counted_by_sender_and_receiver(cluster, monkeypatch):
     for start in range(0, 100, 10):
         await fill(leader, 10, start=start, size=4000)
     new = await cluster.start("n9", bootstrap=False)
-    await leader.log.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
+    await cluster.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
     await wait_until(lambda: is_caught_up(leader.log, "n9"))
     assert (leader.log.stats.snapshots_sent, new.log.stats.snapshots_received) == (1, 1)
     assert leader.log.stats.snapshot_send_seconds.total > 0

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from support.harness.faults.full_disk import FullDisk
 from support.harness.polling import wait_until
+from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.group_commit import BATCH_WRITES_MAX
@@ -421,3 +422,12 @@ async def test_pipelined_increments_are_each_applied_once_across_a_leadership_tr
     for store in cluster.stores.values():
         await store.log.read_index()
         assert int(read(store, 1)) == len(acknowledged)
+
+
+async def test_membership_change_succeeds_once_the_previous_one_is_committed(cluster):
+    await start_cluster(cluster)
+    await asyncio.gather(
+        cluster.change_members(lambda members: members.with_learner("n8", f"127.0.0.1:{free_port()}")),
+        cluster.change_members(lambda members: members.with_learner("n9", f"127.0.0.1:{free_port()}")),
+    )
+    assert (await cluster.leader()).log.members.learners.keys() == {"n8", "n9"}

@@ -322,7 +322,7 @@ async def test_single_survivor_recovers_with_all_its_data(cluster):
     store = await cluster.start(survivor)
     await cluster.leader([survivor])
     new = await cluster.start("n9", bootstrap=False)
-    await store.log.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
+    await cluster.change_members(lambda members: members.with_learner("n9", cluster.addresses["n9"]))
     await wait_until(lambda: new.applied_index == store.applied_index)
     assert read(new, 54) is not None
     assert set(store.log.members.voters) == {survivor}
