@@ -85,7 +85,7 @@ class World:
             seal_manager = self.node.core.seal_manager
             await seal_manager.seal()
             while seal_manager.is_sealed:
-                await asyncio.sleep(0)
+                await asyncio.sleep(0)  # a rejected unseal may not yield
                 with suppress(LogBusy):  # earlier writes are still being synced
                     await seal_manager.unseal(UnsealBody(key=self.node.share))
         else:
