@@ -48,7 +48,7 @@ def list_costs(result: Result) -> Iterator[Cost]:
 
 def tabulate_costs(result: Result) -> Table:
     """Return the table of costs, which marks the rows in which OpenBao is cheaper."""
-    lines = [["CPU time per request", "Strongroom", "OpenBao", "Lead"]]
+    lines = [["CPU time per request, or idle cost", "Strongroom", "OpenBao", "Lead"]]
     for cost in list_costs(result):
         lead = round(cost.lead, 1)
         lines.append([cost.title, cost.ours, cost.theirs, f"{lead}x" if lead >= 1 else f"**{lead}x, behind**"])
