@@ -34,6 +34,15 @@ _HEALTH_STATUS_CODES: Final = {
     "performancestandbycode": 473,
     "perfstandbycode": 473,
 }
+_HEALTHY_CODES: Final = frozenset({"activecode", "performancestandbycode"})
+_FAILURE_FIELDS: Final = (
+    "sealed",
+    "disk_hung",
+    "audit_failing",
+    "reads_failing",
+)
+"""The fields of `sys/health` that make a node as unusable to clients as a sealed one."""
+
 _REDACTED_PATHS: Final = frozenset({"sys/health", "sys/leader", "sys/seal-status", "sys/unseal"})
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
@@ -51,23 +60,31 @@ def handle_health(core: "Core", head: RequestHead, query: str) -> EncodedRespons
         else _HEALTH_STATUS_CODES
     )
     is_standby_ok = _read_flag(fields, "standbyok") or _read_flag(fields, "perfstandbyok")
+    state = _build_health_body(core)
+    return build_json_response(state, codes[_select_health_code(state, is_standby_ok=is_standby_ok)])
+
+
+def is_healthy(core: "Core") -> bool:
+    """Return whether `sys/health` reports a node that serves clients, so that a load balancer would use it."""
+    return _select_health_code(_build_health_body(core), is_standby_ok=True) in _HEALTHY_CODES
+
+
+def _build_health_body(core: "Core") -> dict[str, Any]:
     state = core.build_health_status()
-    if core.cluster.is_removed:
-        status = codes["removedcode"]
-        state = {**state, "removed_from_cluster": True}
-    elif not state["initialized"]:
-        status = codes["uninitcode"]
-    elif state["sealed"]:
-        status = codes["sealedcode"]
-    elif state.get("disk_hung") or state.get("audit_failing") or state.get("reads_failing"):
-        status = codes["sealedcode"]  # to clients, this node is as unusable as a sealed node
-    elif state.get("replication_dr_mode") == "secondary":
-        status = codes["performancestandbycode" if state["performance_standby"] else "drsecondarycode"]
-    elif state["standby"] and not is_standby_ok:
-        status = codes["standbycode"]
-    else:
-        status = codes["activecode"]
-    return build_json_response(state, status)
+    return {**state, "removed_from_cluster": True} if core.cluster.is_removed else state
+
+
+def _select_health_code(state: dict[str, Any], *, is_standby_ok: bool) -> str:
+    """Return the key of `_HEALTH_STATUS_CODES` for the body of `sys/health`."""
+    if state.get("removed_from_cluster"):
+        return "removedcode"
+    if not state["initialized"]:
+        return "uninitcode"
+    if any(map(state.get, _FAILURE_FIELDS)):
+        return "sealedcode"
+    if state.get("replication_dr_mode") == "secondary":
+        return "performancestandbycode" if state["performance_standby"] else "drsecondarycode"
+    return "standbycode" if state["standby"] and not is_standby_ok else "activecode"
 
 
 def _read_status_code(fields: dict[str, Any], name: str, default: int) -> int:

@@ -6,7 +6,7 @@ import pytest
 from support.harness.edge import FakeCore, edge, message
 from support.harness.raft_node import running_raft_node
 
-from strongroom_node.http.local import handle_health, is_local_client
+from strongroom_node.http.local import handle_health, is_healthy, is_local_client
 from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.settings import ListenerSettings
 
@@ -42,6 +42,26 @@ def test_health_of_a_standby_that_cannot_serve_is_503_despite_standbyok(fault):
     core = FakeCore()
     core.state |= {"standby": True, fault: True}
     assert handle_health(core, SimpleNamespace(method="GET"), "standbyok=true").status == 503
+    assert not is_healthy(core)
+
+
+@pytest.mark.parametrize(
+    ("state", "is_removed", "status", "expected"),
+    [
+        ({}, False, 200, True),
+        ({"standby": True}, False, 429, True),
+        ({"on_hold": True, "lagging_audit_devices": 1}, False, 200, True),
+        ({"replication_dr_mode": "secondary", "performance_standby": True}, False, 473, True),
+        ({"replication_dr_mode": "secondary", "performance_standby": False}, False, 472, False),
+        ({"initialized": False, "sealed": True}, False, 501, False),
+        ({}, True, 530, False),
+    ],
+)
+def test_node_is_healthy_if_its_health_code_means_that_it_serves_clients(state, is_removed, status, expected):
+    core = FakeCore()
+    core.state |= state
+    core.cluster = SimpleNamespace(is_removed=is_removed)
+    assert (handle_health(core, SimpleNamespace(method="GET"), "").status, is_healthy(core)) == (status, expected)
 
 
 def test_metrics_and_in_flight_requests_bypass_the_pipeline_only_if_configured():
