@@ -3,7 +3,6 @@
 import asyncio
 import itertools
 import os
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -20,7 +19,7 @@ VALUE = os.urandom(1024)
 
 async def start(folder: Path) -> list[RaftStore]:
     """Start three stores, and return them with the active one first."""
-    ca = generate_ca(time.time())
+    ca = generate_ca()
     addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(3)}
     stores = []
     for name, address in addresses.items():
@@ -28,7 +27,7 @@ async def start(folder: Path) -> list[RaftStore]:
         store = open_raft_store(folder / name, settings)
         store.log.core.bootstrap(Members(addresses))
         await store.start()
-        await store.start_raft(issue_node_certificate(ca, name, time.time()))
+        await store.start_raft(issue_node_certificate(ca, name))
         stores.append(store)
     while not any(store.log.is_active for store in stores):
         await asyncio.sleep(0.02)

@@ -90,9 +90,7 @@ class StolenKeys:
 
         async def send(ca: StoredCA) -> bool:
             trusted = b"".join(each.certificate for each in self.cas)
-            credentials = issue_node_certificate(
-                ClusterCA(ca.certificate, SecretBytes(ca.key)), name, time.time(), other_ca=trusted
-            )
+            credentials = issue_node_certificate(ClusterCA(ca.certificate, SecretBytes(ca.key)), name, other_ca=trusted)
             sender = ForwardSender(credentials)
             try:
                 address = f"127.0.0.1:{node.cluster_port}"

@@ -1,7 +1,10 @@
-"""Cluster certificates: the cluster's own CA and a short-lived certificate for each node.
+"""Cluster certificates: the cluster's own CA and a certificate for each node.
 
 A node's certificate contains only the node ID, which both sides of a connection verify. This module generates the keys
 and never writes them to disk. Keys are ECDSA P-256, which every TLS 1.3 implementation supports.
+
+The certificates do not expire. The replicated record of the CAs alone decides which are trusted, because nodes with
+wrong clocks must still be able to connect (ADR 0009).
 """
 
 import datetime as dt
@@ -21,13 +24,12 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.crypto.secret import SecretBytes
 
-CA_VALIDITY_DAYS: Final = 3650
-NODE_VALIDITY_DAYS: Final = 30
 # How long a connection stays open after the CA of the peer's certificate is retired, so that the peer can reconnect
 # with its new certificate.
 RETIRED_CA_GRACE_SECONDS: Final = 5.0
-# Tolerated clock skew between nodes. Backdating does not help an attacker: the key did not exist before issuance.
-_CLOCK_SKEW: Final = dt.timedelta(days=1)
+# Releases up to 0.6.0 check the dates. The second is RFC 5280's value for a certificate without an expiry.
+_NOT_BEFORE: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
+_NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 
 
 class CertificateInvalid(ClusterError):
@@ -42,19 +44,18 @@ class ClusterCA:
     key: SecretBytes = field(repr=False)  # PEM, PKCS #8
 
 
-def generate_ca(now: float) -> ClusterCA:
-    """Generate a CA. `now` is in Unix seconds."""
+def generate_ca() -> ClusterCA:
+    """Generate a CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
-    issued_at = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(issued_at - _CLOCK_SKEW)
-        .not_valid_after(issued_at + dt.timedelta(days=CA_VALIDITY_DAYS))
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_build_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -63,8 +64,8 @@ def generate_ca(now: float) -> ClusterCA:
     return ClusterCA(certificate.public_bytes(serialization.Encoding.PEM), _encode_key(key))
 
 
-def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, other_ca: bytes = b"") -> NodeCredentials:
-    """Issue a node certificate that is valid for 30 days and should be renewed halfway through.
+def issue_node_certificate(ca: ClusterCA, node_id: str, *, other_ca: bytes = b"") -> NodeCredentials:
+    """Issue a node certificate with a new key.
 
     During a CA rotation, `other_ca` is the other CA's certificate. First every node trusts both CAs, then every
     node gets a certificate from the new CA, and then the old CA is removed.
@@ -74,15 +75,14 @@ def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, other_ca:
     if not isinstance(issuer_key, ec.EllipticCurvePrivateKey):
         raise CertificateInvalid("the CA key has an unsupported type")
     key = ec.generate_private_key(ec.SECP256R1())
-    issued_at = _to_datetime(now)
     certificate = (
         x509.CertificateBuilder()
         .subject_name(x509.Name([]))
         .issuer_name(issuer.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(issued_at - _CLOCK_SKEW)
-        .not_valid_after(min(issued_at + dt.timedelta(days=NODE_VALIDITY_DAYS), issuer.not_valid_after_utc))
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(node_id)]), critical=True)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_build_key_usage(signs_certificates=False), critical=True)
@@ -94,17 +94,6 @@ def issue_node_certificate(ca: ClusterCA, node_id: str, now: float, *, other_ca:
     )
     pem = certificate.public_bytes(serialization.Encoding.PEM)
     return NodeCredentials(pem, _encode_key(key), ca.certificate + other_ca)
-
-
-def is_renewal_due(credentials: NodeCredentials, now: float) -> bool:
-    """Return whether half of the certificate's lifetime has passed. `now` is in Unix seconds.
-
-    Renewal is also due if the certificate is not yet valid: it was issued while the clock was ahead, and peers reject
-    it.
-    """
-    certificate = x509.load_pem_x509_certificate(credentials.certificate)
-    not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    return not not_before <= _to_datetime(now) < not_before + (not_after - not_before) / 2
 
 
 def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str, int]:
@@ -159,7 +148,3 @@ def _encode_key(key: ec.EllipticCurvePrivateKey) -> SecretBytes:
     return SecretBytes(
         key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     )
-
-
-def _to_datetime(now: float) -> dt.datetime:
-    return dt.datetime.fromtimestamp(now, dt.UTC)

@@ -6,9 +6,13 @@ This module does not import `cryptography`, which would double the memory of the
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from strongroom_storage.crypto.secret import SecretBytes
 from strongroom_storage.memory_file import expose_as_file
+
+_VERIFY_NO_CHECK_TIME: Final = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which `ssl` does not name. Releases up to 0.6.0 dated CAs by their own clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +36,7 @@ def create_tls_context(
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
-    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_STRICT | _VERIFY_NO_CHECK_TIME
     context.set_alpn_protocols(list(protocols))
     if is_server:
         context.num_tickets = 0  # connections last for days; a ticket would only outlive a certificate

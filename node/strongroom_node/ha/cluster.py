@@ -35,7 +35,7 @@ from strongroom_storage.errors import StorageError
 _log = structlog.get_logger("core.ha")
 
 ECHO_INTERVAL_SECONDS: Final = 2.0
-"""Interval at which a standby sends an echo, and every node checks whether its certificate needs renewal.
+"""Interval at which a standby sends an echo, and every node checks whether the CAs have changed.
 
 An echo is a heartbeat to the active node that carries the standby's `NodeRecord` and status.
 """

@@ -28,6 +28,9 @@ TRUST_DELAY_SECONDS: Final = 86_400.0
 That release does not report which CAs it trusts.
 """
 
+_FUTURE_SECONDS_MAX: Final = 86_400.0
+"""Releases up to 0.6.0 backdate a CA by this much, and reject it before that date."""
+
 _PREFIX: Final = "core/raft/"
 _PATH: Final = "authorities"
 
@@ -56,8 +59,8 @@ def find_signing_ca(cas: Sequence[StoredCA]) -> StoredCA:
 
 
 def is_rotation_due(cas: Sequence[StoredCA], now: float) -> bool:
-    """Return whether a new CA should be generated."""
-    return not cas or now - cas[-1].created_at >= ROTATION_INTERVAL_SECONDS
+    """Return whether a new CA should be generated, because the latest is too old or is dated in the future."""
+    return not cas or not -_FUTURE_SECONDS_MAX < now - cas[-1].created_at < ROTATION_INTERVAL_SECONDS
 
 
 def append_ca(cas: Sequence[StoredCA], added: StoredCA, now: float) -> tuple[StoredCA, ...]:
@@ -111,7 +114,7 @@ class ClusterCAStore:
         signing_ca = find_signing_ca(cas)
         other_certificates = b"".join(stored_ca.certificate for stored_ca in cas if stored_ca is not signing_ca)
         ca = ClusterCA(signing_ca.certificate, SecretBytes(signing_ca.key))
-        return issue_node_certificate(ca, node_id, self._now(), other_ca=other_certificates)
+        return issue_node_certificate(ca, node_id, other_ca=other_certificates)
 
     def add_ca_fingerprints(self, record: NodeRecord) -> NodeRecord:
         """Add to a node's record the latest CA that it trusts and the CA that issued its certificate."""
@@ -152,7 +155,7 @@ class ClusterCAStore:
             _log.info("old cluster CA retired and no longer trusted", trusted=len(rotated_cas))
 
     def _generate_ca(self) -> StoredCA:
-        ca = generate_ca(self._now())
+        ca = generate_ca()
         return StoredCA(ca.certificate, ca.key.reveal(), self._now())
 
 

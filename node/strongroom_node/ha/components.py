@@ -153,7 +153,7 @@ class ClusterComponents(ABC):
         )
         self.log_archives = LogArchiveService(store.barrier, store.log, store.history, self.auto_snapshots, now)
         self.backup_monitor = BackupMonitor(store.barrier, store.history, self.auto_snapshots, self.log_archives, now)
-        self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect, now)
+        self._certificate = NodeCertificate(self.ca_store, node_info.node_id, store.connect)
         self._own_record = build_own_record(node_info.api_address, node_info.cluster_address, node_info.version)
         store.barrier.add_format_blockers(self._list_older_nodes)
         self.replica_checks = NodeReplicaChecks(store.replica, store.peer_connections, self._list_replicas, now)

@@ -2,7 +2,6 @@
 
 import asyncio
 import ssl
-import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -28,7 +27,7 @@ from strongroom_cluster.tls.certificates import generate_ca, issue_node_certific
 from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
-CA = generate_ca(time.time())
+CA = generate_ca()
 HOST = "127.0.0.1"
 
 
@@ -46,7 +45,7 @@ class ActiveNode:
             HOST,
             0,
             dict.fromkeys(protocols, self.receiver.create_link),
-            issue_node_certificate(CA, name, time.time()),
+            issue_node_certificate(CA, name),
             self.receiver.rejection_log,
             handshake_timeout_seconds=0.5,
         )
@@ -95,7 +94,7 @@ async def active() -> AsyncIterator[ActiveNode]:
 
 @pytest.fixture
 async def standby() -> AsyncIterator[ForwardSender]:
-    forward_sender = ForwardSender(issue_node_certificate(CA, "n2", time.time()))
+    forward_sender = ForwardSender(issue_node_certificate(CA, "n2"))
     yield forward_sender
     await forward_sender.close()
 
@@ -173,7 +172,7 @@ async def test_request_to_an_unresponsive_server_is_rejected_after_the_connect_t
     async def never_respond(reader, writer) -> None:
         await reader.read()
 
-    standby = ForwardSender(issue_node_certificate(CA, "n2", time.time()), connect_timeout_seconds=0.05)
+    standby = ForwardSender(issue_node_certificate(CA, "n2"), connect_timeout_seconds=0.05)
     async with LoopbackServer(never_respond) as server:
         with pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
@@ -378,10 +377,8 @@ async def test_request_is_not_sent_to_a_node_with_another_id(active: ActiveNode,
 # Unauthorized and misbehaving peers
 
 
-def create_client_context(
-    name: str = "n2", ca=CA, now: float | None = None, alpn: str = next(iter(PROTOCOLS))
-) -> ssl.SSLContext:
-    credentials = issue_node_certificate(ca, name, now or time.time(), other_ca=CA.certificate)
+def create_client_context(name: str = "n2", ca=CA, alpn: str = next(iter(PROTOCOLS))) -> ssl.SSLContext:
+    credentials = issue_node_certificate(ca, name, other_ca=CA.certificate)
     return create_tls_context(credentials, is_server=False, protocols=[alpn] if alpn else [])
 
 
@@ -417,8 +414,7 @@ REQUEST_FRAME = encode(RequestFrame(1, 1000, {}, b"x"))
     [
         (create_anonymous_context, REQUEST_FRAME, "TLS handshake failed"),
         (lambda: create_anonymous_context(ssl.TLSVersion.TLSv1_2), REQUEST_FRAME, "TLS handshake failed"),
-        (lambda: create_client_context(ca=generate_ca(time.time())), REQUEST_FRAME, "TLS handshake failed"),
-        (lambda: create_client_context(now=time.time() - 40 * 86400), REQUEST_FRAME, "TLS handshake failed"),
+        (lambda: create_client_context(ca=generate_ca()), REQUEST_FRAME, "TLS handshake failed"),
         (lambda: create_client_context("n9"), REQUEST_FRAME, "not a member"),
         (lambda: create_client_context(alpn=""), REQUEST_FRAME, "unsupported protocol"),
         (create_client_context, (1 << 30).to_bytes(4, "big"), "too large"),
@@ -459,7 +455,7 @@ async def test_pending_handshakes_are_bounded(active: ActiveNode, monkeypatch) -
 
 @pytest.mark.integration
 async def test_connections_per_node_are_bounded(active: ActiveNode) -> None:
-    senders = [ForwardSender(issue_node_certificate(CA, "n2", time.time())) for _ in range(5)]
+    senders = [ForwardSender(issue_node_certificate(CA, "n2")) for _ in range(5)]
     for forward_sender in senders[:4]:
         await forward_sender.forward("n1", active.address, {}, b"", 5)
     with pytest.raises(ForwardRejected):
@@ -496,7 +492,7 @@ async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSen
         writer.write(encode(frame))
         await reader.read()
 
-    tls = create_tls_context(issue_node_certificate(CA, "n1", time.time()), is_server=True, protocols=tuple(PROTOCOLS))
+    tls = create_tls_context(issue_node_certificate(CA, "n1"), is_server=True, protocols=tuple(PROTOCOLS))
     async with LoopbackServer(respond, ssl=tls) as server:
         with capture_logs(), pytest.raises(ForwardRejected):
             await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)

@@ -1,6 +1,5 @@
 """The join protocol: only a holder of the join key is admitted, once, with the node ID and address in its proof."""
 
-import time
 from dataclasses import replace
 
 import pytest
@@ -31,8 +30,8 @@ KEY = SecretBytes(bytes(range(32)))
 OTHER_KEY = SecretBytes(bytes(32))
 CANDIDATE = JoinCandidate("n4", "10.0.0.4:8201")
 MEMBERS = Members({"n1": "10.0.0.1:8201"}, {"n2": "10.0.0.2:8201"})
-CA = generate_ca(time.time())
-CREDENTIALS = issue_node_certificate(CA, "n4", time.time())
+CA = generate_ca()
+CREDENTIALS = issue_node_certificate(CA, "n4")
 
 
 @pytest.fixture

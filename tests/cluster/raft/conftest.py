@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
@@ -33,7 +32,7 @@ class Cluster:
 
     def __init__(self, folder: Path, count: int = 3) -> None:
         self.folder = folder
-        self.ca = certificates.generate_ca(time.time())
+        self.ca = certificates.generate_ca()
         self.addresses = {f"n{number}": f"127.0.0.1:{free_port()}" for number in range(count)}
         self.initial_members = Members(self.addresses)
         self.stores: dict[str, RaftStore] = {}
@@ -54,7 +53,7 @@ class Cluster:
         return store
 
     def credentials(self, name: str) -> NodeCredentials:
-        return certificates.issue_node_certificate(self.ca, name, time.time())
+        return certificates.issue_node_certificate(self.ca, name)
 
     async def kill(self, name: str) -> None:
         """Simulate a kill: the node neither transfers leadership nor marks its store as clean."""

@@ -2,11 +2,9 @@
 
 import asyncio
 import contextlib
-import datetime as dt
 import gc
 import socket
 import ssl
-import time
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 
@@ -23,11 +21,10 @@ from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft import transport
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import GREETING, PROTOCOLS, MTLSTransport
-from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import create_tls_context
 
-CA = generate_ca(time.time())
+CA = generate_ca()
 
 
 def list_connected_peers(transport: MTLSTransport) -> set[str]:
@@ -78,7 +75,7 @@ class ListeningTransport(MTLSTransport):
 
     def __init__(self, name: str) -> None:
         super().__init__(name, RaftTimings(connect_timeout_seconds=0.5))
-        self.credentials = issue_node_certificate(CA, name, time.time())
+        self.credentials = issue_node_certificate(CA, name)
         self.listener = ClusterListener(
             "127.0.0.1",
             0,
@@ -145,10 +142,8 @@ def build_frame(body: bytes) -> bytes:
     return len(body).to_bytes(4, "big") + body
 
 
-def create_client_context(
-    name: str = "n2", ca=CA, now: float | None = None, protocols=tuple(PROTOCOLS)
-) -> ssl.SSLContext:
-    credentials = issue_node_certificate(ca, name, now or time.time(), other_ca=CA.certificate)
+def create_client_context(name: str = "n2", ca=CA, protocols=tuple(PROTOCOLS)) -> ssl.SSLContext:
+    credentials = issue_node_certificate(ca, name, other_ca=CA.certificate)
     return create_tls_context(credentials, is_server=False, protocols=protocols)
 
 
@@ -243,17 +238,9 @@ async def test_tls_1_2_is_rejected(server) -> None:
     await assert_rejected(server, context, build_frame(GREETING) + VOTE, "protocol")
 
 
-async def test_expired_certificate_is_rejected(server) -> None:
-    old = time.time() - dt.timedelta(days=40).total_seconds()
-    ca = generate_ca(old)
-    server_transport, _ = server
-    server_transport.listener.apply_credentials(issue_node_certificate(CA, "n1", time.time(), other_ca=ca.certificate))
-    await assert_rejected(server, create_client_context(ca=ca, now=old), build_frame(GREETING) + VOTE, "expired")
-
-
 async def test_certificate_of_another_ca_is_rejected(server) -> None:
     await assert_rejected(
-        server, create_client_context(ca=generate_ca(time.time())), build_frame(GREETING) + VOTE, "verify failed"
+        server, create_client_context(ca=generate_ca()), build_frame(GREETING) + VOTE, "verify failed"
     )
 
 
@@ -536,9 +523,9 @@ async def test_connections_authenticated_by_a_retired_ca_are_closed_and_reestabl
     )
     writer.write(build_frame(GREETING))
     await until(recorders[0], lambda: "n3" in list_connected_peers(dialed))
-    new_ca = generate_ca(time.time())
+    new_ca = generate_ca()
     for member in (dialed, node):
-        renewed = issue_node_certificate(new_ca, member.name, time.time())
+        renewed = issue_node_certificate(new_ca, member.name)
         member.listener.apply_credentials(renewed)
         member.apply_credentials(renewed)
     async with asyncio.timeout(5):
@@ -550,19 +537,14 @@ async def test_connections_authenticated_by_a_retired_ca_are_closed_and_reestabl
     await dialed.shut_down()
 
 
-def test_both_cas_are_trusted_during_rotation_and_certificate_renewal_is_due_before_expiry() -> None:
-    now = time.time()
-    new_ca = generate_ca(now)
-    old_node = issue_node_certificate(CA, "n1", now, other_ca=new_ca.certificate)
-    new_node = issue_node_certificate(new_ca, "n2", now, other_ca=CA.certificate)
+def test_both_cas_are_trusted_during_rotation() -> None:
+    new_ca = generate_ca()
+    old_node = issue_node_certificate(CA, "n1", other_ca=new_ca.certificate)
+    new_node = issue_node_certificate(new_ca, "n2", other_ca=CA.certificate)
     for credentials in (old_node, new_node):
         for is_server in (True, False):
             stats = create_tls_context(credentials, is_server=is_server).cert_store_stats()
             assert stats["x509_ca"] == 2
-    assert not certificates.is_renewal_due(new_node, now)
-    assert certificates.is_renewal_due(new_node, now + 16 * 86400)
-    # issued while the clock was ahead, so peers would reject it
-    assert certificates.is_renewal_due(new_node, now - 2 * 86400)
     assert "PRIVATE" not in repr(new_node) + repr(new_ca)
 
 

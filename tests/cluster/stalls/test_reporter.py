@@ -7,7 +7,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -27,11 +26,11 @@ from strongroom_cluster.tls.rejections import RejectionLog
 
 pytestmark = pytest.mark.integration
 
-CA = generate_ca(time.time())
+CA = generate_ca()
 
 
 def issue(name, ca=CA):
-    return issue_node_certificate(ca, name, time.time())
+    return issue_node_certificate(ca, name)
 
 
 class Node:
@@ -123,7 +122,7 @@ async def test_killed_reporter_is_restarted_with_a_warning(pair):
 async def test_connection_authenticated_by_a_retired_ca_stays_closed_until_the_sender_renews_its_certificate(pair):
     sender, receiver = pair
     await connect(sender, receiver)
-    new_ca = generate_ca(time.time())
+    new_ca = generate_ca()
     receiver.connections.apply_credentials(issue("b", new_ca))
     await wait_until(lambda: not receiver.connected)
     sender.connections.apply_credentials(issue("a", new_ca))

@@ -167,3 +167,13 @@ def test_rotation_is_due_without_a_ca_or_after_the_interval() -> None:
 
 def test_repr_hides_the_ca_key() -> None:
     assert "secret" not in repr(StoredCA(b"cert", b"secret", 1.0))
+
+
+@pytest.mark.parametrize(("seconds_ahead", "ca_count"), [(DAY - 1, 1), (DAY, 2), (365 * DAY, 2)])
+async def test_ca_that_a_wrong_clock_dated_in_the_future_is_rotated(store, seconds_ahead, ca_count) -> None:
+    now = 1_700_000_000.0
+    await ClusterCAStore(store.barrier, lambda: now + seconds_ahead).maintain([NODE])
+    ca_store = ClusterCAStore(store.barrier, lambda: now)
+    for _ in range(2):
+        await ca_store.maintain([NODE])
+        assert len(ca_store.all) == ca_count

@@ -9,7 +9,6 @@ import ssl
 import struct
 import subprocess
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -58,7 +57,7 @@ async def test_listener_negotiates_the_strongest_key_exchange_group_before_and_a
 
 
 def test_cluster_connections_negotiate_the_strongest_key_exchange_group():
-    credentials = issue_node_certificate(generate_ca(time.time()), "n1", time.time())
+    credentials = issue_node_certificate(generate_ca(), "n1")
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     incoming.write(build_client_hello(create_tls_context(credentials, is_server=False)))
     with suppress(ssl.SSLWantReadError):
