@@ -117,6 +117,9 @@ class ForwardLink(asyncio.Protocol):
             transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 5000)
             transport_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            # A link that the peer dropped during a partition counts against its limit until a keepalive fails.
+            transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5)
+            transport_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
         self._transport.set_write_buffer_limits(high=UNSENT_BYTES_MAX)
         self.on_open()
 

@@ -40,7 +40,7 @@ WAITING_REQUESTS_MAX: Final = 4096
 
 
 class ForwardSender:
-    """Holds one connection (a *link*) to the current active node. Use it on one event loop only."""
+    """Holds one connection (a *link*) to each node that it sends to. Use it on one event loop only."""
 
     def __init__(
         self, credentials: NodeCredentials | None, connect_timeout_seconds: float = CONNECT_TIMEOUT_SECONDS
@@ -51,7 +51,6 @@ class ForwardSender:
         self._in_flight_limit = _InFlightLimit()
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
-        self._waiting_targets: list[tuple[str, str]] = []  # the target of each request that waits for a link
         self._open_links: set[_SenderLink] = set()
         self._is_closed = False
         if credentials is not None:
@@ -136,11 +135,7 @@ class ForwardSender:
         link = self._find_usable_link(target)
         if link is None:
             dial = self._dial(target)
-            self._waiting_targets.append(target)
-            try:
-                await asyncio.wait([dial])  # the dial is shared, so it must survive the cancellation of one waiter
-            finally:
-                self._waiting_targets.remove(target)
+            await asyncio.wait([dial])  # the dial is shared, so it must survive the cancellation of one waiter
             if dial.cancelled():
                 raise ForwardRejected("this node is stopping")
             if dial.exception() is not None:
@@ -168,8 +163,7 @@ class ForwardSender:
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
-            # Retire the old links, but keep a link to another node if a request is still waiting to be sent on it.
-            for other in [other for other in self._links if other == target or other not in self._waiting_targets]:
+            for other in [other for other in self._links if other[0] == target[0]]:  # also at an earlier address
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
 

@@ -267,16 +267,28 @@ async def test_closing_sender_waits_for_responses_during_its_grace_period(
     await wait_until(lambda: not standby._open_links)
 
 
-async def test_new_active_node_gets_a_new_connection(active: ActiveNode, standby: ForwardSender) -> None:
-    other = ActiveNode("n3")
+async def test_node_at_a_new_address_gets_a_new_connection(active: ActiveNode, standby: ForwardSender) -> None:
+    moved = ActiveNode("n1")
     in_flight = await start_request(active, standby, do="wait")
-    standby.preconnect("n3", other.address)
-    assert (await standby.forward("n3", other.address, {}, b"ab", 5)).payload == b"ba"
+    standby.preconnect("n1", moved.address)
+    assert (await standby.forward("n1", moved.address, {}, b"ab", 5)).payload == b"ba"
     active.gate.set()
     assert (await in_flight).payload == b"cba"  # the old connection stayed open until its request finished
     await wait_until(lambda: not active.receiver._links)
     await standby.close()
+    await moved.close()
+
+
+async def test_alternating_requests_to_two_nodes_reuse_their_connections(
+    active: ActiveNode, standby: ForwardSender
+) -> None:
+    other, links = ActiveNode("n3"), set()
+    for name, node in [("n1", active), ("n3", other)] * 2:
+        await standby.forward(name, node.address, {}, b"ab", 60)
+        links |= node.receiver._links
+    await standby.close()
     await other.close()
+    assert len(links) == 2
 
 
 async def test_concurrent_requests_reach_different_nodes(
