@@ -46,6 +46,9 @@ from strongroom_storage.transaction import Transaction
 CRL_PREFIX: Final = "list/"
 REVOKED_PREFIX: Final = "revoked/"
 WEEK_SECONDS: Final = 7 * 24 * 3600
+
+_FUTURE_SECONDS_MAX: Final = 60.0
+"""A CRL that is dated further ahead was built with a wrong clock. The nodes' times differ by less."""
 PART_BYTES_MAX: Final = 64 << 10
 """Size at which a part stops growing, because each append rewrites the whole part."""
 
@@ -211,7 +214,9 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     pending_entry_keys = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
     selected_entry_keys = _select_entries_of_earliest_weeks(pending_entry_keys)
     changed_parts, sizes = _append_entries(engine, ca_id, previous_manifest, selected_entry_keys)
-    expired_weeks = _find_expired_weeks(previous_manifest) - {name.partition("/")[0] for name in selected_entry_keys}
+    expired_weeks = _find_expired_weeks(previous_manifest, now) - {
+        name.partition("/")[0] for name in selected_entry_keys
+    }
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, previous_manifest)
     next_update = now + int(parse_duration(config.expiry))
@@ -288,13 +293,17 @@ def _compute_next_crl_number(engine: PKIEngine, ca_id: str, manifest: CRLManifes
     return 1 + max(0 if manifest is None else manifest.number, 0 if delta is None else delta.number)
 
 
-def _find_expired_weeks(manifest: CRLManifest | None) -> set[str]:
+def _is_dated_in_future(crl: CRLManifest | DeltaCRL | None, now: float) -> bool:
+    return crl is not None and crl.this_update > now + _FUTURE_SECONDS_MAX
+
+
+def _find_expired_weeks(manifest: CRLManifest | None, now: float) -> set[str]:
     """Return the expiry weeks that had already passed when the last CRL was built.
 
     An entry must remain until it has appeared on a CRL issued after its certificate expired (RFC 5280, section 3.3).
     If an expired week receives new entries, the caller therefore keeps that week's entries for one more CRL.
     """
-    if manifest is None or manifest.is_disabled:
+    if manifest is None or manifest.is_disabled or _is_dated_in_future(manifest, now):
         return set()
     weeks = {key.partition("/")[0] for key, _ in manifest.parts}
     return {week for week in weeks if (int(week, 16) + 1) * WEEK_SECONDS <= manifest.this_update}
@@ -392,7 +401,8 @@ async def refresh_crls(engine: PKIEngine) -> float:
     """Rebuild CRLs that expire soon and delta CRLs that are due. Return when the next rebuild is due.
 
     Also rebuild a CRL that lacks an entry because the node that handled the revocation stopped before the rebuild,
-    or because the CA's HSM was unreachable.
+    or because the CA's HSM was unreachable. A CRL that a wrong clock dated in the future is rebuilt too, because
+    clients reject it.
     """
     config, now = engine.get_crl_config(), engine.now()
     grace = parse_duration(config.auto_rebuild_grace_period)
@@ -404,7 +414,8 @@ async def refresh_crls(engine: PKIEngine) -> float:
         manifest, delta = load_crl_manifest(engine, ca_id), load_delta_crl(engine, ca_id)
         defers_rebuilds = config.auto_rebuild or config.disable
         has_pending_entries = not defers_rebuilds and bool(engine.view.walk(f"{CRL_PREFIX}{ca_id}/new", limit=1))
-        if manifest is None or has_pending_entries or manifest.next_update - now < rebuild_lead_seconds:
+        is_invalid = has_pending_entries or _is_dated_in_future(manifest, now) or _is_dated_in_future(delta, now)
+        if manifest is None or is_invalid or manifest.next_update - now < rebuild_lead_seconds:
             await _rebuild_or_log(engine, ca_id, publish_crl(engine, ca_id))
             due = now
         elif not config.enable_delta:

@@ -281,6 +281,18 @@ async def test_delta_crl_lists_revocations_until_the_next_complete_crl(ca_mount,
     )
 
 
+async def test_crl_that_a_wrong_clock_dated_in_the_future_is_rebuilt_with_all_its_entries(ca_mount, issue):
+    data = await issue()
+    await ca_mount.request("update", "revoke", {"serial_number": data["serial_number"]})
+    ca_mount.clock.advance(2 * WEEK_SECONDS)
+    await run_periodic_work(ca_mount.engine)
+    ca_mount.clock.advance(-2 * WEEK_SECONDS)
+    await run_periodic_work(ca_mount.engine)
+    crl = x509.load_der_x509_crl((await ca_mount.request("read", "crl")).raw.body)
+    assert crl.last_update_utc.timestamp() <= ca_mount.clock()
+    assert await read_revoked_serials(ca_mount) == {parse_serial(data)}
+
+
 async def test_crl_is_rebuilt_before_it_expires(ca_mount):
     first = load_crl_manifest(ca_mount.engine, get_ca_id(ca_mount))
     await run_periodic_work(ca_mount.engine)
