@@ -48,6 +48,11 @@ groups:
         expr: vault_disk_hung == 1 or increase(vault_disk_timeouts[15m]) > 0
         labels: {severity: critical}
         annotations: {summary: "the disk of {{ $labels.instance }} stopped responding", runbook: runbooks/StrongroomDiskHung.md}
+      - alert: StrongroomClockSkew
+        expr: abs(vault_clock_skew_seconds) > 10 or vault_clock_disputed == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "the clock of {{ $labels.instance }} disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
       - alert: StrongroomStoreCorrupt
         expr: vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0
         for: 2m

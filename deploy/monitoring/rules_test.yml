@@ -97,6 +97,19 @@ tests:
             exp_annotations: {summary: "the disk of one:8200 stopped responding", runbook: runbooks/StrongroomDiskHung.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_clock_skew_seconds{job="strongroom", instance="one:8200"}', values: '-11x30'}
+      - {series: 'vault_clock_skew_seconds{job="strongroom", instance="two:8200"}', values: '9x30'}
+      - {series: 'vault_clock_disputed{job="strongroom", instance="three:8200"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomClockSkew
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: warning}
+            exp_annotations: {summary: "the clock of one:8200 disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
+          - exp_labels: {job: strongroom, instance: "three:8200", severity: warning}
+            exp_annotations: {summary: "the clock of three:8200 disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_replica_mismatches{job="strongroom", instance="one:8200"}', values: '0 1x30'}
     alert_rule_test:
       - eval_time: 5m
@@ -401,6 +414,7 @@ tests:
       - {eval_time: 20m, alertname: StrongroomSlow, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomDiskFull, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomDiskHung, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomClockSkew, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomStoreCorrupt, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomStoreRepaired, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomAuditRefuses, exp_alerts: []}

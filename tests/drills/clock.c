@@ -35,7 +35,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
   int status = real_gettime(clock, now);
   if (status == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
     now->tv_sec += offsets[0];
-  if (status == 0 && (clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE))
+  if (status == 0 && (clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE || clock == CLOCK_BOOTTIME))
     now->tv_sec += offsets[1];
   return status;
 }

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, Protocol
 
 import structlog
@@ -367,10 +367,11 @@ class RaftCluster(ClusterComponents):
             format_limit=self.store.format_limit,
         )
 
-    async def transfer_leadership(self) -> bool:
-        """Transfer leadership before this node stops. Return whether another node is or will be the leader."""
+    async def transfer_leadership(self, successors: Collection[str] = ()) -> bool:
+        """Transfer leadership, if possible to one of `successors`. Return whether another node leads, or will."""
         if self.log.is_active:
-            return await self.log.transfer_leadership()
+            voters = self.log.members.voters
+            return await self.log.transfer_leadership(next((name for name in successors if name in voters), None))
         return self.log.leader is not None
 
     async def step_down(self) -> None:

@@ -90,11 +90,14 @@ def advance_rotation(cas: tuple[StoredCA, ...], members: Collection[NodeRecord],
 
 
 class ClusterCAStore:
-    """Stores and rotates the cluster's CAs. `now` returns Unix seconds."""
+    """Stores and rotates the cluster's CAs. `now` returns Unix seconds, and starts no rotation unless it is trusted."""
 
-    def __init__(self, barrier: Barrier, now: Callable[[], float]) -> None:
+    def __init__(
+        self, barrier: Barrier, now: Callable[[], float], is_time_trusted: Callable[[], bool] = lambda: True
+    ) -> None:
         self._view = barrier.view(_PREFIX)
         self._now = now
+        self._is_time_trusted = is_time_trusted
 
     @property
     def index(self) -> int:
@@ -141,7 +144,7 @@ class ClusterCAStore:
 
         `members` holds the record that each member has reported.
         """
-        if is_rotation_due(self.all, self._now()):
+        if not self.all or (self._is_time_trusted() and is_rotation_due(self.all, self._now())):
             await self.start_rotation()
         cas = self.all
         if len(cas) < 2 or advance_rotation(cas, members, self._now()) == cas:

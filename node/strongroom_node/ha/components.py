@@ -68,6 +68,7 @@ class CoreHooks:
     get_snapshot_observer: Callable[[], SnapshotObserver]
     get_hold_state: Callable[[], HoldState | None]
     now: Callable[[], float]
+    is_time_trusted: Callable[[], bool] = lambda: True
 
 
 class _MemberLog(ForwarderLog, ClusterLog, Protocol):
@@ -114,7 +115,7 @@ class ClusterComponents(ABC):
         self._member_log = store.log
         self._member_store = store
         self._monotonic = monotonic
-        self.ca_store = ClusterCAStore(store.barrier, now)
+        self.ca_store = ClusterCAStore(store.barrier, now, hooks.is_time_trusted)
         self.node_records = NodeRecordStore(store.barrier, monotonic)
         self.statuses = StatusTracker(node_info.node_id, self._read_status, monotonic)
         self.leader_history = LeaderHistory(now)

@@ -40,6 +40,7 @@ _FAILURE_FIELDS: Final = (
     "disk_hung",
     "audit_failing",
     "reads_failing",
+    "clock_wrong",
 )
 """The fields of `sys/health` that make a node as unusable to clients as a sealed one."""
 

@@ -14,6 +14,7 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
+from strongroom_node.ha.clock.monitor import CLOCK_QUERY_KIND
 from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
 from strongroom_node.ha.replica_checks import REPLICA_CHECK_KIND
@@ -21,6 +22,7 @@ from strongroom_node.ha.uploads import UPLOAD_KIND, UploadReceiver
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response, build_request_error_response
+from strongroom_node.http.local import is_healthy
 from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import event_recording, usage_service
 from strongroom_node.runtime.cluster_backend import PeerHandlers
@@ -65,7 +67,10 @@ class PeerRequestHandler:
         peers, forwarder = core.cluster.peer_handlers, core.cluster.forwarder
         if peers is None or forwarder is None:
             raise ForwardRejected("clustering is not configured on this node")
-        is_client_request = forwarded.header.get(KIND_FIELD) == "request"
+        kind = forwarded.header.get(KIND_FIELD)
+        if kind == CLOCK_QUERY_KIND:
+            return ForwardedResponse({}, core.clock_monitor.encode_report(is_healthy=is_healthy(core)))
+        is_client_request = kind == "request"
         if not is_client_request and (reply := await self._handle_on_any_node(peers, forwarder, forwarded)) is not None:
             return reply
         if not core.is_active:

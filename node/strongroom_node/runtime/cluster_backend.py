@@ -1,6 +1,6 @@
 """The interface between a node's lifecycle and its cluster, which each storage type implements."""
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from typing import Any, Protocol
 
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
@@ -133,8 +133,8 @@ class ClusterBackend(Protocol):
         """Return every other node by its id, whether or not it is reachable."""
         ...
 
-    async def transfer_leadership(self) -> bool:
-        """Transfer leadership before this node stops. Return whether other nodes continue to serve."""
+    async def transfer_leadership(self, successors: Collection[str] = (), /) -> bool:
+        """Transfer leadership, if possible to one of `successors`. Return whether other nodes continue to serve."""
         ...
 
     async def step_down(self) -> None:
@@ -200,7 +200,7 @@ class StandaloneBackend:
         """Return no peers: there is no other node."""
         return {}
 
-    async def transfer_leadership(self) -> bool:
+    async def transfer_leadership(self, _successors: Collection[str] = ()) -> bool:
         """Return False: no other node can take over."""
         return False
 

@@ -25,6 +25,7 @@ from strongroom_node.core.services import NodeServices
 from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
+from strongroom_node.ha.clock.monitor import ClockMonitor
 from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
@@ -82,6 +83,12 @@ class Core:
         """
         self.store, self.config, self.now = store, config, now
         self.host = host = host or HostServices()
+        self.clock_monitor = ClockMonitor(
+            host.clock,
+            store.log,
+            lambda: {node_id: peer.send for node_id, peer in self.cluster.list_peers().items()},
+            lambda successors: self.cluster.transfer_leadership(successors),  # noqa: PLW0108 -- assigned later
+        )
         settings = ClusterSettings(store.barrier)
         self.audit_manager = AuditManager(
             store.barrier,
@@ -176,6 +183,7 @@ class Core:
             self.store.log,
             create_forwarder=create_forwarder,
             list_other_process_requests=self.host.list_worker_requests,
+            clock_monitor=self.clock_monitor,
         )
 
     def _create_seal_manager(self, seal: Seal, old_seal: Seal | None) -> SealManager:
@@ -242,6 +250,7 @@ class Core:
         self.namespaces.reopen()
         self.replication.on_unsealed()
         await self.cluster.on_unsealed()
+        self.background.start("clock", self.clock_monitor.run)
         warn_if_limit_is_exceeded(self.store)
         for name, loop in self.cluster.get_loops_while_unsealed().items():
             self.background.start(name, loop)
@@ -274,6 +283,7 @@ class Core:
         await self.replication.close()
         await self.namespaces.close()
         await self.components.node.plugin_host.stop_processes()
+        self.clock_monitor.reset()
 
     async def _flush_log_archives(self) -> None:
         if self.cluster.snapshot_services is not None:
@@ -322,17 +332,21 @@ class Core:
         await continuity.initialize()
         self.mount_manager.warn_of_tainted_mounts()
         self.duties.start("hold", components.takeover_hold.warn_until_activated)
-        self.duties.start("expiration", components.expiration.run)
-        self.duties.start("namespaces", self.namespaces.scheduler.run)
-        self.duties.start("maintenance", self._maintain_keyring)
-        self.duties.start("periodic", self.periodic.run)
-        self.duties.start("usage", self.usage.run_maintenance)
-        self.duties.start("event retention", components.event_feed.retention.run)
-        self.duties.start("webhooks", partial(self.webhooks.run, continuity))
+        scheduled_loops: dict[str, Loop] = {
+            "expiration": components.expiration.run,
+            "namespaces": self.namespaces.scheduler.run,
+            "maintenance": self._maintain_keyring,
+            "periodic": self.periodic.run,
+            "usage": self.usage.run_maintenance,
+            "event retention": components.event_feed.retention.run,
+            "webhooks": partial(self.webhooks.run, continuity),
+        }
+        if self.drills is not None:
+            scheduled_loops["drill expiry"] = self.drills.run_expiry_loop
+        for name, loop in scheduled_loops.items():
+            self.duties.start(name, self.clock_monitor.pause_while_untrusted(loop))
         if self.now() < self._sync_resend_deadline or continuity.is_broken(Consumer.SYNC):
             self.duties.start("sync resend", partial(self._resend_synced_secrets, continuity))
-        if self.drills is not None:
-            self.duties.start("drill expiry", self.drills.run_expiry_loop)
 
     def ensure_duty(self, name: str, loop: Loop) -> None:
         """Start a background task of the active node, unless it is running."""
@@ -460,6 +474,7 @@ class Core:
             self.audit_manager,
             self.replication.gate,
             self.store.disk_watch.health,
+            self.clock_monitor,
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,

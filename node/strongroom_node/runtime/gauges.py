@@ -41,6 +41,8 @@ def collect_readings_without_scan(core: "Core") -> Iterable[MetricReading]:
     yield MetricReading("core.unsealed", 0.0 if is_sealed else 1.0)
     yield MetricReading("core.active", 1.0 if core.is_active else 0.0)
     yield MetricReading("disk.hung", 1.0 if core.store.disk_watch.health.is_hung else 0.0)
+    yield MetricReading("clock.disputed", float(core.clock_monitor.is_disputed))
+    yield MetricReading("clock.skew_seconds", round(core.clock_monitor.measure_skew_seconds() or 0.0, 3))
     yield from _collect_replica_readings(core)
     yield MetricReading("core.in_flight_requests", len(core.dispatcher.list_in_flight()))
     yield MetricReading("core.locked_users", core.components.node.lockouts.count_locked(core.now()))

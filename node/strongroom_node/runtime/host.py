@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from strongroom_node.audit.manager import DeviceRestrictions
+from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.response import ChunkedBody
@@ -30,6 +31,8 @@ class HostServices:
     metrics: Metrics = field(default_factory=Metrics)
     buckets: RateLimitBuckets = field(default_factory=RateLimitBuckets)
     """Rate limit counters, shared by all processes of the node."""
+    clock: NodeClock | None = None
+    """The clock behind the core's `now`, which the core compares with those of the other nodes."""
     audit_restrictions: DeviceRestrictions = field(default_factory=DeviceRestrictions)
     loops_while_unsealed: Mapping[str, Callable[[], Coroutine[Any, Any, None]]] = field(default_factory=dict)
     """Loops that run while the node is unsealed."""

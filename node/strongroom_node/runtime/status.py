@@ -8,6 +8,7 @@ from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
+from strongroom_node.ha.clock.monitor import ClockMonitor
 from strongroom_node.sites.admission import CoreSiteGate
 
 
@@ -41,6 +42,7 @@ def build_health_status(
     audit_manager: AuditManager,
     site_gate: CoreSiteGate,
     disk_health: DiskHealth,
+    clock_monitor: ClockMonitor,
     *,
     is_initialized: bool,
     is_active: bool,
@@ -61,9 +63,9 @@ def build_health_status(
         "server_time_utc": int(components.now()),
         "version": PRODUCT_VERSION,
         "enterprise": False,
-        "echo_duration_ms": 0,  # Vault's standbys measure these two; nodes here do not
-        "clock_skew_ms": 0,
+        "echo_duration_ms": 0,  # Vault's standbys measure this; nodes here do not
     }
+    state |= clock_monitor.describe_health()
     if not is_sealed:
         state |= site_gate.describe_health()
     if info.is_on_hold:

@@ -19,6 +19,7 @@ from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import register_development_plugins, set_up_development
+from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.http.peers import PeerRequestHandler
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
@@ -128,6 +129,7 @@ class ServerNode:
         self.shutdown_requested = asyncio.Event()
         self.is_memory_locked = False
         self.listeners: list[Listener] = []
+        self._clock = NodeClock()
         self._connections_max = self._compute_connections_max()
         self.metrics = Metrics(
             build_metrics_settings(self.config), get_cluster_name=self._read_cluster_name, pids=self._list_pids
@@ -145,6 +147,7 @@ class ServerNode:
             opened_storage.store,
             seal,
             config,
+            self._clock.now,
             old_seal=old_seal,
             host=self._build_host(shared_memory),
             create_backend=opened_storage.create_backend,
@@ -154,7 +157,7 @@ class ServerNode:
         self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
         self._cache_sweeper = CacheSweeper(self.core.namespaces, self.core.cluster.evict_old_entries)
         self._runtime_metrics = RuntimeMetrics(self._list_pids)
-        self._certificate_renewer = ListenerCertificateRenewer(self.core, self._reload_listeners)
+        self._certificate_renewer = ListenerCertificateRenewer(self.core, self._reload_listeners, self._clock.now)
         self._background = LoopSupervisor()
         self.workers: WorkerPool | None = None
         if shared_memory is not None and shared_backend is not None:
@@ -171,7 +174,7 @@ class ServerNode:
     def _open_storage(self) -> OpenedStorage:
         storage_type = "inmem" if self.config.storage is None else self.config.storage.type
         storage = find_storage(storage_type).open(
-            StorageContext(self.config, self.directory, self.fail, self._handle_peer_request)
+            StorageContext(self.config, self.directory, self.fail, self._handle_peer_request, self._clock.now)
         )
         storage.store.set_format_limit(self.config.format_limit)
         return storage
@@ -209,6 +212,7 @@ class ServerNode:
         """Build the interface through which the core uses this process."""
         return HostServices(
             metrics=self.metrics,
+            clock=self._clock,
             buckets=RateLimitBuckets() if shared_memory is None else shared_memory.buckets,
             audit_restrictions=build_audit_restrictions(self.config, self.options),
             loops_while_unsealed={} if shared_memory is None else {"workers": self._run_workers},
@@ -226,6 +230,7 @@ class ServerNode:
 
     async def _run_workers(self) -> None:
         if self.workers is not None:
+            await self.core.clock_monitor.wait_until_checked()
             await self.workers.run()
 
     def _read_cluster_name(self) -> str:

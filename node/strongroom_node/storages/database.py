@@ -61,7 +61,11 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
     try:
         settings = _build_settings(context.config, dialect, load_or_create_node_id(directory))
         store = open_database_store(
-            directory, settings, on_failure=context.on_failure, handle_forwarded=context.handle_forwarded
+            directory,
+            settings,
+            on_failure=context.on_failure,
+            handle_forwarded=context.handle_forwarded,
+            clock=context.now,
         )
     except StoreLocked as error:
         raise StoreLocked(f"{error}: give each node its own `path` in {stanza}") from error

@@ -12,7 +12,7 @@ from strongroom_node.storages.vault_data import reject_vault_directory
 def _open(context: StorageContext) -> OpenedStorage:
     if context.directory is not None:
         reject_vault_directory(context.directory)
-    store = open_store(context.directory, on_failure=context.on_failure)
+    store = open_store(context.directory, on_failure=context.on_failure, clock=context.now)
     if store.checker is None:
         return OpenedStorage(store, StandaloneBackend)
     return OpenedStorage(store, partial(FileBackend, store, store.checker))

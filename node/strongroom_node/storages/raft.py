@@ -18,7 +18,11 @@ def _open(context: StorageContext) -> OpenedStorage:
     settings = build_raft_settings(context.config, storage.raft)
     check_data_belongs_to_node(context.directory, settings.node_id)
     store = open_raft_store(
-        context.directory, settings, on_failure=context.on_failure, handle_forwarded=context.handle_forwarded
+        context.directory,
+        settings,
+        on_failure=context.on_failure,
+        handle_forwarded=context.handle_forwarded,
+        clock=context.now,
     )
     record_data_owner(context.directory, settings.node_id)
     return OpenedStorage(store, partial(RaftBackend, store))

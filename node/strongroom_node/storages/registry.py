@@ -1,5 +1,6 @@
 """The registry of storage types, and the interface for opening one."""
 
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from importlib import import_module
@@ -35,6 +36,7 @@ class StorageContext:
     """Called once, on the event loop, when the storage can no longer be written."""
     handle_forwarded: "ForwardHandler"
     """Handles requests that other nodes forward."""
+    now: Callable[[], float] = time.time
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,6 +136,8 @@ DECLARED: Final = (
     MetricDeclaration("barrier.estimated_encryptions", "counter", "Encryptions under the active key term", ("term",)),
     MetricDeclaration("cache.limit_bytes", "gauge", "Memory budget of the node's caches"),
     MetricDeclaration("cache.size_bytes", "gauge", "Estimated memory of the node's caches"),
+    MetricDeclaration("clock.disputed", "gauge", "1 while scheduled work is paused, because the time is uncertain"),
+    MetricDeclaration("clock.skew_seconds", "gauge", "Seconds by which the system clock is ahead of the cluster's"),
     MetricDeclaration(
         "connections.change",
         "summary",

@@ -13,6 +13,7 @@ from strongroom_node.assembly import create_core
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.runtime.cluster.raft import RaftBackend
+from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.seals.registry import create_seal
@@ -21,7 +22,7 @@ from strongroom_node.seals.registry import create_seal
 class RaftNode:
     """One unsealed node. `failures` holds the errors that stopped it."""
 
-    def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", address="", **config) -> None:
+    def __init__(self, folder: Path, seal=None, now=time.time, node_id="n0", address="", clock=None, **config) -> None:
         address = address or f"127.0.0.1:{free_port()}"
         self.failures: list[BaseException] = []
         settings = RaftSettings(node_id, "127.0.0.1", int(address.rpartition(":")[2]), address)
@@ -31,7 +32,8 @@ class RaftNode:
             store,
             seal or create_seal("shamir"),
             CoreConfig(storage_type="raft", **config),
-            now,
+            clock.now if clock else now,
+            host=HostServices(clock=clock),
             create_backend=partial(RaftBackend, store),
             monotonic=now,
         )

@@ -5,7 +5,7 @@ As in Vault, an echo is a standby's periodic heartbeat to the active node.
 
 import asyncio
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -162,8 +162,8 @@ class DatabaseBackend(ClusterComponents):
         self.node_records.reset_echo_times()
         await self.node_records.store_record(self.node_id, self.ca_store.add_ca_fingerprints(self._own_record))
 
-    async def transfer_leadership(self) -> bool:
-        """Transfer leadership before this node stops. Return whether another node took over."""
+    async def transfer_leadership(self, _successors: Collection[str] = ()) -> bool:
+        """Release leadership, for which all other nodes compete. Return whether one of them took over."""
         return await self.log.transfer_leadership()
 
     async def step_down(self) -> None:
@@ -217,7 +217,7 @@ class DatabaseBackend(ClusterComponents):
         """Return the loops that prune the node records, take automated snapshots, and upgrade the storage format."""
         return {
             _PRUNE_NODE_RECORDS_LOOP: self._prune_node_records,
-            "snapshots": self.auto_snapshots.run,
+            "snapshots": self._core.clock_monitor.pause_while_untrusted(self.auto_snapshots.run),
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
             "backup check": self.backup_monitor.run,

@@ -28,4 +28,5 @@ def build_hooks(core: "Core", forwarder_hooks: ForwarderHooks) -> CoreHooks:
         get_snapshot_observer=lambda: components.metrics,
         get_hold_state=components.takeover_hold.get_state,
         now=core.now,
+        is_time_trusted=lambda: core.clock_monitor.is_trusted,
     )

@@ -110,7 +110,7 @@ class RaftBackend(RaftCluster):
         """Return the loops that run autopilot, take automated snapshots and archive the log."""
         return {
             "autopilot": self.autopilot.run,
-            "snapshots": self.auto_snapshots.run,
+            "snapshots": self._core.clock_monitor.pause_while_untrusted(self.auto_snapshots.run),
             "replica checks": self.replica_checks.run_coordinator,
             "log archive": self.log_archives.run,
             "backup check": self.backup_monitor.run,

@@ -1,6 +1,6 @@
 """`sys/storage/raft/` and `sys/ha-status`: cluster membership, joining and autopilot."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
@@ -43,7 +43,12 @@ async def read_configuration(engine: "SystemEngine", _request: Request) -> Respo
 async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
     """List the nodes of the cluster and show which one is active."""
     cluster = engine.core.cluster
-    data = {"nodes": cluster.list_nodes(), "storage_format": describe_storage_format(engine.core.store.barrier)}
+    nodes = cluster.list_nodes()
+    for node in nodes:
+        peer_id = None if node["node_id"] == cluster.node_id else node["node_id"]
+        skew_seconds = engine.core.clock_monitor.measure_skew_seconds(peer_id)
+        node["clock_skew_ms"] = None if skew_seconds is None else int(skew_seconds * 1000)
+    data: dict[str, Any] = {"nodes": nodes, "storage_format": describe_storage_format(engine.core.store.barrier)}
     if request.get("leader_changes"):
         data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterComponents) else []
     return build_top_level_response(data)

@@ -1,0 +1,246 @@
+"""Monitors that query each other in memory, on clocks that the test sets."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from support.harness.clocks import FakeClock
+from support.harness.polling import wait_until
+
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
+from strongroom_node.ha.clock import monitor as monitor_module
+from strongroom_node.ha.clock.monitor import (
+    HANDOVER_RETRY_SECONDS,
+    QUERY_TIMEOUT_SECONDS,
+    READING_TTL_SECONDS,
+    UNCONFIRMED_DELAY_SECONDS,
+    WRONG_CLOCK_GRACE_SECONDS,
+    ClockMonitor,
+)
+from strongroom_node.ha.clock.node_clock import NodeClock
+from strongroom_node.ha.clock.vote import STEP_SETTLE_SECONDS
+from strongroom_node.sdk.errors import Unavailable
+from strongroom_storage.errors import BarrierSealed
+
+YEAR = 365 * 86_400.0
+
+
+class Member:
+    """A node's monitor, and its log. Each node has booted at another time."""
+
+    def __init__(self, cluster, name):
+        self.skew = 0.0
+        self.is_active, self.is_healthy, self.is_reachable, self.has_quorum = False, True, True, True
+        self.handovers = []
+        self._cluster, self._name = cluster, name
+        boot_time = cluster.time() - 1000 * (1 + len(cluster.members))
+        self.clock = NodeClock(lambda: cluster.time() + self.skew, lambda: cluster.time() - boot_time)
+        self.monitor = ClockMonitor(self.clock, self, lambda: self.list_peers(), self._hand_over)  # noqa: PLW0108
+
+    def list_peers(self):
+        return {name: member.respond for name, member in self._cluster.members.items() if name != self._name}
+
+    async def read_index(self):
+        if not self.has_quorum:
+            raise ProposalRejected("no quorum")
+
+    async def respond(self, _header, _payload, _timeout_seconds):
+        if not self.is_reachable:
+            raise ForwardRejected("unreachable")
+        return ForwardedResponse({}, self.monitor.encode_report(is_healthy=self.is_healthy))
+
+    async def _hand_over(self, successors):
+        self.handovers.append(successors)
+
+    @property
+    def error_seconds(self):
+        return self.clock.now() - self._cluster.time()
+
+
+def create_cluster(names):
+    cluster = SimpleNamespace(time=FakeClock(), members={})
+    for name in names:
+        cluster.members[name] = Member(cluster, name)
+    return cluster, *cluster.members.values()
+
+
+async def poll_after(cluster, member, seconds):
+    cluster.time.advance(seconds)
+    await member.monitor.poll()
+
+
+@pytest.mark.parametrize("skew", [YEAR, -YEAR])
+async def test_step_of_one_system_clock_never_reaches_the_time_in_use(skew):
+    cluster, a, _, _ = create_cluster("abc")
+    await a.monitor.poll()
+    a.skew = skew
+    assert a.error_seconds == 0
+    await poll_after(cluster, a, 1)
+    assert (a.error_seconds, a.monitor.is_trusted) == (0, True)
+    health = a.monitor.describe_health()
+    assert health == {"clock_skew_ms": skew * 1000, "server_time_utc": cluster.time() + skew}
+    a.monitor.reset()
+    assert (a.error_seconds, a.monitor.is_checked, a.monitor.is_trusted) == (skew, False, False)
+
+
+async def test_worker_reads_the_time_that_the_core_process_set():
+    cluster, a, _, _ = create_cluster("abc")
+    worker_clock, cell = NodeClock(a.clock.read_system, a.clock.read_steady), memoryview(bytearray(8)).cast("d")
+    for clock in (a.clock, worker_clock):
+        clock.share_offset(cell)
+    a.skew = -YEAR
+    await a.monitor.poll()
+    assert worker_clock.now() == cluster.time()
+
+
+async def test_active_node_with_a_wrong_clock_leaves_service_and_hands_over_to_a_healthy_node():
+    cluster, a, b, _ = create_cluster("abc")
+    a.is_active, a.skew, b.is_healthy = True, YEAR, False
+    await a.monitor.poll()
+    await poll_after(cluster, a, WRONG_CLOCK_GRACE_SECONDS - 1)
+    assert (a.monitor.is_wrong, a.handovers) == (False, [])
+    for seconds in (1, HANDOVER_RETRY_SECONDS - 1):
+        await poll_after(cluster, a, seconds)
+        assert (a.monitor.describe_health()["clock_wrong"], a.handovers) == (True, [["c"]])
+    await poll_after(cluster, a, 1)
+    assert len(a.handovers) == 2
+    a.skew = 0
+    await poll_after(cluster, a, HANDOVER_RETRY_SECONDS)
+    assert (a.monitor.is_wrong, len(a.handovers)) == (False, 2)
+
+
+async def test_standby_with_a_wrong_clock_leaves_service_without_a_handover():
+    cluster, a, b, _, _, _ = create_cluster("abcde")
+    a.skew = b.skew = -YEAR
+    for seconds in (0, WRONG_CLOCK_GRACE_SECONDS):
+        await poll_after(cluster, a, seconds)
+    assert (a.monitor.is_wrong, a.handovers) == (True, [])
+    assert [a.monitor.measure_skew_seconds(name) for name in "bcx"] == [-YEAR, 0, None]
+    a.is_active = True
+    await a.monitor.poll()
+    assert a.handovers == [["c", "d", "e"]]
+
+
+@pytest.mark.parametrize("attribute", ["is_healthy", "is_reachable"])
+async def test_node_with_a_wrong_clock_serves_the_right_time_if_no_other_can(attribute):
+    cluster, a, b, c = create_cluster("abc")
+    a.is_active, a.skew = True, YEAR
+    await a.monitor.poll()
+    for peer in (b, c):
+        setattr(peer, attribute, False)
+    await poll_after(cluster, a, YEAR)
+    assert (a.error_seconds, a.monitor.is_wrong, a.monitor.is_trusted, a.handovers) == (0, False, True, [])
+
+
+async def test_reading_outlasts_a_lost_query_but_not_its_ttl():
+    cluster, a, b = create_cluster("ab")
+    await a.monitor.poll()
+    b.is_reachable = False
+    await poll_after(cluster, a, READING_TTL_SECONDS)
+    assert a.monitor.measure_skew_seconds("b") == 0
+    await poll_after(cluster, a, 1)
+    assert a.monitor.measure_skew_seconds("b") is None
+
+
+async def test_reading_that_was_delayed_by_a_pause_is_ignored():
+    cluster, a, b = create_cluster("ab")
+
+    async def respond_late(*arguments):
+        response = await b.respond(*arguments)
+        cluster.time.advance(QUERY_TIMEOUT_SECONDS + 1)
+        return response
+
+    a.list_peers = lambda: {"b": respond_late}
+    await a.monitor.poll()
+    assert a.monitor.measure_skew_seconds("b") is None
+
+
+async def test_unreadable_node_records_leave_the_last_peers_in_use():
+    cluster, a, _, _ = create_cluster("abc")
+    await a.monitor.poll()
+
+    def fail():
+        raise BarrierSealed("stale keys")
+
+    a.list_peers, a.skew = fail, YEAR
+    await poll_after(cluster, a, 60)
+    assert (a.error_seconds, a.monitor.measure_skew_seconds("b")) == (0, 0)
+
+
+async def test_node_that_starts_cut_off_serves_nothing_until_it_has_compared_clocks(monkeypatch):
+    monkeypatch.setattr(monitor_module, "REQUEST_WAIT_SECONDS_MAX", 0)
+    cluster, a, b, c = create_cluster("abc")
+    a.skew, a.has_quorum, b.is_reachable, c.is_reachable = -YEAR, False, False, False
+    await poll_after(cluster, a, YEAR)
+    with pytest.raises(Unavailable, match="not compared its clock"):
+        await a.monitor.require_checked()
+    assert not a.monitor.is_trusted
+    b.is_reachable = c.is_reachable = True
+    await a.monitor.poll()
+    await a.monitor.require_checked()
+    assert (a.error_seconds, a.monitor.is_trusted) == (0, True)
+
+
+async def test_first_comparison_does_not_wait_for_a_silent_peer():
+    _, a, b, _ = create_cluster("abc")
+    a.list_peers = lambda: {"b": b.respond, "c": lambda *_arguments: asyncio.Event().wait()}
+    poll = asyncio.ensure_future(a.monitor.poll())
+    await a.monitor.require_checked()
+    assert not poll.done()
+    poll.cancel()
+
+
+async def test_node_among_older_ones_serves_at_once_and_starts_scheduled_work_after_a_delay():
+    cluster, a, _, c = create_cluster("abc")
+
+    async def respond_as_older_active_node(*_arguments):
+        return ForwardedResponse({"status": "400"}, b'{"errors":["the forwarded request has an unknown type"]}')
+
+    c.is_reachable = False
+    a.list_peers = lambda: {"b": respond_as_older_active_node, "c": c.respond}
+    await a.monitor.poll()
+    assert (a.monitor.is_checked, a.monitor.is_trusted) == (True, False)
+    await poll_after(cluster, a, UNCONFIRMED_DELAY_SECONDS)
+    assert a.monitor.is_trusted
+
+
+async def test_scheduled_work_stops_before_a_disputed_time_is_set_and_resumes_once_it_has_settled():
+    cluster, a = create_cluster("a")
+    events = []
+
+    async def work():
+        events.append(("started", a.error_seconds))
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(0)
+            events.append(("stopped", a.error_seconds))
+
+    task = asyncio.ensure_future(a.monitor.pause_while_untrusted(work)())
+    await asyncio.sleep(0)
+    assert not events
+    await a.monitor.poll()
+    await wait_until(lambda: events)
+    a.skew = YEAR
+    await a.monitor.poll()
+    assert (a.error_seconds, a.monitor.describe_health()["clock_disputed"]) == (YEAR, True)
+    await poll_after(cluster, a, STEP_SETTLE_SECONDS - 1)
+    assert events == [("started", 0), ("stopped", 0)]
+    await poll_after(cluster, a, 1)
+    await wait_until(lambda: len(events) == 3)
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert events[2:] == [("started", YEAR), ("stopped", YEAR)]
+
+
+async def test_error_of_scheduled_work_reaches_its_supervisor():
+    _, a = create_cluster("a")
+    await a.monitor.poll()
+
+    async def fail():
+        raise BarrierSealed("sealed")
+
+    with pytest.raises(BarrierSealed):
+        await a.monitor.pause_while_untrusted(fail)()
