@@ -30,10 +30,9 @@ _STANDALONE_TYPES: Final = frozenset({"file", "inmem"})
 def check_listeners(config: ServerConfig) -> Iterator[Finding]:
     """Check that each TCP listener can bind its addresses and has a usable certificate."""
     is_standalone = config.storage is None or config.storage.type in _STANDALONE_TYPES
-    for listener in config.listeners:
-        if listener.type != "tcp":
-            continue
-        for address in (listener.address, *(() if is_standalone else (listener.cluster_address,))):
+    for number, listener in enumerate(listener for listener in config.listeners if listener.type == "tcp"):
+        has_cluster_port = number == 0 and not is_standalone
+        for address in (listener.address, *((listener.cluster_address,) if has_cluster_port else ())):
             yield from _check_bind(address)
         is_certificate_created_at_startup = (
             listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None

@@ -1,11 +1,13 @@
 """Diagnosis of misconfigured addresses."""
 
+import socket
+
 import pytest
 
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
-from strongroom_node.server.diagnosis.network import check_addresses
+from strongroom_node.server.diagnosis.network import check_addresses, check_listeners
 
 
 @pytest.mark.parametrize("address", ["https://[::1", "https://one:port", "https://:8200", "https://0.0.0.0:8200"])
@@ -49,3 +51,15 @@ def test_api_port_is_never_suggested_as_the_cluster_port(cluster_address, repair
     (finding,) = check_addresses(config)
     assert "API" in finding.text
     assert finding.repair == repair
+
+
+@pytest.mark.parametrize(("position", "warning_count"), [(0, 1), (1, 0)])
+def test_only_the_first_listener_needs_its_cluster_address(position, warning_count):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        addresses = ["127.0.0.1:0"]
+        addresses.insert(position, f"127.0.0.1:{taken.getsockname()[1]}")
+        listeners = tuple(
+            ListenerConfig(address="127.0.0.1:0", cluster_address=address, tls_disable=True) for address in addresses
+        )
+        findings = list(check_listeners(ServerConfig(listeners=listeners, storage=StorageConfig("raft"))))
+    assert len(findings) == warning_count
