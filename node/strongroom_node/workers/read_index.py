@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable
+from typing import Final
 
 from strongroom_cluster.errors import ProposalDiskHung, ProposalQuarantined, ProposalRejected
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT, InFlightLimit
@@ -13,6 +14,9 @@ from strongroom_node.workers.messages import (
     READ_INDEX_REQUEST_TAG,
     READ_INDEX_RESPONSE,
 )
+
+_OVERDUE_SECONDS: Final = 0.2
+"""Far longer than a read index takes. On a partitioned node, the core process responds only after five seconds."""
 
 
 class WorkerReadIndex:
@@ -50,6 +54,11 @@ class WorkerReadIndex:
         _, number, store_generation, depth, spacing_seconds = READ_INDEX_RESPONSE.unpack(message)
         self._limit = InFlightLimit(depth, spacing_seconds) if depth > 1 else ONE_IN_FLIGHT
         self._complete_request(number, store_generation)
+
+    def send_overdue_request(self) -> None:
+        """Send the queued callers' request despite the limit, so that its timeout does not add to an earlier one's."""
+        if self._queued and not self._is_scheduled and time.monotonic() - self._sent_at >= _OVERDUE_SECONDS:
+            self._send_next_request()
 
     def _may_send(self) -> bool:
         return not self._in_flight or self._limit.allows_another(len(self._in_flight), time.monotonic() - self._sent_at)

@@ -167,6 +167,7 @@ class WorkerService:
     async def _poll_store(self) -> None:
         while self._store is not None:
             self._store.log.poll_changes()
+            self._read_index.send_overdue_request()
             next_trim_delay_seconds = self._store.backend.trim()
             if self._store.barrier.keys.is_root_key_stale:
                 await self._fetch_root_key(self._store.barrier)

@@ -46,6 +46,28 @@ async def test_reads_that_arrive_during_a_read_index_request_share_the_next_one(
     assert len(sent) == 2
 
 
+async def test_read_does_not_wait_for_the_timeout_of_an_earlier_read_index_request(monkeypatch) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr("strongroom_node.workers.read_index.time", clock)
+    sent: list[bytes] = []
+    batcher = WorkerReadIndex(lambda message: sent.append(message) is None)
+    reads = []
+    for _ in range(2):
+        reads.append(asyncio.ensure_future(batcher.request_read_index()))
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+    batcher.send_overdue_request()
+    assert len(sent) == 1
+    clock.monotonic = lambda: 0.25
+    batcher.send_overdue_request()
+    clock.monotonic = lambda: 0.5
+    batcher.send_overdue_request()
+    assert len(sent) == 2
+    batcher.on_response(encode_response(2, 7))
+    assert (await reads[1], reads[0].done()) == (7, False)
+    reads[0].cancel()
+
+
 async def test_read_fails_if_its_read_index_request_cannot_be_sent_and_later_reads_succeed() -> None:
     send_results = iter([False, True])
     batcher = WorkerReadIndex(lambda _message: next(send_results))
