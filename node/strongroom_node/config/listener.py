@@ -66,6 +66,9 @@ class ListenerConfig:
     cluster_address: str = setting(values.read_string, "")
     """The host and port to bind for other nodes; by default the port after `address`. Only the first `tcp` listener's
     is used."""
+    refuse_when_unhealthy: bool = setting(values.read_boolean, default=False)
+    """Refuse connections while the node fails its health check, for a load balancer that has no HTTP health checks,
+    such as open-source nginx. The first `tcp` listener must stay open, for unsealing and joining."""
     purpose: str = setting(values.read_string, "")
     role: str = setting(values.read_string, "default")
     """`default`, or `metrics_only` to serve only the metrics."""
@@ -291,6 +294,7 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
             listener.proxy_protocol_behavior in ("", "use_always") or listener.proxy_protocol_authorized_addrs,
             "proxy_protocol_authorized_addrs must be set, unless proxy_protocol_behavior is use_always",
         ),
+        (listener.type == "tcp" or not listener.refuse_when_unhealthy, "refuse_when_unhealthy requires a tcp listener"),
         (listener.role in ("default", "metrics_only", ""), "role must be default or metrics_only"),
         (
             not any(

@@ -290,6 +290,11 @@ def _check_config(config: ServerConfig, storage_types: Collection[str] | None) -
     _check_storage(config.storage, storage_types)
     if not config.listeners:
         raise ConfigInvalid("at least one listener must be configured")
+    if next((listener.refuse_when_unhealthy for listener in config.listeners if listener.type == "tcp"), False):
+        raise ConfigInvalid(
+            "the first tcp listener cannot have refuse_when_unhealthy, because a sealed node must be reachable; "
+            "declare the load balancer's listener after it"
+        )
     _check_seals(config.seals, enable_multiseal=config.enable_multiseal)
     check_audit_devices(config.audit_devices, allows_prefix=config.allow_audit_log_prefixing)
 

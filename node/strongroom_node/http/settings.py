@@ -108,6 +108,8 @@ class ListenerSettings:
     request_timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     head_bytes_max: int = HEAD_BYTES_MAX
     connections_max: int = CONNECTIONS_MAX
+    refuses_when_unhealthy: bool = False
+    """Whether the TCP port is closed while the node fails its health check."""
     requires_request_header: bool = False
     """Whether requests must have the header `X-Vault-Request: true`."""
     chroot_namespace: str = ""

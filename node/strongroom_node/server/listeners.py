@@ -91,6 +91,7 @@ def build_listener_settings(config: ListenerConfig, default_request_timeout_seco
         request_bytes_max=config.max_request_size if config.max_request_size > 0 else _NO_LIMIT,
         request_timeout_seconds=config.max_request_duration or default_request_timeout_seconds,
         chroot_namespace=normalize_namespace_path(config.chroot_namespace),
+        refuses_when_unhealthy=config.refuse_when_unhealthy,
         requires_request_header=config.require_request_header,
         custom_headers={status: dict(headers) for status, headers in config.custom_response_headers.items()},
         cors=_build_cors_settings(config),

@@ -26,6 +26,7 @@ POLICIES_CHANGED: Final = "the policies of this token have changed; retry"
 NAMESPACE_LOCKED: Final = "the namespace is locked; retry later"
 NO_LONGER_ACTIVE: Final = "this node is no longer the active node; retry"
 NO_QUORUM: Final = "this node cannot reach a quorum; retry on another node"
+UNHEALTHY: Final = "this node fails its health check; retry on another node"
 
 
 class NodeState(NamedTuple):

@@ -116,6 +116,10 @@ class WorkerHandlers:
                 log_message.level, log_message.name, log_message.event, {**log_message.fields, "worker": process.pid}
             )
 
+    def publish_health(self) -> None:
+        """Tell the workers whether the node passes its health check."""
+        self._shared_memory.is_unhealthy = not self.listeners[0].responder.is_healthy()
+
     def release_spool(self, process: "WorkerProcess") -> None:
         """Start collecting the rest of an exited worker's audit spool."""
         self._track_hung_write(process, is_hung=False)

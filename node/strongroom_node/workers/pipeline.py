@@ -48,6 +48,7 @@ from strongroom_node.system.paths import PATHS, TENANT_PATHS, declare_system_typ
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.workers.channel import create_socket_pair, send_certificates
 from strongroom_node.workers.messages import LOCAL_ENDPOINT_REQUEST, WorkerReport
+from strongroom_node.workers.shared_memory import NodeSharedMemory
 from strongroom_storage.errors import NotActive, StorageError
 
 _STREAMING_TARGETS: Final = frozenset(f"{API_PREFIX}sys/{path.pattern}" for path in PATHS if path.streams)
@@ -195,6 +196,7 @@ class WorkerResponder(Responder):
         settings: ListenerSettings,
         listener_index: int,
         send_socket_to_core: DispatchConnection,
+        shared_memory: NodeSharedMemory,
     ) -> None:
         """Initialize the responder for the node's listener with index `listener_index`.
 
@@ -206,6 +208,11 @@ class WorkerResponder(Responder):
         self._namespaces = pipeline.namespaces.store
         self._listener_index = listener_index
         self._send_socket_to_core = send_socket_to_core
+        self._shared_memory = shared_memory
+
+    def is_healthy(self) -> bool:
+        """Return whether the node passes its health check, as the core process last reported it."""
+        return not self._shared_memory.is_unhealthy
 
     def start_response(
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: Upload | None = None

@@ -8,11 +8,13 @@ import structlog
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.http.server.handshakes import ClientAddress
+from strongroom_node.http.server.health import POLL_INTERVAL_SECONDS
 from strongroom_node.workers.autoscaler import Autoscaler
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.messages import REPORT_INTERVAL_SECONDS, encode_connection
 from strongroom_node.workers.process import WorkerProcess
 from strongroom_node.workers.shared_memory import NodeSharedMemory
+from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.backends.lmdb import LMDBBackend
 
 if TYPE_CHECKING:
@@ -81,12 +83,15 @@ class WorkerPool:
         await self.may_start.wait()
         await asyncio.sleep(START_DELAY_SECONDS)
         self._publish_single_node_store_generation()
+        health_task = asyncio.get_running_loop().create_task(self._publish_health_periodically())
         try:
             if self._is_on_demand:
                 await Autoscaler(self, self._core, self._handlers.listeners, self._worker_count).run()
             else:
                 await asyncio.gather(*(self._supervise_slot() for _ in range(self._worker_count)))
         finally:
+            health_task.cancel()
+            self._shared_memory.is_unhealthy = True  # the node is sealing
             self._shared_memory.single_node_store_generation = -1
             processes, self.processes = self.processes, []
             await asyncio.gather(*(process.seal() for process in processes))
@@ -194,6 +199,11 @@ class WorkerPool:
         await process.run()
         self._handlers.release_spool(process)
         self._backend.clear_stale_readers()
+
+    async def _publish_health_periodically(self) -> None:
+        while self.may_start.is_set():
+            self._handlers.publish_health()
+            await sleep_aligned(POLL_INTERVAL_SECONDS)
 
     def _publish_single_node_store_generation(self) -> None:
         """Publish the store generation if the workers can skip the read index, and otherwise -1.

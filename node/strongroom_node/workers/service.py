@@ -132,6 +132,7 @@ class WorkerService:
                 deserialize_listener(encoded),
                 listener_index,
                 partial(self._return_connection, listener_index),
+                self._shared_memory,
             )
             listener = Listener(responder)
             listener.start_without_socket()

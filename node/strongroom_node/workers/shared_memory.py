@@ -10,12 +10,13 @@ from strongroom_storage.memory_file import create_memory_file
 
 _STORE_GENERATION_INDEX: Final = 0
 _AUDIT_REJECTING_INDEX: Final = 1
+_UNHEALTHY_INDEX: Final = 2
 _BUCKET_HASH_KEY: Final = slice(64, 96)
 _BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
 
 class NodeSharedMemory:
-    """Shared memory: two values that the core process writes, and the rate limit buckets, which all processes write."""
+    """Shared memory: values that the core process writes, and the rate limit buckets, which all processes write."""
 
     def __init__(self, descriptor: int) -> None:
         """Map the memory of a file descriptor. The caller still owns the descriptor."""
@@ -53,6 +54,15 @@ class NodeSharedMemory:
     @is_audit_rejecting.setter
     def is_audit_rejecting(self, is_rejecting: bool) -> None:
         self._int64_view[_AUDIT_REJECTING_INDEX] = is_rejecting
+
+    @property
+    def is_unhealthy(self) -> bool:
+        """Return whether the node failed its health check when the core process last polled it."""
+        return bool(self._int64_view[_UNHEALTHY_INDEX])
+
+    @is_unhealthy.setter
+    def is_unhealthy(self, is_unhealthy: bool) -> None:
+        self._int64_view[_UNHEALTHY_INDEX] = is_unhealthy
 
     @property
     def buckets(self) -> RateLimitBuckets:

@@ -289,6 +289,14 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
     [
         ("", "A storage backend must be specified"),
         ('storage "inmem" {}', "at least one listener must be configured"),
+        (
+            'storage "inmem" {}\nlistener "unix" {}\nlistener "tcp" { tls_disable = 1 refuse_when_unhealthy = 1 }',
+            (
+                "the first tcp listener cannot have refuse_when_unhealthy, because a sealed node must be reachable; "
+                "declare the load balancer's listener after it"
+            ),
+        ),
+        ('listener "unix" { refuse_when_unhealthy = 1 }', "f0.hcl:1:1: refuse_when_unhealthy requires a tcp listener"),
         ("ui = [", "f0.hcl:1:7: unexpected token while parsing list: EOF"),
         ('ui = "maybe"', "f0.hcl:1:6: ui must be true or false"),
         ("\n  default_lease_ttl = true", 'f0.hcl:2:23: default_lease_ttl must be a duration such as "90s" or "5d"'),

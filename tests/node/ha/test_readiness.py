@@ -132,6 +132,7 @@ async def test_health_returns_the_sealed_code_while_reads_fail(query, status):
         client = await node.connect()
         response = await client.get("/v1/sys/health" + query)
         assert (response.status, response.json["reads_failing"]) == (status, True)
+        client = await node.connect()  # an unhealthy node closes the connection
         assert (await client.request(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
 
 

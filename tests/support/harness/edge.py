@@ -45,7 +45,7 @@ class FakeCore:
 
     def __init__(self, respond=None):
         self.components = self.dispatcher = self.metrics = self
-        self.watchers = SimpleNamespace(unregister=lambda _task: None)
+        self.watchers = self.event_feed = SimpleNamespace(unregister=id, terminate_all=id)
         self.requests = []
         self.rejections = []
         self.respond = respond

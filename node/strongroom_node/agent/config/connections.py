@@ -31,7 +31,7 @@ _API_BLOCKS: Final = ("agent_api", "proxy_api")
 _SERVER_LISTENER_SETTINGS: Final = (
     *("chroot_namespace", "cluster_address", "cors_", "disable_", "inflight_", "max_request_duration"),
     *("max_request_json_", "profiling", "proxy_protocol_", "redact_", "telemetry", "tls_acme_", "x_forwarded_for_"),
-    *("consistency_", "tls_auto_reload"),
+    *("consistency_", "refuse_when_unhealthy", "tls_auto_reload"),
 )
 """Prefixes of the listener settings that the agent and the proxy do not use."""
 _CHOICES: Final = {

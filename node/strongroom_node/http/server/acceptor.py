@@ -85,19 +85,27 @@ class Acceptor:
         """Accept on the non-blocking `server_sockets`. Without any, `adopt_connection` supplies connections."""
         self._listener = listener
         self._context = listener.context
-        self._sockets = server_sockets
+        self._sockets: Sequence[socket.socket] = ()
+        self.port = 0
+        """The bound port, or 0 without a TCP socket."""
         self._dispatch = dispatch
         self._pending: dict[_Arrival | asyncio.Task[None], None] = {}
         """The sockets and handshakes that wait for their client, in order of arrival."""
         self.handshakes = HandshakeQueue(self._start_connection, listener.record_rejection)
+        self.open(server_sockets)
+
+    def open(self, server_sockets: Sequence[socket.socket]) -> None:
+        """Accept on these sockets until `close`."""
+        self._sockets = server_sockets
         for server_socket in server_sockets:
+            if isinstance(address := server_socket.getsockname(), tuple):
+                self.port = address[1]
             self._watch_socket(server_socket)
 
     @property
-    def port(self) -> int:
-        """Return the bound port."""
-        port: int = self._sockets[0].getsockname()[1]
-        return port
+    def is_open(self) -> bool:
+        """Return whether a socket is listening."""
+        return bool(self._sockets)
 
     @property
     def has_pending(self) -> bool:
@@ -106,11 +114,11 @@ class Acceptor:
 
     def close(self) -> None:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
-        for server_socket in self._sockets:
-            if server_socket.fileno() >= 0:
-                self._context.loop.remove_reader(server_socket.fileno())
-                self._accept_batch(server_socket, BACKLOG)
-                server_socket.close()
+        server_sockets, self._sockets = self._sockets, ()
+        for server_socket in server_sockets:
+            self._context.loop.remove_reader(server_socket.fileno())
+            self._accept_batch(server_socket, BACKLOG)
+            server_socket.close()
 
     def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""

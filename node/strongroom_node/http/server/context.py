@@ -6,6 +6,7 @@ from typing import Final
 
 from strongroom_node.http.response import DateHeader
 from strongroom_node.http.server.budgets import BodyBudget, UnsentBudget
+from strongroom_node.http.server.health import ListenerHealth
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.static_headers import StaticHeaderCache
@@ -15,12 +16,13 @@ BYPASS_BATCH_MAX: Final = 64
 
 
 class ListenerContext:
-    """A listener's current settings, its budgets and its stage of shutdown."""
+    """A listener's current settings, its budgets, the node's health and the stage of shutdown."""
 
-    def __init__(self, settings: ListenerSettings, now: Callable[[], float]) -> None:
+    def __init__(self, settings: ListenerSettings, now: Callable[[], float], health: ListenerHealth) -> None:
         """Read the `Date` header's time from `now`, which returns Unix seconds."""
         self.loop = asyncio.get_running_loop()
         self.date = DateHeader(now)
+        self.health = health
         self.outbox = Outbox(self.loop)
         self.bodies = BodyBudget()
         self.unsent = UnsentBudget()

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+import structlog
 from aiohttp import web
 
 from strongroom_cluster.abandonment import abandon_task
@@ -17,6 +18,7 @@ from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.handler import handle_request
 from strongroom_node.http.server.handshakes import ClientAddress
+from strongroom_node.http.server.health import IDLE_SECONDS_MIN, POLL_INTERVAL_SECONDS, ListenerHealth
 from strongroom_node.http.server.protocol import APIProtocol
 from strongroom_node.http.server.responder import Responder
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp, duplicate_socket
@@ -33,6 +35,8 @@ _EVICTION_BATCH_DIVISOR: Final = 64
 _CANCEL_TIMEOUT_SECONDS: Final = 1.0
 """Time allowed for a cancelled request to finish."""
 
+_log = structlog.get_logger("http")
+
 
 class Listener:
     """Serves connections on one address; `responder` handles their requests. Call `start` first and `drain` last."""
@@ -43,7 +47,7 @@ class Listener:
         self.responder = responder
         self.loop = asyncio.get_running_loop()
         self.tls_context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
-        self.context = ListenerContext(settings, now)
+        self.context = ListenerContext(settings, now, ListenerHealth(responder.is_healthy))
         self._http_server = web.Server(partial(handle_request, responder))
         self._drained = asyncio.Event()
         self.connections: dict[HTTPConnection, None] = {}
@@ -52,6 +56,9 @@ class Listener:
         self._acceptor: Acceptor | None = None
         self._unix_socket: UnixSocket | None = None
         self._deadline_timer: asyncio.TimerHandle | None = None
+        self._health_timer: asyncio.TimerHandle | None = None
+        self._gated_acceptor: Acceptor | None = None  # listens only while the node is healthy
+        self._has_bind_failed = False
 
     def apply_settings(self, settings: ListenerSettings) -> None:
         """Apply new settings from the next request on. The address does not change."""
@@ -80,18 +87,21 @@ class Listener:
         settings = self.settings
         if settings.path is not None:
             self._unix_socket = UnixSocket(settings.path, settings)
-        if dispatch is not None or settings.needs_handshake:
+        if dispatch is not None or settings.needs_handshake or settings.refuses_when_unhealthy:
             self._acceptor = Acceptor(self, self._open_sockets(), dispatch)
+            self._gated_acceptor = self._acceptor if settings.refuses_when_unhealthy else None
         else:
             create_server = self.loop.create_server if self._unix_socket is None else self.loop.create_unix_server
             for server_socket in self._open_sockets():
                 self._servers.append(await create_server(self.create_connection, sock=server_socket, backlog=BACKLOG))
         self._check_deadlines_periodically()
+        self._check_health_periodically()
 
     def start_without_socket(self) -> None:
         """Serve only connections passed to `adopt_connection`. Replaces `start`."""
         self._acceptor = Acceptor(self, ())
         self._check_deadlines_periodically()
+        self._check_health_periodically()
 
     def adopt_connection(
         self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None = None
@@ -121,6 +131,9 @@ class Listener:
         not know whether the node read it.
         """
         self.context.is_draining = True
+        self._gated_acceptor = None
+        if self._health_timer is not None:
+            self._health_timer.cancel()
         acceptor = self._stop_accepting()
         if idle_seconds:
             await self._wait_until_empty(idle_seconds)
@@ -234,3 +247,38 @@ class Listener:
         self._deadline_timer = self.loop.call_later(
             get_aligned_delay(self.settings.timeouts.check_interval), self._check_deadlines_periodically
         )
+
+    # --- the node's health ---------------------------------------------------------------------------
+
+    def check_health(self, now: float) -> None:
+        """Send the clients of an unhealthy node to other nodes. `now` is in seconds of the loop's clock."""
+        health = self.context.health
+        is_healthy = health.poll(now)
+        if (acceptor := self._gated_acceptor) is not None:
+            if not is_healthy:
+                acceptor.close()
+            elif not acceptor.is_open:
+                self._listen_again(acceptor)
+        if not health.is_out_of_service:
+            return
+        self.responder.end_subscriptions()
+        for connection in list(self.connections):
+            is_idle = connection.has_received_request and not (
+                connection.is_busy or connection.buffer or connection.is_closing
+            )
+            is_unsealing = connection in health.unsealing_connections
+            if is_idle and not is_unsealing and now - connection.last_active_at >= IDLE_SECONDS_MIN:
+                connection.close()
+
+    def _listen_again(self, acceptor: Acceptor) -> None:
+        try:
+            acceptor.open(bind_tcp(self.settings.host, acceptor.port))
+        except OSError as error:
+            if not self._has_bind_failed:
+                _log.error("listener cannot be reopened; retrying", listener=self.settings.label, reason=error.strerror)
+        self._has_bind_failed = not acceptor.is_open
+
+    def _check_health_periodically(self) -> None:
+        delay_seconds = get_aligned_delay(POLL_INTERVAL_SECONDS)
+        self._health_timer = self.loop.call_later(delay_seconds, self._check_health_periodically)
+        self.check_health(self.loop.time())

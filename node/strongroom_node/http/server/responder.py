@@ -32,6 +32,7 @@ from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse, Response
+from strongroom_node.watch.protocol import UNHEALTHY
 from strongroom_storage.errors import BarrierSealed
 
 if TYPE_CHECKING:
@@ -142,6 +143,7 @@ class Responder(ABC):
         if settings.requires_request_header and head.headers.get("X-Vault-Request", "").lower() not in {"true", "1"}:
             raise HTTPLayerError(412, "missing 'X-Vault-Request' header")
         if api_path in self.local_handlers or api_path in local.CEREMONY_PATHS:
+            connection.context.health.record_local_request(connection, head.method, api_path)
             is_client_local = api_path != local.JOIN_PATH or local.is_local_client(
                 remote[0], connection.transport.get_extra_info("sockname")
             )
@@ -172,6 +174,13 @@ class Responder(ABC):
         route, _ = self._router.find_route(Request(Operation.UPDATE, request.path, namespace=namespace))
         if route is None or not route.mount.config.trim_request_trailing_slashes:
             raise TrailingSlashError
+
+    @abstractmethod
+    def is_healthy(self) -> bool:
+        """Return whether the node passes its health check."""
+
+    def end_subscriptions(self) -> None:  # noqa: B027 -- only the core process has any
+        """End the watches and event subscriptions, because the node fails its health check."""
 
     @abstractmethod
     def handle_local_endpoint(
@@ -248,6 +257,18 @@ class CoreResponder(Responder):
     def __init__(self, core: "Core", settings: ListenerSettings) -> None:
         super().__init__(core.dispatcher.handle, core.components, core.namespaces.router, settings)
         self.core = core
+
+    def is_healthy(self) -> bool:
+        """Return whether the node passes its health check."""
+        try:
+            return local.is_healthy(self.core)
+        except Exception:  # noqa: BLE001 -- the HTTP edge: `sys/health` responds with an error too
+            return False
+
+    def end_subscriptions(self) -> None:
+        """End the watches and event subscriptions, because the node fails its health check."""
+        self.components.watchers.terminate_all(UNHEALTHY)
+        self.components.event_feed.terminate_all(UNHEALTHY)
 
     def handle_local_endpoint(
         self,

@@ -47,10 +47,15 @@ class APIResponse(web.StreamResponse):
         """Write the whole response."""
         connection = self._connection
         head = self._head
+        health = connection.context.health
         keeps_alive = (
             head is not None
             and head.keeps_alive
             and not (self._lingers or connection.should_close or connection.context.is_draining)
+            and not (
+                (health.is_out_of_service or self._response.status >= 500)
+                and health.should_close(connection, head, self._response, is_local=connection.has_bypassed_queue)
+            )
         )
         try:
             await self._write(request, keeps_alive=keeps_alive)

@@ -430,7 +430,8 @@ async def test_kv_requests_and_sealing_work_over_http_with_the_real_core():
         assert (await client.get("/v1/sys//health"))["Location"] == "/v1/sys/health"
         response = await client.get("/v1/secret/data/k", token)
         assert (response.status, response.errors) == (503, ["Vault is sealed"])
-        assert (await client.get("/v1/sys/health")).status == 503
+        assert await client.is_closed()
+        assert (await (await node.connect()).get("/v1/sys/health")).status == 503
 
 
 @pytest.mark.parametrize("size", [1000, 1 << 24])

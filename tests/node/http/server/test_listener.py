@@ -139,11 +139,10 @@ async def test_required_request_header_is_enforced():
 async def test_health_status_code_follows_the_state_and_the_query(state, query, status):
     async with edge() as node:
         node.core.state |= state
-        client = await node.connect()
-        response = await client.get("/v1/sys/health" + query)
-        assert response.status == status
-        assert (await client.request(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
-        assert (await client.request(message("POST", "/v1/sys/health", body=b"{}"))).status == 405
+        first, second, third = [await node.connect() for _ in range(3)]  # an unhealthy node closes them
+        assert (await first.get("/v1/sys/health" + query)).status == status
+        assert (await second.request(message("HEAD", "/v1/sys/health" + query), is_head=True)).status == status
+        assert (await third.request(message("POST", "/v1/sys/health", body=b"{}"))).status == 405
 
 
 async def test_leader_endpoint_is_unavailable_while_sealed():
