@@ -1,23 +1,21 @@
-"""A rolling restart behind HAProxy or nginx fails no client request."""
+"""A rolling restart behind HAProxy or nginx fails no client request, and a stalled node keeps its clients."""
 
 import http.client
 import itertools
 import json
-import socket
 import ssl
-import subprocess
 import threading
 import time
-from pathlib import Path
+from contextlib import closing, contextmanager
 
 import pytest
+from support.harness.clusters.balancers import render_nginx_listener, running_haproxy, running_nginx
 from support.harness.clusters.secured_nodes import SecuredNodes
-from support.servers.debian import package
-from support.servers.server import free_port, stop
+from support.servers.server import free_port
 
-BALANCERS = Path(__file__).resolve().parents[2] / "deploy" / "balancers"
 CLIENTS = 8
 PAUSE_SECONDS = 0.02
+STALL_SECONDS = 9  # longer than `tcp-ut`
 
 
 class Clients:
@@ -72,70 +70,58 @@ class Clients:
             thread.join()
 
 
-def configured(name, nodes, folder, port):
-    """Load a file from `deploy/`, with its addresses replaced by local ones."""
-    text = (BALANCERS / name).read_text()
-    for public, own in zip(("one", "two", "three"), nodes.ports, strict=True):
-        text = text.replace(f"{public}.example.com:8200", f"127.0.0.1:{own}")
-    text = text.replace("bind :8200", f"bind 127.0.0.1:{port}").replace("listen 8200", f"listen 127.0.0.1:{port}")
-    text = text.replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}")
-    file = folder / name
-    file.write_text(text)
-    return file
-
-
-def is_open(port):
-    with socket.create_connection(("127.0.0.1", port), 1):
-        return True
-
-
-def haproxy(nodes, folder, port):
-    haproxy_package, file = package("haproxy"), configured("haproxy.cfg", nodes, folder, port)
-    return (
-        haproxy_package,
-        [haproxy_package.program, "-W", "-db", "-f", file],
-        [haproxy_package.program, "-c", "-f", file],
-    )
-
-
-def nginx(nodes, folder, port):
-    nginx_package, file = package("nginx"), configured("nginx.conf", nodes, folder, port)
-    (module,) = nginx_package.root.glob("usr/lib/nginx/modules/ngx_stream_module.so")
-    first = f"daemon off; pid {folder}/nginx.pid; load_module {module};"
-    command = [nginx_package.program, "-p", folder, "-e", "stderr", "-c", file, "-g", first]
-    return nginx_package, command, [*command, "-t"]
+@contextmanager
+def running_balancer(name, nodes, directory):
+    endpoints = [f"127.0.0.1:{port}" for port in nodes.ports]
+    second_endpoints = [f"127.0.0.1:{free_port()}" for _ in nodes]
+    if name == "nginx":
+        for node, endpoint in zip(nodes, second_endpoints, strict=True):
+            node.extra += render_nginx_listener(endpoint, directory, "127.0.0.1")
+    nodes.bootstrap()
+    with (
+        running_haproxy(directory, endpoints)
+        if name == "haproxy"
+        else running_nginx(directory, endpoints, second_endpoints)
+    ) as balancer:
+        yield balancer
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("make", [haproxy, nginx])
-def test_a_rolling_restart_fails_no_request(tmp_path, make):
-    nodes = SecuredNodes(tmp_path)
-    port = free_port()
-    process = None
-    try:
-        nodes.bootstrap()
-        balancer_package, command, check = make(nodes, tmp_path, port)
-        done = subprocess.run(check, env=balancer_package.environment, check=False, capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-        with (tmp_path / "balancer.log").open("wb") as log:
-            process = subprocess.Popen(command, env=balancer_package.environment, stdout=log, stderr=log)
-        nodes.eventually(lambda: is_open(port) or process.poll() is not None, "the balancer listens")
-        assert process.poll() is None, (tmp_path / "balancer.log").read_text()
-        with Clients(port, nodes) as clients:
-            nodes.eventually(lambda: len(clients.greeted) == CLIENTS, "all clients are served")
-            leader = nodes.leader()
-            for node in [*(each for each in nodes if each is not leader), leader]:
-                nodes.stop(node)
-                nodes.start(node)
-                nodes.unseal(node)
-                nodes.eventually(
-                    lambda: nodes.leader().request("GET", "sys/storage/raft/autopilot/state").data["healthy"], "healthy"
-                )
-        count = clients.count
-        print(f"{make.__name__}: {count} requests, {len(clients.failures)} failed, slowest {clients.slowest:.2f} s")
-        assert clients.failures == []
-        assert count > 100
-    finally:
-        if process is not None:
-            stop(process)
-        nodes.close()
+@pytest.mark.parametrize("name", ["haproxy", "nginx", "nginx without its listener"])
+def test_a_rolling_restart_fails_no_request(tmp_path, name):
+    with (
+        closing(SecuredNodes(tmp_path)) as nodes,
+        running_balancer(name, nodes, tmp_path) as balancer,
+        Clients(balancer.port, nodes) as clients,
+    ):
+        nodes.eventually(lambda: len(clients.greeted) == CLIENTS, "all clients are served")
+        leader = nodes.leader()
+        for node in [*(each for each in nodes if each is not leader), leader]:
+            nodes.stop(node)
+            nodes.start(node)
+            nodes.unseal(node)
+            nodes.eventually(
+                lambda: nodes.leader().request("GET", "sys/storage/raft/autopilot/state").data["healthy"], "healthy"
+            )
+    count = clients.count
+    print(f"{name}: {count} requests, {len(clients.failures)} failed, slowest {clients.slowest:.2f} s")
+    assert clients.failures == []
+    assert count > 100
+
+
+@pytest.mark.slow
+def test_haproxy_keeps_the_connections_of_a_stalled_node_that_it_has_marked_down(tmp_path):
+    with (
+        closing(SecuredNodes(tmp_path)) as nodes,
+        running_balancer("haproxy", nodes, tmp_path) as balancer,
+        Clients(balancer.port, nodes) as clients,
+    ):
+        nodes.eventually(lambda: len(clients.greeted) == CLIENTS, "all clients are served")
+        standby = nodes.standbys()[0]
+        nodes.pause(standby)
+        time.sleep(STALL_SECONDS)
+        nodes.eventually(lambda: "is DOWN" in balancer.log.read_text(), "HAProxy has marked the node down")
+        nodes.resume(standby)
+    assert clients.slowest >= STALL_SECONDS - 1
+    # The node itself may report an unknown outcome after its stall, but no connection breaks.
+    assert [failure for failure in clients.failures if failure[1] != 503] == []

@@ -1,13 +1,10 @@
-"""Three nodes with TLS behind HAProxy, and an hvac application that uses them."""
+"""Three nodes with TLS, and an hvac application that uses them."""
 
 import http.client
-import socket
 import ssl
-import subprocess
 import threading
 import time
-from contextlib import closing, contextmanager
-from pathlib import Path
+from contextlib import closing
 
 import hvac
 import psycopg2
@@ -16,11 +13,7 @@ import trustme
 from support.harness.clusters.cluster import SHAMIR, Cluster, Node
 from support.harness.polling import wait_for
 from support.servers.databases.base import DATABASE
-from support.servers.debian import package
-from support.servers.server import free_port, stop
 
-HAPROXY_CONFIGURATION = Path(__file__).resolve().parents[3] / "deploy" / "balancers" / "haproxy.cfg"
-SERVER_NAMES = ("one", "two", "three")
 ROUND_INTERVAL_SECONDS = 1.0
 
 TLS_SETTINGS = """tls_cert_file = "{directory}/crt.pem"
@@ -30,10 +23,10 @@ TLS_SETTINGS = """tls_cert_file = "{directory}/crt.pem"
 """
 
 
-def write_certificates(directory):
+def write_certificates(directory, *other_hosts):
     """Write `ca.pem`, and the nodes' `crt.pem` and `key.pem`."""
     ca = trustme.CA()
-    leaf = ca.issue_cert("127.0.0.1")
+    leaf = ca.issue_cert("127.0.0.1", *other_hosts)
     ca.cert_pem.write_to_path(directory / "ca.pem")
     leaf.cert_chain_pems[0].write_to_path(directory / "crt.pem")
     leaf.private_key_pem.write_to_path(directory / "key.pem")
@@ -71,42 +64,6 @@ class TLSOnlyCluster(Cluster):
             response = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
             assert response.status == 200, response
         self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} is unsealed")
-
-
-class HAProxy:
-    def __init__(self):
-        self.port, self.admin_port = free_port(), free_port()
-        self.address = f"https://127.0.0.1:{self.port}"
-
-    def block_clients(self):
-        self._run_for_each_server("disable server")
-        self._run_for_each_server("shutdown sessions server")
-
-    def admit_clients(self):
-        self._run_for_each_server("enable server")
-
-    def _run_for_each_server(self, command):
-        with socket.create_connection(("127.0.0.1", self.admin_port)) as connection, connection.makefile() as output:
-            connection.sendall(("; ".join(f"{command} nodes/{name}" for name in SERVER_NAMES) + "\n").encode())
-            assert not output.read().strip()
-
-
-@contextmanager
-def running_haproxy(directory, nodes):
-    """Run HAProxy with the configuration of `deploy/`, at local addresses and with an admin socket."""
-    balancer, haproxy = HAProxy(), package("haproxy")
-    text = HAPROXY_CONFIGURATION.read_text().replace("bind :8200", f"bind 127.0.0.1:{balancer.port}")
-    text = text.replace("\nglobal\n", f"\nglobal\n    stats socket ipv4@127.0.0.1:{balancer.admin_port} level admin\n")
-    for name, node in zip(SERVER_NAMES, nodes, strict=True):
-        text = text.replace(f"{name}.example.com:8200", f"127.0.0.1:{node.port}")
-    (directory / "haproxy.cfg").write_text(text.replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}"))
-    with (directory / "haproxy.log").open("wb") as log:
-        command = [haproxy.program, "-db", "-f", directory / "haproxy.cfg"]
-        process = subprocess.Popen(command, env=haproxy.environment, stdout=log, stderr=log)
-    try:
-        yield balancer
-    finally:
-        stop(process)
 
 
 def can_log_in(postgres, username, password):

@@ -2,7 +2,6 @@
 
 import http.client
 import ssl
-import subprocess
 import time
 from contextlib import closing, contextmanager
 from types import SimpleNamespace
@@ -10,11 +9,10 @@ from types import SimpleNamespace
 import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import is_full_run
+from support.harness.clusters.balancers import running_haproxy
 from support.harness.clusters.cluster import BINARY, Node
 from support.harness.clusters.secured_nodes import SecuredNodes
-from support.servers.debian import package
-from support.servers.released import PROJECT, RELEASE_COMMITS, unpack
-from support.servers.server import free_port, stop
+from support.servers.released import RELEASE_COMMITS, unpack
 from support.suites.company import SETUPS, TEAMS, Company, running_issuer
 
 
@@ -27,23 +25,12 @@ class Balancer(Node):
 @contextmanager
 def running_balancer(cluster, directory):
     """Run HAProxy with the configuration of `deploy/`. Its health checks allow for a busy machine."""
-    port = free_port()
-    balancer = Balancer("balancer", directory, port, 0, tls=(port, ssl.create_default_context(cadata=cluster.ca)))
-    text = (PROJECT / "deploy/balancers/haproxy.cfg").read_text()
-    replacements = {"bind :8200": f"bind 127.0.0.1:{port}", ":8405": f":{free_port()}", "inter 2s": "inter 5s"}
-    for name, node_port in zip(("one", "two", "three"), cluster.ports, strict=True):
-        replacements[f"{name}.example.com:8200"] = f"127.0.0.1:{node_port}"
-    for old, new in replacements.items():
-        assert old in text
-        text = text.replace(old, new)
-    (directory / "haproxy.cfg").write_text(text)
-    haproxy = package("haproxy")
-    process = subprocess.Popen([haproxy.program, "-db", "-f", directory / "haproxy.cfg"], env=haproxy.environment)
-    try:
+    endpoints = [f"127.0.0.1:{port}" for port in cluster.ports]
+    with running_haproxy(directory, endpoints, replacements={"inter 2s": "inter 5s"}) as haproxy:
+        tls = (haproxy.port, ssl.create_default_context(cadata=cluster.ca))
+        balancer = Balancer("balancer", directory, haproxy.port, 0, tls=tls)
         cluster.wait(lambda: cluster.health(balancer) is not None, "the balancer responds")
         yield balancer
-    finally:
-        stop(process)
 
 
 class GuidedCompany(Company):

@@ -11,13 +11,14 @@ from pathlib import Path
 
 import pytest
 from support.harness.clients.agents import agent_process
+from support.harness.clusters.balancers import running_haproxy
 from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment
 from support.servers.terraform import Terraform
-from support.takeover.cutover import HvacApplication, TLSOnlyCluster, can_log_in, running_haproxy, write_certificates
+from support.takeover.cutover import HvacApplication, TLSOnlyCluster, can_log_in, write_certificates
 from support.takeover.servers import API, retry
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -41,7 +42,7 @@ class Site:
         self.new = self._enter(closing(TLSOnlyCluster(directory / "new", environment=self._offline)))
         for old, new in zip(self.old, self.new, strict=True):
             new.port, new.cluster_port = old.port, old.cluster_port
-        self.balancer = self._enter(running_haproxy(directory, self.old))
+        self.balancer = self._enter(running_haproxy(directory, [f"127.0.0.1:{node.port}" for node in self.old]))
         self.old.bootstrap()
         self.new.token, self.new.shares = self.old.token, self.old.shares
         self.api = API(self.balancer.address, "vault").with_token(self.old.token)
