@@ -53,6 +53,7 @@ from strongroom_node.server.plan import (
     select_plugins_to_register,
 )
 from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
+from strongroom_node.server.replaced_files import warn_of_replaced_files
 from strongroom_node.server.seals import SealReloader, create_seals, log_deferred_seals
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
@@ -272,6 +273,7 @@ class ServerNode:
         if initialize is not None:
             self._background.start("initialize", initialize)
         self._background.start("watchdog", StallWatchdog(self.metrics.summary(STALL_METRIC).observe).run)
+        self._background.start("replaced files", warn_of_replaced_files)
         self._background.start("caches", self._cache_sweeper.run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))

@@ -27,6 +27,7 @@ from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, Ver
 from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.errors import RequestTooLarge, Unavailable
 from strongroom_node.sdk.request import Upload
+from strongroom_node.version import BUILD_REPLACED, is_build_replaced
 from strongroom_storage.errors import BarrierSealed, NotActive
 from strongroom_storage.seal.errors import SealError, UnwrapFailed
 
@@ -147,6 +148,8 @@ class SnapshotVerifier:
         """Verify the archive that a file descriptor reads. Raises Unavailable during another verification."""
         if self._is_busy:
             raise Unavailable("another snapshot is being verified on this node; try again later")
+        if is_build_replaced():  # an older version could report a good snapshot as defective
+            return Verdict().with_failure(VerificationFailed(FailureReason.INTERRUPTED, BUILD_REPLACED))
         self._is_busy = True
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):

@@ -18,6 +18,7 @@ from strongroom_node.ha.catch_up.ledger import CatchUpSource
 from strongroom_node.process.environment import build_child_environment
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
+from strongroom_node.version import BUILD_REPLACED, is_build_replaced
 
 _POLL_INTERVAL_SECONDS: Final = 0.1
 
@@ -72,6 +73,8 @@ class CatchUpResult(Struct, frozen=True, kw_only=True):
 
 async def run_conversion(task: CatchUpTask, require_wanted: Callable[[], None]) -> CatchUpResult:
     """Run the process until it exits or `require_wanted` raises. Raises Unavailable if it crashes or times out."""
+    if is_build_replaced():  # the process could write records that this node misreads
+        raise Unavailable(BUILD_REPLACED)
     process = subprocess.Popen(  # noqa: ASYNC220 -- as quick as asyncio's own, and needs no child watcher
         (sys.executable, "-P", "-m", "strongroom_node.takeover.catch_up"),
         stdin=subprocess.PIPE,
