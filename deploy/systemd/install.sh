@@ -6,7 +6,7 @@ set -eu
 CDPATH='' cd -- "$(dirname -- "$0")"
 fail() { echo "install.sh: $*" >&2; exit 1; }
 
-files='server.hcl ca.pem tls.pem tls.key strongroom.service strongroom-diagnose sysusers.conf install.sh'
+files='server.hcl ca.pem tls.pem tls.key strongroom.service strongroom-diagnose sysusers.conf needrestart.conf install.sh'
 for file in $files; do [ -r "$file" ] || fail "cannot read $PWD/$file"; done
 [ $# -le 1 ] || fail "these files belong to one host"
 if [ $# -eq 1 ]; then
@@ -33,6 +33,9 @@ done
 [ -x $program ] || ln -s /opt/strongroom/bin/strongroom $program
 [ -e /etc/sysusers.d/strongroom.conf ] || install -D -m 0644 sysusers.conf /etc/sysusers.d/strongroom.conf
 systemd-sysusers /etc/sysusers.d/strongroom.conf
+# Also without needrestart, which may be installed later.
+exclusion=/etc/needrestart/conf.d/strongroom.conf
+[ -e $exclusion ] || install -D -m 0644 needrestart.conf $exclusion
 install -d -m 0755 $etc
 (umask 077; for file in $files; do sha256sum < "$file"; done >> $etc/.installed)
 install -m 0644 ca.pem tls.pem $etc

@@ -75,6 +75,15 @@ def test_node_is_started_then_reloaded_with_a_new_key(install):
     assert {(ETC / name).stat().st_mode & 0o777 for name in ("server.hcl", "tls.key")} == {0o400}
 
 
+def test_needrestart_exclusion_is_installed_and_keeps_the_operators_additions(install):
+    exclusion = Path("host/etc/needrestart/conf.d/strongroom.conf")
+    install("out/a", diagnose_code=1, error="not loaded")
+    assert exclusion.read_text() == Path("out/a/needrestart.conf").read_text()
+    exclusion.write_text("edited")
+    install("out/a")
+    assert exclusion.read_text() == "edited"
+
+
 def test_changed_ca_file_is_installed_if_the_key_stays(install):
     install("out/a")
     generate("-out=other", "a")

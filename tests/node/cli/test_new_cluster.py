@@ -102,7 +102,7 @@ def write_intermediate(*extensions, days=90, is_ca=True, path_length=None):
 
 def test_example_hosts_get_the_files_of_deploy_with_the_checklists_settings(generate):
     outcome = generate("-balancer=lb.example.com", "-balancer-source=192.0.2.10", *HOSTS)
-    for name in ("server.hcl", "install.sh", "strongroom.service", "sysusers.conf"):
+    for name in ("server.hcl", "install.sh", "strongroom.service", "sysusers.conf", "needrestart.conf"):
         assert (OUT / HOSTS[0] / name).read_text() == (PROJECT / "deploy/systemd" / name).read_text()
     config = load_node(HOSTS[1])
     assert (config.ui, bool(config.undo_window), config.enable_unauthenticated_access) == (True, True, ())

@@ -26,6 +26,7 @@ PROGRAMS = {
     "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
     "haproxy": ("haproxy", "usr/sbin/haproxy"),
     "logrotate": ("logrotate", "usr/sbin/logrotate"),
+    "needrestart": ("needrestart", "usr/sbin/needrestart"),
     "nginx": ("libnginx-mod-stream", "usr/sbin/nginx"),
     "promtool": ("prometheus", "usr/bin/promtool"),
     "patroni": ("patroni", "usr/bin/patroni"),

@@ -20,6 +20,7 @@ from strongroom_node.cli.new_cluster.settings import CA_FILE, CA_KEY_FILE, PASSW
 _SYSTEMD_FILES: Final = {
     "strongroom.service": PUBLIC,
     "sysusers.conf": PUBLIC,
+    "needrestart.conf": PUBLIC,
     "install.sh": EXECUTABLE,
     "strongroom-diagnose": EXECUTABLE,
 }

@@ -9,12 +9,13 @@ from typing import Final
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.server.diagnosis import external, key_exchange, machine, network, self_init
+from strongroom_node.server.diagnosis import external, host_updates, key_exchange, machine, network, self_init
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import load_server_plan
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
     "machine": (machine.check_limits, "memory can be locked, and the open file limit is sufficient"),
+    "updates": (host_updates.check_host_updates, "no automatic restart after updates was found"),
     "storage": (machine.check_storage, "the storage directory is usable"),
     "log": (machine.check_log_directories, "the log directories are writable"),
     "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),

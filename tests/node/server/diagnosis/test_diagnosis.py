@@ -55,7 +55,7 @@ listener "tcp" {{
 }}
 {self.rest}
 """)
-        return diagnose([str(file)], environment, ["machine"])
+        return diagnose([str(file)], environment, ["machine", "updates"])
 
 
 @pytest.fixture
@@ -175,7 +175,9 @@ def test_unreachable_database_is_reported_without_its_password(installation):
     file = installation.directory / "server.hcl"
     text = file.read_text().replace('storage "raft" {', f'storage "postgresql" {{ connection_url = "{url}"')
     file.write_text(text)
-    (failure,) = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status == "failure"]
+    (failure,) = [
+        finding for finding in diagnose([str(file)], {}, ["machine", "updates"]) if finding.status == "failure"
+    ]
     assert (failure.about, "grants.sql" in failure.repair) == ("database", True)
     assert str(port) in failure.text
     assert "hunter2" not in str(failure)
@@ -208,7 +210,7 @@ def test_automatically_renewed_certificate_is_reported_only_once_expired(install
     file.write_text(
         text.replace(f'tls_cert_file   = "{installation.directory}/crt.pem"', 'tls_pki_path = "pki/sign/node"')
     )
-    findings = [finding for finding in diagnose([str(file)], {}, ["machine"]) if finding.status != "success"]
+    findings = [finding for finding in diagnose([str(file)], {}, ["machine", "updates"]) if finding.status != "success"]
     assert [finding.repair for finding in findings] == ([] if days != -1 else [AUTOMATIC_RENEWAL_ADVICE])
 
 
@@ -223,7 +225,14 @@ def test_diagnose_command_prints_remedies_and_exits_with_the_worst_status(instal
 
     def run_diagnose(*words):
         out = io.StringIO()
-        arguments = ["operator", "diagnose", f"-config={installation.directory}/server.hcl", "-skip=machine", *words]
+        arguments = [
+            "operator",
+            "diagnose",
+            f"-config={installation.directory}/server.hcl",
+            "-skip=machine",
+            "-skip=updates",
+            *words,
+        ]
         return run(arguments, {}, Streams(io.BytesIO(), out, out), "vault"), out.getvalue()
 
     assert run_diagnose()[0] == 0
