@@ -22,13 +22,13 @@ BUSY_CPU_SECONDS_PER_HANDSHAKE: Final = 0.008
 """A loop that is never idle starts one handshake in this time. A handshake takes 1 to 3 ms of it."""
 
 SHEDDING_SOCKETS_MAX: Final = 16
-"""Waiting sockets of an overloaded program. Further ones are closed on arrival, except each address's first.
+"""Waiting sockets of a program. Further ones of an overloaded address are closed on arrival, except its first.
 
 Go's client dials for every request while any of its requests lacks a connection. Expiry alone never empties that queue.
 """
 
 SHEDDING_SECONDS: Final = 2.0
-"""Shedding starts when a program's socket expires, and ends once none has had a long wait for this time."""
+"""Shedding starts when a source's socket expires, and ends once none has had a long wait for this time."""
 
 HANDSHAKES_PER_ITERATION_MAX: Final = 4
 
@@ -66,7 +66,7 @@ class HandshakeQueue:
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
         self._impatient_groups: set[str] = set()
-        self._shedding_deadlines: dict[str, float] = {}
+        self._shedding_deadlines: dict[tuple[str, ...], float] = {}
         self._is_batch_scheduled = False
 
     def __len__(self) -> int:
@@ -85,7 +85,7 @@ class HandshakeQueue:
         groups.add(group)
         now = self._monotonic()
         if (
-            self._is_shedding(group, now)
+            self._is_shedding((group, peer[0]), now)
             and self._queue.count_rejectable(group) >= SHEDDING_SOCKETS_MAX
             and self._queue.find_oldest((group, peer[0])) is not None
         ):
@@ -138,8 +138,8 @@ class HandshakeQueue:
                 started_count += 1
                 self._last_start_cpu_seconds = cpu_seconds
                 ticket, peer = self._waiting.pop(client)
-                if self._is_shedding(ticket.source[0], now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
-                    self._shedding_deadlines[ticket.source[0]] = now + SHEDDING_SECONDS
+                if self._is_shedding(ticket.source, now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
+                    self._shedding_deadlines[ticket.source] = now + SHEDDING_SECONDS
                 self._start_handshake(client, peer)
             else:
                 skipped_count += 1
@@ -149,13 +149,13 @@ class HandshakeQueue:
 
     def _expire(self, now: float) -> None:
         if tickets := self._queue.expire(now):
-            self._shedding_deadlines = {group: end for group, end in self._shedding_deadlines.items() if now < end}
+            self._shedding_deadlines = {key: end for key, end in self._shedding_deadlines.items() if now < end}
         for ticket in tickets:
-            self._shedding_deadlines[ticket.source[0]] = now + SHEDDING_SECONDS
+            self._shedding_deadlines[ticket.source] = now + SHEDDING_SECONDS
             self._reject(ticket.item, "timeout")
 
-    def _is_shedding(self, group: str, now: float) -> bool:
-        return now < self._shedding_deadlines.get(group, now)
+    def _is_shedding(self, source: tuple[str, ...], now: float) -> bool:
+        return now < self._shedding_deadlines.get(source, now)
 
     def _reject(self, client: socket.socket, reason: str) -> None:
         self._waiting.pop(client, None)

@@ -4,13 +4,14 @@ A source is a path, such as (tenant, mount, address, caller). The paths form a t
 many addresses at one mount take no turns from another mount.
 
 A long wait alone is not overload: it may be a batch of patient clients on a slow host. A source is overloaded while it
-keeps losing items, because its clients disconnect or the queue is full. See ADR 0104.
+keeps losing items, because its clients disconnect or the queue stays full. See ADR 0104.
 """
 
 import math
 from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from typing import Final, Generic, TypeVar
 
 T = TypeVar("T")
@@ -23,8 +24,12 @@ OVERLOAD_LOSSES: Final = 8
 OVERLOAD_SECONDS: Final = 1.0
 """Overload needs this many losses, over at least this time. One interrupted batch loses its items at once."""
 
-LOSSES_PER_EVICTION: Final = 4
-"""A full queue is stronger evidence than a disconnect, and its evictions are spread over all large sources."""
+LOSING_SOURCES_MIN: Final = 4
+LOSING_SOURCES_SHARE_MIN: Final = 1 / 8
+"""A shared state limits only the sources with losses, until this many have one within a client's timeout.
+
+Above the capacity, nearly all do. A few impatient connections never do, even if they change their source.
+"""
 
 LOSSES_TOLERATED_PER_ITEM: Final = 0.25
 """Each item that starts offsets this many losses, so a few impatient clients cause no rejections for the others."""
@@ -41,6 +46,9 @@ WAIT_LIMIT_SECONDS_MIN: Final = 0.25
 FULL_WAIT_LIMIT_SECONDS: Final = 2.0
 """The waiting limit if a full queue is the only evidence. It leaves time for the work within a timeout of 5 s."""
 
+FULL_SHARE_OF_DRAIN_MIN: Final = 0.75
+"""A queue has stayed full if a source still has evictions after this share of its backlog has started."""
+
 EXPIRY_INTERVAL_SECONDS: Final = 0.1
 """The longest time between an owner's calls of `expire`."""
 
@@ -50,21 +58,65 @@ _SCAN_INTERVAL_SECONDS_MIN: Final = 0.9 * EXPIRY_INTERVAL_SECONDS
 
 @dataclass(slots=True)
 class _OverloadState:
+    """The state of a node, shared by its children that have none. A `child` is None if the node is a leaf."""
+
     losses: float = 0.0
     first_loss_at: float = 0.0
     recovers_at: float = -math.inf
     wait_limit_seconds: float = math.inf
+    last_eviction_at: float = -math.inf
+    size_when_full: int = 0
+    starts_since_full: int = 0
+    has_stayed_full: bool = False
+    limits_all_children: bool = False
+    limited_until: dict[str, float] = field(default_factory=dict)  # by child
+    last_losses: OrderedDict[str, float] = field(default_factory=OrderedDict)  # times by child, oldest first
 
-    def record_loss(self, now: float, wait_limit_seconds: float, count: int = 1) -> None:
+    def record_disconnect(self, now: float, wait_limit_seconds: float) -> None:
+        self._postpone_recovery(now)
+        if not self.losses:
+            self.first_loss_at = now
+        self.losses = min(self.losses + 1, OVERLOAD_LOSSES)
+        if self.losses == OVERLOAD_LOSSES and now - self.first_loss_at >= OVERLOAD_SECONDS:
+            self.wait_limit_seconds = min(self.wait_limit_seconds, wait_limit_seconds)
+
+    def record_eviction(self, now: float, item_count: int) -> None:
+        self._postpone_recovery(now)
+        if now - self.last_eviction_at >= RECOVERY_SECONDS:
+            self.size_when_full = item_count
+            self.starts_since_full = 0
+        self.last_eviction_at = now
+        # Not only at the very end of the drain: the first source that is limited makes room for the others.
+        self.has_stayed_full = self.starts_since_full >= self.size_when_full * FULL_SHARE_OF_DRAIN_MIN
+
+    def record_start(self) -> None:
+        """Limit the wait once the queue has stayed full for as long as it takes to drain. A burst ends sooner."""
+        self.starts_since_full += 1
+        if self.has_stayed_full and self.starts_since_full >= self.size_when_full:
+            self.has_stayed_full = False
+            self.wait_limit_seconds = min(self.wait_limit_seconds, FULL_WAIT_LIMIT_SECONDS)
+
+    def limit_child(self, child: str | None, now: float, window_seconds: float, child_count: int = 0) -> None:
+        """Apply the limit to a child with a loss, or to all if enough of `child_count` had one within the window."""
+        if child is None or self.limits_all_children:
+            self.limits_all_children = True
+            return
+        self.limited_until[child] = now + RECOVERY_SECONDS
+        self.last_losses[child] = now
+        self.last_losses.move_to_end(child)
+        while now - next(iter(self.last_losses.values())) > window_seconds:
+            self.last_losses.popitem(last=False)
+        if len(self.last_losses) >= max(LOSING_SOURCES_MIN, child_count * LOSING_SOURCES_SHARE_MIN):
+            self.limits_all_children = True
+
+    def _postpone_recovery(self, now: float) -> None:
         if now >= self.recovers_at:
             self.losses = 0.0
             self.wait_limit_seconds = math.inf
-        if not self.losses:
-            self.first_loss_at = now
-        self.losses = min(self.losses + count, OVERLOAD_LOSSES)
+            self.has_stayed_full = False
+            self.limits_all_children = False
+            self.last_losses.clear()
         self.recovers_at = now + RECOVERY_SECONDS
-        if self.losses == OVERLOAD_LOSSES and now - self.first_loss_at >= OVERLOAD_SECONDS:
-            self.wait_limit_seconds = min(self.wait_limit_seconds, wait_limit_seconds)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -143,9 +195,14 @@ class FairQueue(Generic[T]):
         while node.children:
             node = next(iter(node.children.values()))
         ticket = next(iter(node.tickets))
-        for parent, key in zip(self._find_path(ticket.source), ticket.source, strict=False):
-            parent.children.move_to_end(key)
-        if (overload := self._find_overload_state(ticket)) is not None:
+        overload = None
+        for node, key in zip_longest(self._find_path(ticket.source), ticket.source):
+            if key is not None:
+                node.children.move_to_end(key)
+            if node.overload is not None:
+                overload = node.overload
+                overload.record_start()
+        if overload is not None:
             overload.losses = max(0.0, overload.losses - LOSSES_TOLERATED_PER_ITEM)
         self.remove(ticket)
         return ticket.item
@@ -171,11 +228,12 @@ class FairQueue(Generic[T]):
     def record_disconnect(self, ticket: Ticket[T], now: float) -> None:
         """Record that the client of a waiting or started item has left. Its wait shows the clients' timeout."""
         waited_seconds = now - ticket.queued_at
-        overload = self._find_overload_state(ticket)
-        if overload is not None and waited_seconds >= WAIT_LIMIT_SECONDS_MIN:
-            # One group's clients must not be able to impose a very short limit on the others.
-            seconds_min = FULL_WAIT_LIMIT_SECONDS if overload is self._root.overload else WAIT_LIMIT_SECONDS_MIN
-            overload.record_loss(now, max(seconds_min, waited_seconds * WAIT_SHARE_OF_TIMEOUT))
+        node, child = self._find_state_owner(ticket)
+        if node.overload is not None and waited_seconds >= WAIT_LIMIT_SECONDS_MIN:
+            # Some groups' clients must not be able to impose a very short limit on the others.
+            seconds_min = FULL_WAIT_LIMIT_SECONDS if node is self._root else WAIT_LIMIT_SECONDS_MIN
+            node.overload.record_disconnect(now, max(seconds_min, waited_seconds * WAIT_SHARE_OF_TIMEOUT))
+            node.overload.limit_child(child, now, waited_seconds, len(node.children))
 
     def evict(self, now: float, group: str | None = None) -> Ticket[T]:
         """Remove the oldest rejectable item of the largest source in one group, or in any. There must be one."""
@@ -183,8 +241,10 @@ class FairQueue(Generic[T]):
         while node.children:
             node = max(node.children.values(), key=lambda child: child.rejectable_count)
         ticket = next(ticket for ticket in node.tickets if ticket.is_rejectable)
-        if (overload := self._find_overload_state(ticket)) is not None:
-            overload.record_loss(now, FULL_WAIT_LIMIT_SECONDS, LOSSES_PER_EVICTION)
+        node, child = self._find_state_owner(ticket)
+        if node.overload is not None:
+            node.overload.record_eviction(now, len(node.tickets) - 1)
+            node.overload.limit_child(child, now, RECOVERY_SECONDS)
         self.remove(ticket)
         return ticket
 
@@ -194,7 +254,7 @@ class FairQueue(Generic[T]):
             return []
         self._next_scan_at = now + _SCAN_INTERVAL_SECONDS_MIN
         self._idle_states = {key: state for key, state in self._idle_states.items() if now < state.recovers_at}
-        expired_tickets = list(_find_expired(self._root, None, now))
+        expired_tickets = list(_find_expired(self._root, None, None, now))
         for ticket in expired_tickets:
             self.remove(ticket)
         return expired_tickets
@@ -208,20 +268,34 @@ class FairQueue(Generic[T]):
             path.append(child)
         return path
 
-    def _find_overload_state(self, ticket: Ticket[T]) -> _OverloadState | None:
-        return next((node.overload for node in reversed(self._find_path(ticket.source)) if node.overload), None)
+    def _find_state_owner(self, ticket: Ticket[T]) -> tuple[_SourceNode[T], str | None]:
+        """Return the deepest node above an item that has an overload state, or the root, and the key of its child."""
+        path = self._find_path(ticket.source)
+        depth = max((depth for depth, node in enumerate(path) if node.overload is not None), default=0)
+        return path[depth], ticket.source[depth] if depth < len(ticket.source) else None
 
 
-def _find_expired(node: _SourceNode[T], overload: _OverloadState | None, now: float) -> Iterator[Ticket[T]]:
-    """Yield the expired tickets below a node. The cost grows with the sources and the expired items, not the others."""
-    overload = node.overload or overload
-    for child in node.children.values():
-        yield from _find_expired(child, overload, now)
-    if node.children or overload is None:
+def _find_expired(
+    node: _SourceNode[T], overload: _OverloadState | None, child: str | None, now: float
+) -> Iterator[Ticket[T]]:
+    """Yield the expired tickets below a node. The cost grows with the sources and the expired items, not the others.
+
+    `overload` is the nearest ancestor's state, and `child` is the key below that ancestor.
+    """
+    if node.overload is not None:
+        overload = node.overload
+        child = None
+        if overload.limited_until:
+            overload.limited_until = {key: end for key, end in overload.limited_until.items() if now < end}
+    for key, child_node in node.children.items():
+        yield from _find_expired(child_node, overload, key if child is None else child, now)
+    if node.children or overload is None or not (overload.limits_all_children or child in overload.limited_until):
         return
     for ticket in node.tickets:
         if not ticket.queued_at + overload.wait_limit_seconds < now < overload.recovers_at:
             return
         if ticket.is_rejectable:
             overload.recovers_at = now + RECOVERY_SECONDS
+            if child in overload.limited_until:
+                overload.limited_until[child] = overload.recovers_at
             yield ticket

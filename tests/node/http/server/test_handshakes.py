@@ -99,7 +99,8 @@ async def test_sockets_expire_only_if_their_clients_give_up(sockets, evidence):
     patient = [sockets.add("batch", 517) for _ in range(30)]
     while sockets.queue:
         sockets.now += 0.5
-        sockets.queue.record_abandoned_request({"abandoned requests": "app0", "another address": "b"}.get(evidence, ""))
+        address = {"abandoned requests": f"app{int(sockets.now * 2) % 5}", "another address": "b"}.get(evidence, "")
+        sockets.queue.record_abandoned_request(address)
         await asyncio.sleep(0)
     assert (sockets.rejections["timeout"] > 20) == (evidence in {"closed sockets", "abandoned requests"})
     assert set(patient) <= set(sockets.started)
@@ -234,6 +235,14 @@ async def start_shedding(sockets):
         sockets.queue.record_abandoned_request("app")
     await sockets.drain()
     assert sockets.rejections.pop("timeout") == 30
+
+
+async def test_impatient_address_gets_no_socket_of_the_same_program_elsewhere_closed(sockets):
+    patient = [sockets.add(f"patient{number}") for number in range(30)]
+    await start_shedding(sockets)
+    patient += [sockets.add("batch") for _ in range(30)]
+    await sockets.drain()
+    assert (set(sockets.started), sockets.rejections) == (set(patient), {})
 
 
 async def test_surplus_dials_of_an_overloaded_program_are_closed_on_arrival(sockets):

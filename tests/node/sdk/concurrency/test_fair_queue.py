@@ -121,6 +121,89 @@ def test_patient_batch_is_not_rejected_because_of_others_of_its_source(list_othe
     assert simulate(lambda tick: list_others(tick) if tick else [(FLOOD, math.inf)] * 80)[1] == []
 
 
+@pytest.mark.parametrize(
+    ("patient_count", "get_patient", "get_impatient"),
+    [
+        pytest.param(90, lambda n: ("mount", str(n)), lambda _: FLOOD, id="another address"),
+        pytest.param(3, lambda n: ("mount", str(n)), lambda _: FLOOD, id="few addresses"),
+        pytest.param(7, lambda _: ("mount", "batch"), lambda _: FLOOD, id="small batch"),
+        pytest.param(90, lambda n: (str(n), "batch"), lambda _: FLOOD, id="another mount"),
+        pytest.param(90, lambda n: ("mount", str(n)), lambda n: ("mount", f"flood{n}"), id="changing addresses"),
+    ],
+)
+def test_six_impatient_connections_get_no_other_source_rejected(patient_count, get_patient, get_impatient):
+    queue, _ = fill_queue([(get_patient(number), True) for number in range(patient_count)])
+    for turn in range(20):
+        now = turn * 0.51
+        tickets = [queue.add("impatient", get_impatient(6 * turn + n), now, is_rejectable=True) for n in range(6)]
+        assert {ticket.item for ticket in queue.expire(now + 0.1)} <= {"impatient"}
+        for ticket in tickets:
+            queue.record_disconnect(ticket, now + 0.5)
+            queue.remove(ticket)
+    assert len(queue) == patient_count
+
+
+def test_small_impatient_source_is_limited_until_it_recovers():
+    queue, _ = fill_queue([(("mount", str(number)), True) for number in range(20)])
+
+    def is_limited(source, now):
+        ticket = queue.add(None, source, now - 1, is_rejectable=True)
+        expired_tickets = queue.expire(now)
+        queue.remove(ticket)
+        return expired_tickets == [ticket]
+
+    for now in range(1, 9):
+        for source in (FLOOD, ("mount", "recovered")):
+            ticket = queue.add(None, source, now - 0.5, is_rejectable=True)
+            queue.record_disconnect(ticket, now)
+            queue.remove(ticket)
+    assert all(is_limited(FLOOD, now) for now in range(9, 30))
+    assert not is_limited(("mount", "recovered"), 30)
+
+
+def test_new_overload_of_one_source_does_not_inherit_an_earlier_shared_limit():
+    queue, tickets = fill_queue([(("mount", str(number)), True) for number in range(20)])
+    for ticket in tickets[:8]:
+        queue.record_disconnect(ticket, 1)
+    for now in range(10, 18):
+        queue.record_disconnect(tickets[0], now)
+    assert queue.expire(18) == tickets[:1]
+
+
+@pytest.mark.parametrize("addresses", [1, 10, 1000])
+@pytest.mark.parametrize(
+    "arrivals",
+    [
+        pytest.param({0: 98, **dict.fromkeys(range(1, 11), 5)}, id="two seconds of overflow"),
+        pytest.param(dict.fromkeys(range(10), 60), id="six times the queue"),
+        pytest.param({0: 110, 60: 70, 120: 70}, id="three bursts"),
+    ],
+)
+def test_burst_of_patient_clients_loses_only_what_does_not_fit(addresses, arrivals):
+    _, rejected = simulate(
+        lambda tick: [(("mount", str((100 * tick + n) % addresses)), math.inf) for n in range(arrivals.get(tick, 0))]
+    )
+    waiting_count = excess_count = 0
+    for tick in range(200):
+        waiting_count += arrivals.get(tick, 0)
+        excess_count += max(0, waiting_count - 100)
+        waiting_count = max(0, min(waiting_count, 100) - 1)
+    assert len(rejected) == excess_count > 0
+
+
+@pytest.mark.parametrize("detects_by_group", [False, True])
+def test_source_that_keeps_the_queue_full_gets_no_other_source_rejected(detects_by_group):
+    queue = FairQueue(detects_by_group=detects_by_group)
+    for now in range(40):
+        for _ in range(30):
+            queue.add(None, FLOOD, now, is_rejectable=True)
+        while len(queue) > 20:
+            queue.evict(now)
+        queue.take()
+    queue.add(None, ("mount", "patient"), 40, is_rejectable=True)
+    assert [ticket.source for ticket in queue.expire(43)] == [FLOOD] * 19
+
+
 @pytest.mark.parametrize(("delay", "expired_count"), [(RECOVERY_SECONDS - 0.1, 10), (RECOVERY_SECONDS, 0)])
 def test_waiting_limit_applies_to_rejectable_items_until_the_source_recovers(delay, expired_count):
     queue, tickets = fill_queue([(FLOOD, True), (FLOOD, False)] * 10)
@@ -129,12 +212,13 @@ def test_waiting_limit_applies_to_rejectable_items_until_the_source_recovers(del
     assert len(queue.expire(8 + delay)) == expired_count
 
 
-def test_impatient_group_cannot_impose_its_own_limit_on_other_groups():
+def test_impatient_groups_cannot_impose_their_own_limit_on_other_groups():
     queue, _ = fill_queue([((str(number), ""), False) for number in range(8)])
     for now in range(8):
-        ticket = queue.add(None, FLOOD, now, is_rejectable=True)
-        queue.record_disconnect(ticket, now + 0.5)
-        queue.remove(ticket)
+        for group in "abcd":
+            ticket = queue.add(None, (group, ""), now, is_rejectable=True)
+            queue.record_disconnect(ticket, now + 0.5)
+            queue.remove(ticket)
     other = queue.add(None, ("other", ""), 8, is_rejectable=True)
     assert queue.expire(9.9) == []
     assert queue.expire(10.1) == [other]
