@@ -278,8 +278,8 @@ class SyncClient:
 
             failures += 1
             head = Response(response.status, dict(response.headers.items()), b"")
-            delay = compute_overload_delay(failures, head, _draw_jitter())
-            if delay is None or delay > remaining_seconds or failures > self.settings.overload_retries_max:
+            delay = compute_overload_delay(failures, head, _draw_jitter(), remaining_seconds)
+            if delay is None or failures > self.settings.overload_retries_max:
                 return connection, response
             response.close()
             connection.close()

@@ -1,9 +1,11 @@
 """Every client waits for Retry-After plus jitter, and repeats only a write that had no effect."""
 
 import asyncio
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
-from support.fakes.scripted_http import fail, respond
+from support.fakes.scripted_http import DISCONNECT, fail, respond
 from support.harness.clocks import InstantClock
 
 from strongroom_client.errors import APIError, OutcomeUnknown, RequestRejected
@@ -89,6 +91,15 @@ async def test_long_delay_outage_or_rate_limit_is_reported_at_once(scripted, wri
     assert await write(kind) == (status, [])
 
 
+@pytest.mark.parametrize("kind", ["proxy", "cli"])
+async def test_jitter_does_not_prevent_a_retry_that_fits_the_time_limit(scripted, write, kind):
+    scripted.script("a", reject("2"), reject("5"), respond(Connection="close"))
+    status, delays = await write(kind, VAULT_CLIENT_TIMEOUT="10s")
+    assert (status, len(delays)) == (200, 2)
+    assert delays[1] >= 5
+    assert sum(delays) <= 10.001
+
+
 @pytest.mark.parametrize("retries", [0, 1])
 async def test_max_retries_variable_limits_the_retries_of_the_cli(scripted, write, retries):
     scripted.script("a", reject())
@@ -118,3 +129,22 @@ async def test_lease_renewal_waits_for_retry_after_plus_jitter(scripted, session
 
 def test_jitter_of_a_long_retry_after_is_capped():
     assert compute_backoff_delay(1, RequestRejected("", retry_after_seconds=600), 0.5) == 615
+
+
+@pytest.mark.parametrize(
+    ("first_response", "request_count"),
+    [(reject("0"), 2), (fail(503, X_Strongroom_Outcome="unknown"), 1), (DISCONNECT, 1)],
+    ids=["overload", "unknown", "disconnect"],
+)
+async def test_documented_hvac_settings_repeat_only_a_write_without_effect(
+    scripted, monkeypatch, first_response, request_count
+):
+    page = (Path(__file__).parents[2] / "docs/reference/api-errors.md").read_text()
+    monkeypatch.setenv("VAULT_TOKEN", "token")
+    names = {}
+    exec(page.partition("```python\n")[2].partition("```")[0].replace("https://", "http://"), names)
+    names["client"].url = scripted.address
+    scripted.script("a", first_response, respond(Connection="close"))
+    with names["session"], suppress(OSError, names["hvac"].exceptions.VaultDown):
+        await asyncio.to_thread(names["client"].write_data, "a")
+    assert len(scripted.requests) == request_count

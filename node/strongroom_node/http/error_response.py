@@ -23,7 +23,7 @@ def build_exception_response(
     `has_effect` is true if the request may have changed something. It defaults to true, the safe assumption, so that a
     5xx response reports the outcome as unknown.
     """
-    response = _build_response(error, request_id, target)
+    response = _build_response(error, request_id, target, has_effect=has_effect)
     if plugin_headers := get_plugin_headers(error):
         response = response.with_headers(plugin_headers)
     if isinstance(error, RequestError) and error.is_from_inline_login:
@@ -43,7 +43,7 @@ def build_request_error_response(error: Exception, request: Request, target: str
     return EncodedResponse(status, body, _scim.MEDIA_TYPE, response.headers)
 
 
-def _build_response(error: Exception, request_id: str, target: str) -> EncodedResponse:
+def _build_response(error: Exception, request_id: str, target: str, *, has_effect: bool) -> EncodedResponse:
     if isinstance(error, RedirectToActive):
         return EncodedResponse(307, headers={"Location": error.address.rstrip("/") + target})
     mapping = map_error_to_status(error)
@@ -54,6 +54,8 @@ def _build_response(error: Exception, request_id: str, target: str) -> EncodedRe
     data = getattr(error, "data", None)
     if data is not None:
         return build_json_response({"errors": list(messages), "data": data}, status)
+    if status == 503 and has_effect:  # without `Retry-After`, on which some clients repeat even a write
+        return build_error_response(status, messages)
     return build_error_response(status, messages, get_error_headers(error))
 
 

@@ -11,6 +11,7 @@ from strongroom_node.sdk import errors as sdk
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.internal._websocket_stream import WEBSOCKET_VERSION, WebSocketHandshakeInvalid
 from strongroom_storage import errors as storage
+from strongroom_storage.crypto.entropy import random_bytes
 
 _REQUEST_STATUS: Final[dict[type[BaseException], int]] = {
     sdk.BadRequest: 400,
@@ -63,6 +64,12 @@ _REJECTIONS: Final = (
 After any other error, the operation may already have changed an external system.
 """
 
+RETRY_AFTER_SECONDS: Final = range(2, 6)
+"""The delays after an overload. Go clients wait exactly this long, in place of their own backoff and jitter.
+
+Their two retries would otherwise take 3 to 4.5 seconds. A random value keeps rejected clients from returning together.
+"""
+
 BODY_TOO_LARGE: Final = "http: request body too large"
 INTERNAL_ERROR: Final = "internal error"
 TIMEOUT_MESSAGE: Final = "request took too long and was cancelled; the result of a write is unknown"
@@ -97,7 +104,7 @@ class DotSegmentError(HTTPLayerError):
 
 
 class BodyBudgetExhausted(HTTPLayerError):
-    """Other requests' bodies use the listener's memory budget."""
+    """Other requests use the listener's memory budget for bodies, or that for heads and unread input."""
 
     def __init__(self) -> None:
         super().__init__(503, "too many large requests are in flight; the request was not executed")
@@ -108,9 +115,9 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     if isinstance(error, sdk.TooManyRequests):
         return error.headers
     if isinstance(error, Overloaded) or type(error) is storage.LogBusy:  # not its subclasses: a disk failure lasts
-        return {"Retry-After": str(Overloaded.retry_after_seconds)}
+        return {"Retry-After": _draw_retry_after()}
     if isinstance(error, BodyBudgetExhausted):
-        return {"Retry-After": str(Overloaded.retry_after_seconds), OUTCOME_HEADER: "rejected"}
+        return {"Retry-After": _draw_retry_after(), OUTCOME_HEADER: "rejected"}
     if isinstance(error, sdk.UnsupportedOperation) or (isinstance(error, HTTPLayerError) and error.status == 405):
         return {"Allow": ", ".join(error.verbs)}  # required by RFC 9110, section 15.5.6
     if isinstance(error, WebSocketHandshakeInvalid):
@@ -118,12 +125,17 @@ def get_error_headers(error: BaseException) -> dict[str, str] | None:
     return None
 
 
+def _draw_retry_after() -> str:
+    return str(RETRY_AFTER_SECONDS[random_bytes(1)[0] % len(RETRY_AFTER_SECONDS)])
+
+
 def get_outcome_headers(error: BaseException, *, has_effect: bool) -> dict[str, str]:
     """Return the header of a 5xx response that tells clients whether a retry could apply the request twice.
 
     `has_effect` is true if the request may already have changed something.
     """
-    return {OUTCOME_HEADER: "rejected" if isinstance(error, _REJECTIONS) and not has_effect else "unknown"}
+    is_rejection = isinstance(error, (*_REJECTIONS, BodyBudgetExhausted))
+    return {OUTCOME_HEADER: "rejected" if is_rejection and not has_effect else "unknown"}
 
 
 def map_error_to_status(error: BaseException) -> tuple[int, tuple[str, ...]] | None:

@@ -5,7 +5,9 @@ from support.harness.edge import FakeCore, edge, message
 from support.harness.node import running_node
 
 from strongroom_node.http.error_response import build_exception_response
+from strongroom_node.http.errors import BodyBudgetExhausted
 from strongroom_node.sdk import errors as sdk
+from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage import errors as storage
 
@@ -121,7 +123,22 @@ async def test_status_405_lists_the_allowed_methods(method, path, allowed):
 
 
 @pytest.mark.parametrize(
-    ("error", "delay"), [(storage.LogBusy, "1"), (storage.LogFull, None), (storage.DiskHung, None)]
+    ("error", "delays"),
+    [
+        (Overloaded, {"2", "3", "4", "5"}),
+        (BodyBudgetExhausted, {"2", "3", "4", "5"}),
+        (storage.LogBusy, {"2", "3", "4", "5"}),
+        (storage.LogFull, {None}),
+        (storage.DiskHung, {None}),
+    ],
 )
-def test_busy_log_has_a_retry_delay_unless_the_disk_has_failed(error, delay):
-    assert build_exception_response(error(), has_effect=False).headers.get("Retry-After") == delay
+def test_overload_has_a_random_retry_delay_and_a_failed_disk_has_none(error, delays):
+    responses = [build_exception_response(error(), has_effect=False) for _ in range(200)]
+    assert {response.headers.get("Retry-After") for response in responses} == delays
+
+
+@pytest.mark.parametrize("error", [Overloaded, BodyBudgetExhausted, storage.LogBusy])
+@pytest.mark.parametrize(("has_effect", "outcome"), [(False, "rejected"), (True, "unknown")])
+def test_overload_invites_a_retry_only_if_the_request_had_no_effect(error, has_effect, outcome):
+    headers = build_exception_response(error(), has_effect=has_effect).headers
+    assert (headers["X-Strongroom-Outcome"], "Retry-After" in headers) == (outcome, not has_effect)

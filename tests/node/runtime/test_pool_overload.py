@@ -220,7 +220,7 @@ async def test_rejection_is_a_counted_503_with_retry_after_and_stores_nothing(no
             node.time += 1
             client.writer.write_eof()
         reply = await client.reply()
-    assert (reply.status, reply["Retry-After"], reply[OUTCOME_HEADER]) == (503, "1", "rejected")
+    assert (reply.status, 2 <= int(reply["Retry-After"]) <= 5, reply[OUTCOME_HEADER]) == (503, True, "rejected")
     assert node.core.components.metrics.counter("overload.rejected", queue="long", reason=reason).value == 1
     await node.expect_error("read", "transit/keys/app")
 

@@ -47,8 +47,8 @@ class Upstream:
                     raise
                 await clock.sleep(REQUEST_BACKOFF.compute_delay(failures, clock.random()))
                 continue
-            delay = compute_overload_delay(failures + 1, response, clock.random())
-            if delay is not None and failures < self._retries_max and clock.monotonic() + delay <= deadline:
+            delay = compute_overload_delay(failures + 1, response, clock.random(), deadline - clock.monotonic())
+            if delay is not None and failures < self._retries_max:
                 failures += 1
                 await clock.sleep(delay)
                 continue

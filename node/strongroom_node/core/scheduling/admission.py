@@ -30,8 +30,19 @@ _OVERLOAD_MESSAGE: Final = "this node is overloaded; try again later"
 _QUOTAS_PREFIX: Final = "sys/quotas/"
 """An operator ends an overload with these paths, so they never expire."""
 
-_GROUP_PREFIXES: Final = (_QUOTAS_PREFIX, "sys/", "auth/")
-"""Administration and logins get their own turns, however many addresses read secrets."""
+_RENEWALS: Final = "renewals"
+_GROUPS_BY_PREFIX: Final = {
+    _QUOTAS_PREFIX: _QUOTAS_PREFIX,
+    "auth/token/renew": _RENEWALS,
+    "sys/leases/renew": _RENEWALS,
+    "sys/renew": _RENEWALS,
+    "sys/": "sys/",
+    "auth/": "auth/",
+}
+"""Administration, logins and renewals get their own turns, however many addresses read secrets.
+
+Renewals are apart from logins, because some clients stop renewing after one failure.
+"""
 
 _Turn = asyncio.Future[str]
 """Resolves to the reason for a rejection, or to an empty string if the request may start."""
@@ -69,7 +80,7 @@ class RequestAdmission:
         task = asyncio.current_task()
         loop = asyncio.get_running_loop()
         turn: _Turn = loop.create_future()
-        group = next(filter(request.path.startswith, _GROUP_PREFIXES), "")
+        group = _GROUPS_BY_PREFIX.get(next(filter(request.path.startswith, _GROUPS_BY_PREFIX), ""), "")
         source = (group, request.remote_address, request.token or request.path)
         ticket = self._queue.add(turn, source, self._monotonic(), is_rejectable=group != _QUOTAS_PREFIX)
 

@@ -5,6 +5,3 @@ from strongroom_node.sdk.errors import Unavailable
 
 class Overloaded(Unavailable):
     """A queue rejected a request that has had no effect."""
-
-    retry_after_seconds = 1
-    """The shortest delay that `Retry-After` can express. Clients add their own backoff and jitter."""

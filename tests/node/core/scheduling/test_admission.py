@@ -82,6 +82,21 @@ async def test_another_source_overtakes_a_flood(addresses, other):
     assert finished_at < 3.5 * BATCH_MAX * process.cost
 
 
+@pytest.mark.parametrize(
+    ("flood_path", "path"),
+    [
+        ("auth/approle/login", "auth/token/renew-self"),
+        ("sys/internal/ui/mounts/kv", "sys/leases/renew"),
+        ("sys/internal/ui/mounts/kv", "sys/renew/database/creds/a/b"),
+    ],
+)
+async def test_renewal_overtakes_a_flood_below_the_same_prefix(flood_path, path):
+    process = Process(0.0001)
+    flood = [process.send(path=flood_path, remote_address=str(number))[0] for number in range(500)]
+    *_, finished_at = await asyncio.gather(*flood, *process.send(path=path))
+    assert finished_at < 3.5 * BATCH_MAX * process.cost
+
+
 async def offer_load(process, load, **fields):
     """Send for 12 s from clients with a timeout of 2 s. Return the share of the capacity that the last 6 s served."""
     requests = []
@@ -161,7 +176,7 @@ async def test_rejected_write_has_no_effect_and_keeps_its_connection(monkeypatch
             patch.setattr(RequestAdmission, "try_admit", exhaust)
             patch.setattr(FairQueue, "expire", lambda queue, now: [queue.evict(now)])
             reply = await client.request(message("PUT", "/v1/cubbyhole/a", "X-Vault-Token: root", body=b'{"a":1}'))
-        assert (reply.status, reply["Retry-After"]) == (503, "1")
+        assert (reply.status, 2 <= int(reply["Retry-After"]) <= 5) == (503, True)
         assert (await client.get("/v1/cubbyhole/a", "X-Vault-Token: root")).status == 404
 
 

@@ -183,7 +183,7 @@ async def test_readers_above_the_budget_get_a_response_instead_of_a_reset(monkey
         assert [len(reply.body) for reply in replies[:served_count]] == [BODY_BYTES] * served_count
         for reply in replies[served_count:]:
             assert (reply.status, reply["X-Strongroom-Outcome"]) == (503, outcome)
-            assert outcome == "unknown" or reply["Retry-After"] == "1"
+            assert outcome == "unknown" or 2 <= int(reply["Retry-After"]) <= 5
         assert node.core.rejections == [("responses", "full")] * (6 - served_count)
         assert (await node.clients[-1].request(message("GET", f"/v1/{path}"))).status == 200
 

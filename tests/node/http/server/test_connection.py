@@ -460,7 +460,8 @@ async def test_total_size_of_unauthenticated_partial_bodies_is_bounded(monkeypat
         await node.until(lambda: node.listener.context.bodies.used_bytes == 140_000)
         second.send(head + b" " * 140_000)
         reply = await second.reply()
-        assert (reply.status, reply["Retry-After"], reply["X-Strongroom-Outcome"]) == (503, "1", "rejected")
+        assert (reply.status, reply["X-Strongroom-Outcome"]) == (503, "rejected")
+        assert 2 <= int(reply["Retry-After"]) <= 5
         assert (await small.request(message("POST", "/v1/a", body=b"{}"))).status == 200
         assert node.listener.context.bodies.used_bytes == 140_000
         first.send(b" " * 9_998 + b"{}")
