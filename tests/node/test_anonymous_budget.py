@@ -9,7 +9,7 @@ import tracemalloc
 from contextlib import contextmanager
 
 import pytest
-from support.costs.anonymous import BODY_BYTES, HEADERS, PATTERNS, TARGETS, run_public_node
+from support.costs.anonymous import BODY_BYTES, HEADERS, PATTERNS, TARGETS, repeat_pattern, run_public_node
 from support.harness.edge import message
 from support.harness.faults.pauses import count_most_calls
 from yarl import URL
@@ -26,6 +26,8 @@ CACHED_URLS = 128
 """aiohttp's URL library caches this many, at most about 10 MiB in all. The test replaces them with short ones."""
 STATIC_PEAK_BYTES_MAX = 512 << 10
 """Half of it is asyncio's receive buffer."""
+AUDIT_BYTES_MAX = 8 << 10
+"""For both records of a request."""
 
 
 @contextmanager
@@ -83,3 +85,26 @@ async def test_static_file_is_not_built_again_for_each_request(kind):
                     assert (await stranger.send(request)).status in {200, 307}
                     peaks[target.url, encoding] = tracemalloc.get_traced_memory()[1]
     assert {key: peak for key, peak in peaks.items() if peak > STATIC_PEAK_BYTES_MAX} == {}
+
+
+async def test_no_route_adds_more_than_a_few_kilobytes_to_the_audit_log(monkeypatch):
+    excesses = {}
+    sizes = []
+    async with run_public_node() as stranger:
+        targets = await stranger.list_routes()
+        await stranger.node.request(
+            "update", "sys/audit/raw", type="file", options={"file_path": "discard", "log_raw": "true"}
+        )
+        writer = stranger.node.core.components.audit.writer
+        record = writer.record
+        monkeypatch.setattr(
+            writer, "record", lambda records: sizes.extend(len(body) for _, body in records) or record(records)
+        )
+        for target in targets:
+            padding = {repeat_pattern("k", 500): "" for _ in range(100)}
+            for request in (target.encode(**padding), *target.iter_requests(PATTERNS[:1], HEADERS[:1])):
+                sizes.clear()
+                await stranger.send(request)
+                if sum(sizes) > AUDIT_BYTES_MAX:
+                    excesses[str(target)] = sum(sizes)
+    assert excesses == {}

@@ -10,7 +10,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from strongroom_client.common.inline_auth import PARAMETER_PREFIX
-from strongroom_node.audit.hashing import Hasher
+from strongroom_node.audit import anonymous
+from strongroom_node.audit.hashing import WHOLE_OBJECT_KEY, Hasher
 from strongroom_node.sdk.internal._scim import SCIMWrite
 from strongroom_node.sdk.mount import RUNNING_VERSION, Mount
 from strongroom_node.sdk.namespace import ROOT_NAMESPACE, Namespace
@@ -57,7 +58,7 @@ class ShareEvent(msgspec.Struct, frozen=True):
 class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):
     """The part of an entry that all requests from one caller to one mount share.
 
-    It is valid while the first four fields match the request. The other fields are encoded JSON.
+    It is valid while the first four fields match the request. The next three are encoded JSON.
     """
 
     caller: TokenEntry | None
@@ -70,6 +71,8 @@ class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):
     """Members of `request`, each followed by a comma."""
     response: bytes
     """The start of `response`: an opening brace, then members that are each followed by a comma."""
+    is_anonymous: bool = False
+    """Whether the size limits of `anonymous.py` apply."""
 
 
 class _CachedData(NamedTuple):
@@ -131,20 +134,22 @@ class EntryBuilder:
             or not request.is_allowed
         ):
             caller_mount_part = self._build_caller_mount_part(key, request)
+        path = request.path
+        optional_members = self._format_request(request, headers)
+        if caller_mount_part.is_anonymous:
+            path = anonymous.shorten_text(path, self.hasher)
+            self._limit_request(request, optional_members)
         members = _encode(
-            _RequestMembers(request.id, request.operation, request.path, request.remote_address, request.remote_port)
+            _RequestMembers(request.id, request.operation, path, request.remote_address, request.remote_port)
         )
         encoded_members = b",".join((members[:-1], caller_mount_part.request))
-        return SharedPart(
-            caller_mount_part, _complete_json_object(encoded_members, self._format_request(request, headers))
-        )
+        return SharedPart(caller_mount_part, _complete_json_object(encoded_members, optional_members))
 
     def build_request_entry(self, shared: SharedPart, time: str, error: str) -> bytes:
         """Build a request entry. `time` is in RFC 3339 format."""
         start = f'{{"time":"{time}","type":"request","auth":'.encode()
-        return b"".join(
-            (start, shared.caller_mount_part.auth, b',"request":', shared.request, _encode_error(error), b"}")
-        )
+        end = self._encode_error(shared, error) if error else b""
+        return b"".join((start, shared.caller_mount_part.auth, b',"request":', shared.request, end, b"}"))
 
     def build_response_entry(
         self, shared: SharedPart, request: Request, response: Response | None, time: str, error: str
@@ -154,11 +159,56 @@ class EntryBuilder:
         if request.auth is None and response is not None and response.auth is not None:
             auth = _encode(self._format_issued_token(response.auth))  # a login: the caller is known only now
         start = f'{{"time":"{time}","type":"response","auth":'.encode()
-        response_json = _complete_json_object(
-            shared.caller_mount_part.response, self._format_response(request, response, error)
-        )
-        return b"".join(
-            (start, auth, b',"request":', shared.request, b',"response":', response_json, _encode_error(error), b"}")
+        members = self._format_response(request, response, error)
+        if shared.caller_mount_part.is_anonymous:
+            self._limit_response(request, response, members)
+        response_json = _complete_json_object(shared.caller_mount_part.response, members)
+        end = self._encode_error(shared, error) if error else b""
+        return b"".join((start, auth, b',"request":', shared.request, b',"response":', response_json, end, b"}"))
+
+    def _encode_error(self, shared: SharedPart, error: str) -> bytes:
+        """Encode the `error` member with a leading comma."""
+        if shared.caller_mount_part.is_anonymous:  # many errors quote the input
+            error = anonymous.shorten_text(error, self.hasher)
+        return b',"error":' + _encode(error)
+
+    # --- limits for anonymous callers
+
+    def _limit_request(self, request: Request, members: dict[str, Any]) -> None:
+        if "data" in members:
+            unhashed_keys = request.mount.config.audit_non_hmac_request_keys if request.mount else ()
+            members["data"] = self._limit_data(request, request.data, members["data"], unhashed_keys)
+        if "client_token" in members:
+            token = members["client_token"]
+            members["client_token"] = anonymous.shorten_text(token, self.hasher, anonymous.SHORT_TEXT_BYTES_MAX)
+        for name, values in members.get("headers", {}).items():
+            members["headers"][name] = anonymous.shorten_list(values, self.hasher)
+
+    def _limit_response(self, request: Request, response: Response | None, members: dict[str, Any]) -> None:
+        if response is not None and not (request.declaration is not None and request.declaration.unauthenticated):
+            return  # a wrapping token has been spent for this response
+        if "data" in members:
+            unhashed_keys = request.mount.config.audit_non_hmac_response_keys if request.mount else ()
+            if response is not None and response.data is not None:
+                members["data"] = self._limit_data(request, response.data, members["data"], unhashed_keys)
+            else:  # an error or a raw body, which is large only with `log_raw`
+                members["data"] = {
+                    name: anonymous.shorten_text(value, self.hasher) if isinstance(value, str) else value
+                    for name, value in members["data"].items()
+                }
+        if "warnings" in members:
+            members["warnings"] = anonymous.shorten_list(members["warnings"], self.hasher)
+
+    def _limit_data(self, request: Request, data: dict[str, Any], hashed: Any, unhashed_keys: tuple[str, ...]) -> Any:
+        """Replace `hashed` data that is too large by one HMAC, and the declared or unhashed fields that fit."""
+        is_summary = isinstance(hashed, dict) and WHOLE_OBJECT_KEY in hashed
+        if not is_summary and anonymous.fits(hashed, anonymous.DATA_BYTES_MAX):
+            return hashed
+        names = (*unhashed_keys, *(request.declaration.fields if request.declaration else ()))
+        fields = {name: data[name] for name in names if isinstance(data.get(name), str | int)}
+        return anonymous.select_fields(
+            self._hash_data(request, fields, unhashed_keys).items(),
+            self.hasher.hash_whole(_omit_unaudited_fields(request, data)),
         )
 
     # --- hashing
@@ -171,9 +221,7 @@ class EntryBuilder:
 
     def _hash_data(self, request: Request, data: dict[str, Any], unhashed_keys: tuple[str, ...]) -> Any:
         """Hash request or response data, without the fields that must not be audited in any form."""
-        declaration = request.declaration
-        if declaration is not None and declaration.unaudited_fields:
-            data = {name: value for name, value in data.items() if name.lower() not in declaration.unaudited_fields}
+        data = _omit_unaudited_fields(request, data)
         if self._entry_format.log_raw:
             return data
         return self.hasher.hash_data(data, frozenset(unhashed_keys) if unhashed_keys else _NO_KEYS)
@@ -216,6 +264,7 @@ class EntryBuilder:
             _encode(auth),
             _encode(request_members)[1:-1] + b",",
             _encode(response_members)[:-1] + b"," if response_members else b"{",
+            anonymous.is_anonymous(request),
         )
         if request.is_allowed:
             if len(self._caller_mount_parts) >= CALLER_MOUNT_CACHE_SIZE:
@@ -381,9 +430,11 @@ def _complete_json_object(encoded_members: bytes, extra_members: dict[str, Any])
     return encoded_members + _encode(extra_members)[1:] if extra_members else encoded_members.rstrip(b",") + b"}"
 
 
-def _encode_error(error: str) -> bytes:
-    """Encode the `error` member with a leading comma, or nothing if there is no error."""
-    return b',"error":' + _encode(error) if error else b""
+def _omit_unaudited_fields(request: Request, data: dict[str, Any]) -> dict[str, Any]:
+    declaration = request.declaration
+    if declaration is None or not declaration.unaudited_fields:
+        return data
+    return {name: value for name, value in data.items() if name.lower() not in declaration.unaudited_fields}
 
 
 def _omit_empty(**members: Any) -> dict[str, Any]:

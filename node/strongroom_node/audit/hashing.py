@@ -24,7 +24,7 @@ _LIST_TYPES: Final = frozenset({list, tuple})
 _RAW: Final = msgspec.Raw
 _decode: Final = msgspec.json.Decoder().decode
 WHOLE_OBJECT_KEY: Final = "hmac_of_all"
-"""The key of the single HMAC that replaces an object with more than `VALUES_MAX` values."""
+"""The key of the single HMAC that replaces an object that is too large."""
 
 _TIMESTAMP_PATTERN: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)")
 _TIMESTAMP_CHARACTERS_MAX: Final = 35
@@ -72,8 +72,12 @@ class Hasher:
             return self.hash_tree(value, unhashed_keys)  # a flat object, as in most requests, needs no counting
         # The length of raw JSON is an upper bound on its number of values, so counting commas is rarely needed.
         if _count_values(value, len) > VALUES_MAX and _count_values(value, _count_commas) > VALUES_MAX:
-            return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
+            return self.hash_whole(value)
         return self.hash_tree(value, unhashed_keys)
+
+    def hash_whole(self, value: Any) -> dict[str, str]:
+        """Return the object that replaces data which is too large: one HMAC of its JSON encoding."""
+        return {WHOLE_OBJECT_KEY: self.hash_text(msgspec.json.encode(value, enc_hook=str).decode())}
 
     def hash_tree(self, value: Any, unhashed_keys: frozenset[str]) -> Any:
         """Replace every string with its HMAC, except keys, timestamps and strings under a key in `unhashed_keys`."""

@@ -9,6 +9,8 @@ from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.settings import ForwardedFor, Network
 
 HOPS_MAX: Final = 64
+_ZONE_CHARACTERS_MAX: Final = 15
+"""The longest interface name on Linux. An IPv6 zone can be any text, and would reach audit records and cache keys."""
 
 
 def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
@@ -60,4 +62,5 @@ def resolve_client_address(
     client_address = _parse_address(hops[hop_index])
     if client_address is None:
         raise HTTPLayerError(400, "malformed x-forwarded-for header")
-    return str(client_address), 0
+    address, separator, zone = str(client_address).partition("%")
+    return address + separator + zone[:_ZONE_CHARACTERS_MAX], 0

@@ -23,6 +23,8 @@ ELSEWHERE = (ip_network("192.0.2.0/24"),)
         (ForwardedFor(HERE, 1), ["1.1.1.1", "2.2.2.2"], "1.1.1.1"),
         (ForwardedFor(HERE), ["[2001:db8::1]:443"], "2001:db8::1"),
         (ForwardedFor(HERE), ["2001:db8::1"], "2001:db8::1"),
+        (ForwardedFor(HERE), ["fe80::1%eth0"], "fe80::1%eth0"),
+        pytest.param(ForwardedFor(HERE), ["fe80::1%" + "a" * 70_000], "fe80::1%" + "a" * 15, id="long zone"),
         (ForwardedFor(HERE), ["3.3.3.3:80"], "3.3.3.3"),
         (ForwardedFor(HERE), ["::ffff:3.3.3.3"], "3.3.3.3"),
         (ForwardedFor(HERE, 2), ["1.1.1.1, 2.2.2.2"], None),
