@@ -11,12 +11,17 @@ import h11
 
 from strongroom_client.errors import ConnectionFailed
 from strongroom_client.response import Response
+from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_client.transports.async_transport import READ_BYTES, ResponseStream
-from strongroom_node.agent.proxy.messages import ProxyRequest, build_error_response
+from strongroom_node.agent.proxy.messages import ProxyRequest, build_error_response, set_headers
 from strongroom_node.config.listener import ListenerConfig
 
 HEAD_BYTES_MAX: Final = 80 << 10
 """The server's limit on the request line and headers together."""
+
+BODIES_BYTES_MAX: Final = 256 << 20
+_SMALL_BODY_BYTES: Final = 64 << 10
+"""As on the server, a listener's bodies in flight share this budget, and a small one is always accepted."""
 
 WRITE_TIMEOUT_SECONDS: Final = 60.0
 """The timeout of each write if `http_write_timeout` is 0, so that a stalled client cannot hold a connection forever."""
@@ -42,14 +47,23 @@ class _RequestInvalid(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.response = build_error_response(status, message)
+        if status == 503:
+            self.response = set_headers(self.response, {OUTCOME_HEADER: "rejected"})
 
 
 class ClientConnection:
     """Serves the requests of one connection, one after the other."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, config: ListenerConfig, handle: Handler
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        config: ListenerConfig,
+        handle: Handler,
+        body_sizes: "dict[ClientConnection, int]",
     ) -> None:
+        """Serve with `handle`. The listener's connections share `body_sizes`, which has the large bodies in flight."""
+        self._body_sizes = body_sizes
         self._reader, self._writer, self._config, self._handle = reader, writer, config, handle
         self._protocol = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._method = ""
@@ -60,6 +74,7 @@ class ClientConnection:
             try:
                 await self._serve_requests()
             except _RequestInvalid as error:
+                error.__traceback__ = None  # it would retain the part of the body that was read
                 await self._send_response(error.response, _CLOSE_HEADER)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LINGER_SECONDS):
@@ -69,13 +84,7 @@ class ClientConnection:
                 await self._writer.wait_closed()
 
     async def _serve_requests(self) -> None:
-        while (request := await self._read_request()) is not None:
-            async with AsyncExitStack() as cleanup:
-                response = await self._handle(request, cleanup)
-                if isinstance(response, Response):
-                    await self._send_response(response)
-                else:
-                    await self._send_stream(response)
+        while await self._serve_request():
             if not self._protocol.our_state is self._protocol.their_state is h11.DONE:
                 return
             self._protocol.start_next_cycle()
@@ -83,6 +92,21 @@ class ClientConnection:
             if not self._protocol.trailing_data[0]:
                 async with asyncio.timeout(self._config.http_idle_timeout or None):
                     self._protocol.receive_data(await self._reader.read(READ_BYTES))
+
+    async def _serve_request(self) -> bool:
+        """Serve a request, or return False if the client has disconnected. Nothing of it remains for the idle time."""
+        try:
+            if (request := await self._read_request()) is None:
+                return False
+            async with AsyncExitStack() as cleanup:
+                response = await self._handle(request, cleanup)
+                if isinstance(response, Response):
+                    await self._send_response(response)
+                else:
+                    await self._send_stream(response)
+            return True
+        finally:
+            self._body_sizes.pop(self, None)
 
     async def _read_request(self) -> ProxyRequest | None:
         """Read a request, or return None if the client has disconnected."""
@@ -104,11 +128,19 @@ class ClientConnection:
             while isinstance(event := await self._receive(), h11.Data):
                 body += event.data
                 self._check_body_size(len(body))
+                self._reserve_body(len(body))
         return ProxyRequest(self._method, head.target.decode("ascii"), headers, bytes(body))
 
     def _check_body_size(self, size: int) -> None:
         if 0 < (limit := self._config.max_request_size) < size:
             raise _RequestInvalid(413, f"the request body is larger than max_request_size ({limit} bytes)")
+
+    def _reserve_body(self, size: int) -> None:
+        if size <= _SMALL_BODY_BYTES or self._config.max_request_size <= 0:
+            return
+        self._body_sizes[self] = size
+        if sum(self._body_sizes.values()) > max(BODIES_BYTES_MAX, self._config.max_request_size):
+            raise _RequestInvalid(503, "too many large requests are in flight; the request was not executed")
 
     async def _receive(self) -> object:
         try:

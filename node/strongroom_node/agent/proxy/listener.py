@@ -36,6 +36,7 @@ class Listener:
         """Load the certificates and bind the address. Raises AgentFailed."""
         self._config, self._handle = config, handle
         self._connections: set[asyncio.Task[None]] = set()
+        self._body_sizes: dict[ClientConnection, int] = {}
         self._is_full = False
         self._tls: ssl.SSLContext | None = None
         with self._translate_errors():
@@ -79,7 +80,7 @@ class Listener:
                 )
             writer.transport.abort()
             return
-        coroutine = self._serve(ClientConnection(reader, writer, self._config, self._handle))
+        coroutine = self._serve(ClientConnection(reader, writer, self._config, self._handle, self._body_sizes))
         try:
             task = tasks.create_task(coroutine)
         except RuntimeError:  # a handshake finished during shutdown

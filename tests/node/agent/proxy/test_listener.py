@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import stat
+import tracemalloc
 
 import pytest
 import trustme
@@ -10,7 +11,7 @@ from aiohttp import WSServerHandshakeError
 from support.fakes.scripted_http import respond
 from support.harness.clients.agents import running_agent
 from support.harness.clients.subscriber import subscribe
-from support.harness.edge import edge
+from support.harness.edge import Client, FakeCore, edge, message
 from support.harness.node import running_node
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
@@ -22,7 +23,8 @@ from strongroom_node.agent.config.load import load_config
 from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan
-from strongroom_node.agent.proxy import listener
+from strongroom_node.agent.proxy import connection, listener
+from strongroom_node.sdk.response import EncodedResponse, Response
 
 pytestmark = pytest.mark.integration
 
@@ -219,3 +221,56 @@ async def test_event_subscription_passes_through_in_both_directions(app):
             assert await subscriber.receive_path() == "secret/data/app"
             await subscriber.websocket.send_str("not accepted")
             assert await subscriber.expect_close() == 1003
+
+
+async def test_idle_connection_retains_neither_its_request_nor_its_response(app):
+    async def respond_at_length(request):
+        node.core.requests.clear()
+        return Response(raw=EncodedResponse(200, bytes(len(request.body))))
+
+    request = message("PUT", "/v1/a", "A: " + "a" * 70_000, body=b"{" + b" " * 200_000)
+    async with (
+        edge(FakeCore(respond_at_length)) as node,
+        running_proxy(app, address=f"http://127.0.0.1:{node.listener.port}") as proxy,
+    ):
+        first, last, *clients = [Client(*await connect(proxy)) for _ in range(12)]
+        await first.request(request)
+        tracemalloc.start()
+        try:
+            for client in clients:
+                assert (await client.request(request)).status == 200
+            assert await last.is_alive()
+            retained_bytes = tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+            for client in (first, last, *clients):
+                client.writer.close()
+    assert retained_bytes < 50_000 * len(clients)
+
+
+async def test_bodies_in_flight_share_a_budget(app, monkeypatch):
+    monkeypatch.setattr(connection, "BODIES_BYTES_MAX", 0, raising=False)
+    release = asyncio.Event()
+
+    async def hold(request):
+        if request.path == "held":
+            await release.wait()
+
+    large = b"{" + b" " * 150_000
+    async with (
+        edge(FakeCore(hold)) as node,
+        running_proxy(
+            app, listener="max_request_size = 200000", address=f"http://127.0.0.1:{node.listener.port}"
+        ) as proxy,
+    ):
+        first, second, third = [Client(*await connect(proxy)) for _ in range(3)]
+        first.send(message("PUT", "/v1/held", body=large))
+        await node.until(lambda: node.core.requests)
+        rejection = await second.request(message("PUT", "/v1/a", body=large))
+        small = await third.request(message("PUT", "/v1/a", body=large[:60_000]))
+        release.set()
+        statuses = [(await first.reply()).status, (await third.request(message("PUT", "/v1/a", body=large))).status]
+        for client in (first, second, third):
+            client.writer.close()
+    assert (rejection.status, rejection["X-Strongroom-Outcome"]) == (503, "rejected")
+    assert [small.status, *statuses] == [204] * 3
