@@ -6,10 +6,11 @@ from typing import Final
 
 from aiohttp import web
 
-from strongroom_node.http.errors import BODY_TOO_LARGE, HTTPLayerError
+from strongroom_node.http.errors import BODY_TOO_LARGE, BodyBudgetExhausted, HTTPLayerError
+from strongroom_node.http.server.budgets import SMALL_BODY_BYTES
 from strongroom_node.http.server.connection import EMPTY_LINE
 from strongroom_node.http.server.protocol import APIProtocol
-from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.http.wire.head import RequestHead, estimate_parsed_bytes
 from strongroom_node.http.wire.transfer_rate import TransferRate
 from strongroom_node.system.paths import PATHS
 
@@ -44,6 +45,7 @@ class RequestBody:
         "_framing_bytes",
         "_protocol",
         "_tail",
+        "_trailer_bytes",
         "_writer",
         "length",
         "reserved_bytes",
@@ -55,6 +57,7 @@ class RequestBody:
         self._writer = request.writer
         self._expects_continue = head.expects_continue
         self._framing_bytes = 0
+        self._trailer_bytes = 0  # the memory of what has followed the last data
         self._tail = b""  # the last bytes passed on, in which an empty line may start
         self.length = head.length
         self.reserved_bytes = 0
@@ -69,6 +72,7 @@ class RequestBody:
             if self.length > bytes_max > 0:
                 raise HTTPLayerError(413, BODY_TOO_LARGE)
             if self.length <= len(connection.buffer):  # most bodies arrive with their head
+                connection.body_bytes = self.length
                 return self._decode(connection.take_input(self.length))
         connection.set_deadline(context.settings.timeouts.body)
         connection.is_receiving_body = True
@@ -80,6 +84,9 @@ class RequestBody:
                     raise HTTPLayerError(413, BODY_TOO_LARGE)
                 context.bodies.reserve(self.reserved_bytes, len(body), bytes_max)
                 self.reserved_bytes = len(body)
+                connection.body_bytes = self._trailer_bytes + (len(body) if len(body) <= SMALL_BODY_BYTES else 0)
+            if not connection.charge_input():
+                raise BodyBudgetExhausted
             return bytes(body)
         finally:
             body.clear()  # an error's traceback must not retain it
@@ -88,6 +95,7 @@ class RequestBody:
     async def __aiter__(self) -> AsyncIterator[bytes]:
         """Yield the data as it arrives. Only the time spent waiting for the client counts toward its minimum rate."""
         connection = self._protocol.connection
+        connection.is_uploading = True
         now = connection.context.loop.time
         rate = TransferRate(now(), connection.context.settings.timeouts.body)
         while not self._content.at_eof():
@@ -131,6 +139,8 @@ class RequestBody:
         encoded = connection.take_input(end - len(self._tail))
         self._tail = window[:end][1 - len(EMPTY_LINE) :]
         data = self._decode(encoded)
+        # Twice the estimate, because a character that arrives later can still enlarge the whole value.
+        self._trailer_bytes = (0 if data else self._trailer_bytes) + 2 * estimate_parsed_bytes(encoded[len(data) :])
         # An empty line in the data costs a call, and so counts as framing too.
         self._framing_bytes += len(encoded) - len(data) + len(empty_line)
         if self._framing_bytes > FRAMING_BYTES_FREE + self._content.total_bytes // DATA_BYTES_PER_FRAMING_BYTE:

@@ -1,7 +1,7 @@
-"""The memory that a listener's clients share: for request bodies, and for responses that they have not read yet."""
+"""The memory that a listener's clients share: for request bodies, for other input, and for unsent responses."""
 
 import asyncio
-from collections import Counter
+from collections import Counter, OrderedDict
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 from weakref import WeakValueDictionary
@@ -13,8 +13,20 @@ from strongroom_node.http.errors import BodyBudgetExhausted
 BODIES_BYTES_MAX: Final = 256 << 20
 """Memory budget for all bodies being received or handled. It grows to the maximum request size if that is larger."""
 
-_SMALL_BODY_BYTES: Final = 64 << 10
+SMALL_BODY_BYTES: Final = 64 << 10
 """Bodies up to this size are accepted even when the budget is exhausted."""
+
+INPUT_BYTES_MAX: Final = 128 << 20
+"""Memory budget for heads, unread input and the bodies that `BodyBudget` would never reject."""
+
+INPUT_BYTES_FREE: Final = 16 << 10
+"""A connection's input counts above this size. A browser's head takes about 12 KiB once it is parsed."""
+
+_EVICTION_SKIPS_MAX: Final = 64
+"""Limits the search for a connection to evict, which would otherwise make an overload quadratic."""
+
+TLS_BUFFERS_BYTES_MAX: Final = 64 << 20
+"""Memory budget for the enlarged TLS buffers of connections that stay open."""
 
 UNSENT_BYTES_MAX: Final = 256 << 20
 """Memory budget for all responses that wait for their clients: eight of the size of the largest default request."""
@@ -51,13 +63,70 @@ class BodyBudget:
     def reserve(self, old_bytes: int, new_bytes: int, request_bytes_max: int) -> None:
         """Raise a body's share from `old_bytes` to `new_bytes`. Raises BodyBudgetExhausted."""
         total = self.used_bytes + new_bytes - old_bytes
-        if new_bytes > _SMALL_BODY_BYTES and request_bytes_max > 0 and total > max(BODIES_BYTES_MAX, request_bytes_max):
+        if new_bytes > SMALL_BODY_BYTES and request_bytes_max > 0 and total > max(BODIES_BYTES_MAX, request_bytes_max):
             raise BodyBudgetExhausted
         self.used_bytes = total
 
     def release(self, size: int) -> None:
         """Release a body's share."""
         self.used_bytes -= size
+
+
+class InputHolder(Protocol):
+    """A connection whose input takes memory."""
+
+    @property
+    def is_evictable(self) -> bool:
+        """Return whether it is the client that keeps the input in memory, and not a request that is being handled."""
+        ...
+
+    def evict_input(self) -> int:
+        """Drop the input and end the connection. Return the bytes that a running request still needs."""
+        ...
+
+
+class InputBudget:
+    """The connections that hold more input than an ordinary request needs.
+
+    Above the limit, the oldest evictable ones make room. A prompt client thus gets through a flood of stalled ones.
+    """
+
+    def __init__(self) -> None:
+        self.used_bytes = 0
+        self.tls_bytes = 0
+        self._shares: OrderedDict[InputHolder, int] = OrderedDict()  # oldest first
+
+    def charge(self, holder: InputHolder, size_bytes: int) -> bool:
+        """Set a connection's share. Return False if it has grown large and there is no room, but count it anyway."""
+        has_grown = size_bytes > self._shares.get(holder, INPUT_BYTES_FREE)
+        self._set_share(holder, size_bytes)
+        skip_count = 0
+        while has_grown and self.used_bytes > INPUT_BYTES_MAX:
+            if skip_count >= min(_EVICTION_SKIPS_MAX, len(self._shares)):
+                return size_bytes <= SMALL_BODY_BYTES
+            oldest = next(iter(self._shares))
+            self._shares.move_to_end(oldest)
+            if oldest is not holder and oldest.is_evictable:
+                self._set_share(oldest, oldest.evict_input())
+                skip_count = 0
+            else:
+                skip_count += 1
+        return True
+
+    def _set_share(self, holder: InputHolder, size_bytes: int) -> None:
+        if size_bytes > INPUT_BYTES_FREE:
+            self.used_bytes += size_bytes - self._shares.get(holder, 0)
+            self._shares[holder] = size_bytes
+        else:
+            self.used_bytes -= self._shares.pop(holder, 0)
+
+    def reserve_tls_buffers(self, old_bytes: int, new_bytes: int) -> bool:
+        """Change a connection's share for TLS buffers. If there is no room, release it and return False."""
+        self.tls_bytes -= old_bytes
+        if self.tls_bytes + new_bytes > TLS_BUFFERS_BYTES_MAX:
+            return False
+        self.tls_bytes += new_bytes
+        return True
 
 
 class Resettable(Protocol):

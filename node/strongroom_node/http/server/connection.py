@@ -8,16 +8,21 @@ import asyncio
 from typing import Any, Final, Protocol
 
 from strongroom_cluster.abandonment import HALF_CLOSE_SECONDS
-from strongroom_node.http.errors import HTTPLayerError
+from strongroom_node.http.errors import BodyBudgetExhausted, HTTPLayerError
+from strongroom_node.http.server.budgets import FULL_STALL_SECONDS_MAX, INPUT_BYTES_FREE
 from strongroom_node.http.server.client_certificates import get_peer_certificates
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.output import Output
+from strongroom_node.http.wire.head import estimate_parsed_bytes
 from strongroom_node.http.wire.request_line import check_incomplete_head, translate_method
 
 EMPTY_LINE: Final = b"\r\n\r\n"
 _READ_TIMEOUT_MESSAGE: Final = "timed out reading the request"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may send ahead of the handler before reading pauses."""
+
+_TLS_BUFFER_FACTOR: Final = 3
+"""A TLS transport's buffers grow to about this multiple of its largest read, and only closing it frees them."""
 
 _LINGER_SECONDS: Final = 2.0
 """Linger time after a rejection. Closing immediately sends a TCP reset, and the client may never see the response."""
@@ -71,12 +76,18 @@ class HTTPConnection(asyncio.Protocol):
         self._input_waiter: asyncio.Future[None] | None = None
         self._is_reading_paused = False
         self._has_read_timed_out = False
+        self._has_dropped_input = False
+        self._is_charged = False
+        self._head_bytes = 0  # the memory of the current request's head
+        self._tls_buffer_bytes = 0
+        self._exceeds_tls_budget = False
         self._has_responded = False
         self._has_pipelined = False
         self.context = context
         self.peer = peer
         self.certificates = certificates  # from the TLS session, which a worker has if it relays this connection
         self.buffer = bytearray()  # received, but not passed to aiohttp yet
+        self.body_bytes = 0  # the memory of the current request's body and trailers, unless the body budget limits it
         self.deadline = 0.0  # in seconds of the loop's clock; 0 means never
         self.last_active_at = 0.0
         self.has_received_request = False
@@ -84,6 +95,8 @@ class HTTPConnection(asyncio.Protocol):
         self.has_received_eof = False  # the client may still read
         self.is_busy = False  # from a request's admission to the end of its response
         self.is_receiving_body = False  # busy, but nothing has been authorized or executed yet
+        self.is_uploading = False  # an authorized handler streams the body
+        self.is_relayed = False
         self.should_close = False  # after the next response
         self.is_closing = False  # further input is discarded
         self.is_lost = False
@@ -107,14 +120,19 @@ class HTTPConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Admit a request, or buffer the bytes for the one in flight."""
-        if self.is_closing:
+        if len(data) > INPUT_BYTES_FREE and self._tls_session is not None:
+            self._charge_tls_buffers(len(data) * _TLS_BUFFER_FACTOR)
+        if self.is_closing or self._has_dropped_input:
+            self.charge_input()
             return
         self.buffer += data
         if not self.is_busy:
             self._admit_request()
             return
         self._wake_reader()
-        if len(self.buffer) > _READ_AHEAD_BYTES_MAX:
+        if not self.charge_input() and not self.is_uploading:
+            self._drop_input()
+        elif len(self.buffer) > _READ_AHEAD_BYTES_MAX:
             self._is_reading_paused = True
             self.transport.pause_reading()
 
@@ -148,6 +166,7 @@ class HTTPConnection(asyncio.Protocol):
         self.eof_received()
         if not self.is_busy:
             self.discard_parser()
+            self._release_input()
             self._owner.unregister_connection(self)
 
     def pause_writing(self) -> None:
@@ -169,9 +188,14 @@ class HTTPConnection(asyncio.Protocol):
             if (end := self.buffer.find(EMPTY_LINE, 0, settings.head_bytes_max)) >= 0:
                 method, head = translate_method(self.take_input(end + len(EMPTY_LINE)))
                 self.has_received_request = True
+                self._head_bytes = estimate_parsed_bytes(head)
+                if self._is_charged or self._head_bytes + len(self.buffer) > INPUT_BYTES_FREE:
+                    self.is_busy = True
+                    self._require_room()
                 self._occupy_parser().start_request(method, head)
                 return
             check_incomplete_head(bytes(self.buffer[: settings.head_bytes_max]))
+            self._require_room()
         except HTTPLayerError as error:
             self.reject_request(error)
             return
@@ -187,6 +211,7 @@ class HTTPConnection(asyncio.Protocol):
 
     def reject_request(self, error: HTTPLayerError) -> None:
         """Respond to input that did not reach the handler, and close."""
+        self.buffer.clear()
         self.discard_parser()
         self._occupy_parser().reject_request(error)
 
@@ -211,10 +236,17 @@ class HTTPConnection(asyncio.Protocol):
     def finish_request(self, *, keeps_alive: bool, lingers: bool = False) -> None:
         """Admit the next request or close. `lingers` is for a client that may still be sending."""
         self._task = None
-        self.is_busy = False
+        self.is_busy = self.is_uploading = False
         self._has_responded = True
+        if self._head_bytes > INPUT_BYTES_FREE or not keeps_alive:
+            self.discard_parser()  # it would retain the head and any trailers until the next request or the close
+        self._head_bytes = self.body_bytes = 0
+        if self._is_charged:
+            self.charge_input()
         if self.is_lost:
             self.connection_lost(None)
+        elif self._has_dropped_input:
+            self.close(lingers=True)
         elif not keeps_alive or self.context.is_closed:
             self.close(lingers=lingers)
         else:
@@ -227,6 +259,7 @@ class HTTPConnection(asyncio.Protocol):
         """Close after writing everything. If the client does not read, abort after the write timeout."""
         self.is_closing = True
         self.buffer.clear()
+        self.charge_input()
         self.output.flush()
         self.set_deadline(self.context.settings.timeouts.write)
         if self.transport.is_closing():
@@ -248,11 +281,17 @@ class HTTPConnection(asyncio.Protocol):
         return data
 
     async def wait_for_input(self) -> bool:
-        """Wait for buffered bytes, and return False if none will come. Raises HTTPLayerError at the deadline."""
-        while not (self.buffer or self.has_received_eof or self._has_read_timed_out):
+        """Wait for buffered bytes, and return False if none will come.
+
+        Raises HTTPLayerError at the deadline, or if the input was dropped to free its memory.
+        """
+        while not (self.buffer or self.has_received_eof or self._has_read_timed_out or self._has_dropped_input):
+            self._require_room()
             self._resume_reading()
             self._input_waiter = self.context.loop.create_future()
             await self._input_waiter
+        if self._has_dropped_input:
+            raise BodyBudgetExhausted
         if self._has_read_timed_out:
             raise HTTPLayerError(408, _READ_TIMEOUT_MESSAGE)
         return bool(self.buffer)
@@ -265,6 +304,66 @@ class HTTPConnection(asyncio.Protocol):
         if self._is_reading_paused and not self.transport.is_closing():
             self._is_reading_paused = False
             self.transport.resume_reading()
+
+    # --- memory --------------------------------------------------------------------------------------
+
+    def charge_input(self) -> bool:
+        """Update this connection's share of the listener's budget for input, and return whether there is room."""
+        size_bytes = self._head_bytes + self.body_bytes + len(self.buffer)
+        if self._exceeds_tls_budget and (not self.is_busy or (self.is_receiving_body and self.body_bytes)):
+            size_bytes += self._tls_buffer_bytes  # not for a large body, which its own budget limits
+        was_charged = self._is_charged
+        self._is_charged = size_bytes > INPUT_BYTES_FREE
+        return not (was_charged or self._is_charged) or self.context.input.charge(self, size_bytes)
+
+    def _require_room(self) -> None:
+        if not self.charge_input():
+            raise BodyBudgetExhausted
+
+    def _charge_tls_buffers(self, size_bytes: int) -> None:
+        """Without room, announce the close with the response. Closing an idle connection could fail a request."""
+        if size_bytes > self._tls_buffer_bytes:
+            if self._exceeds_tls_budget or not self.context.input.reserve_tls_buffers(
+                self._tls_buffer_bytes, size_bytes
+            ):
+                self._exceeds_tls_budget = self.should_close = True
+            self._tls_buffer_bytes = size_bytes
+
+    def _release_input(self) -> None:
+        if not self._exceeds_tls_budget:
+            self.context.input.reserve_tls_buffers(self._tls_buffer_bytes, 0)
+        self._tls_buffer_bytes = 0
+        self.buffer.clear()
+        self.charge_input()
+
+    @property
+    def is_evictable(self) -> bool:
+        """Return whether it is the client that keeps the input in memory, and not a request that is being handled."""
+        if not self.is_busy or self.is_relayed:
+            return True
+        if self.output.is_paused:
+            return not self.output.has_sent_within(FULL_STALL_SECONDS_MAX)
+        if self._has_dropped_input or self.is_uploading:
+            return False
+        return self._has_pipelined if self.buffer else self.is_receiving_body
+
+    def evict_input(self) -> int:
+        """Drop the input and end the connection. Return the bytes that a running request still needs."""
+        if self.is_closing or self.is_relayed or self.output.is_paused:
+            self.transport.abort()
+        elif not self.is_busy:
+            self.reject_request(BodyBudgetExhausted())
+        else:
+            self._drop_input()
+            if not self.is_receiving_body:
+                return self._head_bytes + self.body_bytes
+        return 0
+
+    def _drop_input(self) -> None:
+        """Fail a request that still needs its body. Any other gets its response, and then the connection closes."""
+        self._has_dropped_input = self.should_close = True
+        self.buffer.clear()
+        self._wake_reader()
 
     # --- deadlines -----------------------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_node.http.response import DateHeader
-from strongroom_node.http.server.budgets import BodyBudget, UnsentBudget
+from strongroom_node.http.server.budgets import BodyBudget, InputBudget, UnsentBudget
 from strongroom_node.http.server.health import ListenerHealth
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.settings import ListenerSettings
@@ -25,6 +25,7 @@ class ListenerContext:
         self.health = health
         self.outbox = Outbox(self.loop)
         self.bodies = BodyBudget()
+        self.input = InputBudget()
         self.unsent = UnsentBudget()
         self._bypass_turns = asyncio.Semaphore(BYPASS_BATCH_MAX)
         self.is_draining = False

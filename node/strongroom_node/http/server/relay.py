@@ -80,6 +80,8 @@ async def relay_connection(connection: HTTPConnection, request: bytes, relay_soc
             return  # the client has disconnected, and `client_end` would never be notified
         connection.output.flush()
         process_end.transport.write(request + connection.take_input(len(connection.buffer)))
+        connection.is_relayed = True
+        connection.charge_input()
         connection.transport.set_protocol(client_end)
         if connection.output.is_paused:
             client_end.pause_writing()

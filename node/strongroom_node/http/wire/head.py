@@ -33,6 +33,18 @@ _NOT_UTF8: Final = re.compile(r"[\udc80-\udcff]")
 _AUTHORITY: Final = re.compile(r"https?://[^/?#]+(?=/)", re.IGNORECASE)
 """The scheme and authority of an absolute-form target (RFC 9112, section 3.2.2), as clients send it to a proxy."""
 
+_FIELD_BYTES: Final = 400
+"""The memory of the objects for one parsed field, apart from its text."""
+
+
+def estimate_parsed_bytes(lines: bytes) -> int:
+    """Estimate the memory of a head or of trailers after parsing.
+
+    aiohttp keeps the raw and the decoded text, and splits a target into further strings. One character outside ASCII
+    can make every character of its string take four bytes.
+    """
+    return len(lines) * (3 if lines.isascii() else 6) + lines.count(b"\n") * _FIELD_BYTES
+
 
 class RequestOptions(NamedTuple):
     """The Vault request options in the headers. Most clients send the same ones with every request."""

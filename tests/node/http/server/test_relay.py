@@ -4,9 +4,10 @@ import asyncio
 import socket
 
 import pytest
-from support.harness.edge import build_listener, edge
+from support.harness.edge import FakeCore, build_listener, edge, message
 from support.harness.polling import wait_until
 
+from strongroom_node.http.server import budgets
 from strongroom_node.http.server.relay import relay_connection, serialize_request
 from strongroom_node.sdk.response import EncodedResponse
 
@@ -45,6 +46,25 @@ async def test_relay_sets_a_deadline_for_a_client_that_does_not_read_or_close(so
         await wait_until(lambda: connection.deadline)
         client.close()
         await relay_task
+
+
+async def test_relayed_connection_with_a_large_head_can_be_evicted(monkeypatch):
+    monkeypatch.setattr(budgets, "INPUT_BYTES_MAX", 300_000)
+    relay_socket, upstream_socket = socket.socketpair()
+
+    async def relay(request):
+        if request.path == "relayed":
+            await relay_connection(connection, b"", relay_socket)
+
+    header = "A: " + "a" * 70_000
+    with upstream_socket:
+        async with edge(FakeCore(relay)) as node:
+            client = await node.connect()
+            connection = await node.connection()
+            client.send(message("GET", "/v1/relayed", header))
+            await node.until(lambda: connection.is_relayed)
+            assert (await (await node.connect()).get("/v1/a", header)).status == 204
+            await node.until(lambda: not node.listener.context.input.used_bytes and connection.is_lost)
 
 
 async def test_relay_returns_if_the_client_is_already_disconnected(sockets):
