@@ -13,6 +13,7 @@ from strongroom_node.http.server.budgets import FULL_STALL_SECONDS_MAX, INPUT_BY
 from strongroom_node.http.server.client_certificates import get_peer_certificates
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.output import Output
+from strongroom_node.http.server.tls_buffer import release_read_buffer
 from strongroom_node.http.wire.head import estimate_parsed_bytes
 from strongroom_node.http.wire.request_line import check_incomplete_head, translate_method
 
@@ -113,6 +114,7 @@ class HTTPConnection(asyncio.Protocol):
         if self._tls_session is not None:
             self.certificates = get_peer_certificates(self._tls_session)
             self._tls_session.transport = transport  # see `half_close.py`
+            release_read_buffer(transport)
         self.set_deadline(self.context.settings.timeouts.head)
         if not self._owner.register_connection(self):
             self.is_closing = True

@@ -43,7 +43,6 @@ async def handle_request(responder: Responder, request: web.BaseRequest) -> web.
             response = EncodedResponse(101)  # not sent: the connection is closing
         return APIResponse(connection, head, response, lingers=upload is not None and not upload.discard_rest())
     except HTTPLayerError as error:
-        request.content.feed_eof()  # so that aiohttp passes a queued parse error to `handle_error`, which frees it
         return build_rejection(connection, error)
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 -- the HTTP edge
         log_unsent_error(error)

@@ -56,6 +56,13 @@ class APIProtocol(web.RequestHandler):
         self._error = error.with_traceback(None)
         self.data_received(b"\0")  # no request starts like this, so aiohttp calls `handle_error`
 
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Stop waiting for requests, and free a queued parse error, whose traceback is a reference cycle."""
+        for message, _ in self._messages:
+            if (error := getattr(message, "exc", None)) is not None:
+                error.__traceback__ = None
+        super().connection_lost(exc)
+
     def pause_reading(self) -> None:
         """Do nothing: input arrives only on demand, and a paused parser would retain part of it."""
 
@@ -80,8 +87,5 @@ class APIProtocol(web.RequestHandler):
         """Reject a malformed request. aiohttp's own response and log line quote it, and could reveal a token."""
         if exc is not None:
             exc.__traceback__ = None  # a reference cycle, which would retain the request's head
-        if self.connection.is_closing:  # the handler has already rejected a malformed chunk
-            self.force_close()
-            return web.StreamResponse()  # not sent
         self.connection.claim_request()
         return build_rejection(self.connection, self._error or HTTPLayerError(400, MALFORMED))

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import mmap
 import ssl
 import tracemalloc
 from contextlib import asynccontextmanager
@@ -11,7 +12,9 @@ import trustme
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import budgets
+from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.output import Output
+from strongroom_node.http.server.tls_buffer import find_read_buffer
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.response import EncodedResponse, Response
 
@@ -258,3 +261,20 @@ async def test_tls_buffers_of_a_connection_without_a_request_can_be_evicted(tls,
         for connection in (old, new):
             connection.data_received(b"\r\n" * 60_000)
         assert_is_overload_rejection(await first.reply())
+
+
+async def test_new_tls_connection_returns_the_used_pages_of_its_read_buffer(tls, monkeypatch):
+    connection_made = HTTPConnection.connection_made
+    contents = []
+
+    def use_pages_first(connection, transport):
+        buffer = find_read_buffer(transport)
+        buffer[:] = b"a" * len(buffer)
+        connection_made(connection, transport)
+        contents.append(bytes(buffer))
+
+    monkeypatch.setattr(HTTPConnection, "connection_made", use_pages_first)
+    async with run_node(tls=tls[0]) as node:
+        client = await node.connect(ssl=tls[1])
+        assert (await client.get("/v1/a", LARGE_HEADER)).status == 200
+    assert contents[0].count(b"a") <= 2 * mmap.PAGESIZE < len(contents[0])
