@@ -64,6 +64,44 @@ class ConnectionOwner(Protocol):
 class HTTPConnection(asyncio.Protocol):
     """Admits requests one at a time, in order. An admitted request outlives its client."""
 
+    # From 30 attributes on, an instance dictionary makes every request slower.
+    __slots__ = (
+        "__weakref__",
+        "_exceeds_tls_budget",
+        "_has_dropped_input",
+        "_has_pipelined",
+        "_has_read_timed_out",
+        "_has_responded",
+        "_head_bytes",
+        "_input_waiter",
+        "_is_charged",
+        "_is_reading_paused",
+        "_owner",
+        "_parser",
+        "_task",
+        "_tls_buffer_bytes",
+        "_tls_session",
+        "body_bytes",
+        "buffer",
+        "certificates",
+        "context",
+        "deadline",
+        "has_bypassed_queue",
+        "has_received_eof",
+        "has_received_request",
+        "is_busy",
+        "is_closing",
+        "is_lost",
+        "is_receiving_body",
+        "is_relayed",
+        "is_uploading",
+        "last_active_at",
+        "output",
+        "peer",
+        "should_close",
+        "transport",
+    )
+
     def __init__(
         self,
         owner: ConnectionOwner,
