@@ -83,12 +83,7 @@ class Core:
         """
         self.store, self.config, self.now = store, config, now
         self.host = host = host or HostServices()
-        self.clock_monitor = ClockMonitor(
-            host.clock,
-            store.log,
-            lambda: {node_id: peer.send for node_id, peer in self.cluster.list_peers().items()},
-            lambda successors: self.cluster.transfer_leadership(successors),  # noqa: PLW0108 -- assigned later
-        )
+        self.clock_monitor = self._create_clock_monitor()
         settings = ClusterSettings(store.barrier)
         self.audit_manager = AuditManager(
             store.barrier,
@@ -130,6 +125,14 @@ class Core:
         store.log.watch(lambda _state: components.node.event_log.invalidate())
         store.log.watch(self._record_active_time)
         store.barrier.unreadable.on_found.append(_log_unreadable_record)
+
+    def _create_clock_monitor(self) -> ClockMonitor:
+        return ClockMonitor(
+            self.host.clock,
+            self.store.log,
+            lambda: {node_id: peer.send for node_id, peer in self.cluster.list_peers().items()},
+            lambda successors: self.cluster.transfer_leadership(successors),  # noqa: PLW0108 -- assigned later
+        )
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
         return NodeServices(
