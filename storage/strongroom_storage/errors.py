@@ -85,7 +85,7 @@ class StoreCorrupt(StorageError):
 
 
 class ReadViewClosed(StoreCorrupt):
-    """A read view was used after its owner, or a replacement of the store, had closed it."""
+    """A read view was used after its owner or its store had closed it."""
 
 
 class DigestMismatch(StoreCorrupt):

@@ -1,5 +1,6 @@
 """File system helpers: atomic file replacement, directory syncs, and detection of a full disk."""
 
+import ctypes
 import errno
 import os
 import threading
@@ -9,9 +10,12 @@ from pathlib import Path
 from typing import Final
 
 from strongroom_storage.errors import StoreFull
+from strongroom_storage.process_memory import load_libc
 
 # A full disk, an exceeded quota and a file size limit. None corrupts data, and all can clear without a restart.
 _DISK_FULL_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+
+_PUNCH_HOLE_MODE: Final = 3  # FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE
 
 _thread_state: Final = threading.local()
 
@@ -55,6 +59,13 @@ def has_space_for(directory: Path, size: int) -> bool:
             return False
         raise
     return True
+
+
+def punch_hole(descriptor: int, offset: int, size: int) -> None:
+    """Return a range of a file to the file system. It then reads as zeros. Raises OSError."""
+    if load_libc().fallocate(descriptor, _PUNCH_HOLE_MODE, ctypes.c_int64(offset), ctypes.c_int64(size)):
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
 
 
 def sync_directory(directory: Path) -> None:

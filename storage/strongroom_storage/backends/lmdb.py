@@ -20,6 +20,7 @@ import lmdb
 
 from strongroom_storage.backend import Change, Get, Seek
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
+from strongroom_storage.backends.lmdb_growth import GrowthMeter, find_oldest_reader, measure_disk_bytes
 from strongroom_storage.backends.lmdb_pages import META_PAGES, PageReader, require_all_pages
 from strongroom_storage.backends.resident import ResidentLimit
 from strongroom_storage.digest import DIGEST_KEY, compute_digest, decode_digest, encode_digest
@@ -43,6 +44,9 @@ _FREE_BYTES_MIN: Final = 64 << 20
 # Free space that a new store needs for its lock file and first pages. LMDB maps the lock file, so a full disk would
 # cause a bus error.
 _NEW_STORE_BYTES: Final = 64 << 10
+
+# The writes between two measurements of the file. A reader that is no further behind does not count as pinning pages.
+_GROWTH_CHECK_WRITES: Final = 16
 
 # The initial size of the map, which takes address space but no memory or disk. The map is doubled when it is full.
 MAP_BYTES_MIN: Final = 64 << 30
@@ -87,6 +91,8 @@ class LMDBBackend:
         self._page_bytes = int(self._env.stat()["psize"])
         self._map_bytes_min = map_bytes_min
         self._read_views: set[LMDBReadView] = set()
+        self._growth = GrowthMeter(directory)
+        self._growth_check_epoch = 0
         self._epoch_offset = 0
         self._renew_reader()
         info = self._env.info()
@@ -183,7 +189,7 @@ class LMDBBackend:
     def apply(self, changes: Sequence[Change]) -> None:
         """Apply the changes in one LMDB transaction, and grow the map if it is full.
 
-        Raises StoreFull if the disk is full; the store is then unchanged.
+        Raises StoreFull if the disk is full, or a reader would make it so; the store is then unchanged.
         """
         self._run_write_transaction(partial(_apply_changes, changes))
 
@@ -192,6 +198,8 @@ class LMDBBackend:
 
         `write` returns the change of the digest.
         """
+        if self.epoch >= self._growth_check_epoch:
+            self._limit_growth()
         while True:
             self._reader.abort()  # an open reader would prevent reuse of its pages
             try:
@@ -210,6 +218,24 @@ class LMDBBackend:
                 return
             finally:
                 self._renew_reader()
+
+    def _limit_growth(self) -> None:
+        """Keep readers from filling the disk. Raises StoreFull.
+
+        Read views are closed, because a remote client may set their pace. Writes wait for snapshots and for other
+        processes, which release their pages soon. An aborted checkpoint would let the journal fill the disk instead.
+        """
+        self._growth.record(self.epoch, measure_disk_bytes(self._descriptor), self.used_bytes())
+        is_at_limit = self._growth.is_at_limit()
+        if is_at_limit and self._growth.is_growing:
+            recent_id = self._reader.id() - _GROWTH_CHECK_WRITES
+            for read_view in [each for each in self._read_views if each.transaction_id < recent_id]:
+                read_view.close("the disk has too little space for the concurrent writes")
+            self.clear_stale_readers()
+            oldest_id = find_oldest_reader(self._env.readers())
+            if oldest_id is not None and oldest_id < recent_id:
+                raise StoreFull(f"no space left for {self.file} until a checkpoint, check or worker has read it")
+        self._growth_check_epoch = self.epoch + (1 if is_at_limit else _GROWTH_CHECK_WRITES)
 
     def _raise_if_disk_full(self, error: lmdb.Error) -> None:
         """Raise StoreFull if a transaction was aborted because the disk is full. The store is then unchanged."""
@@ -270,7 +296,7 @@ class LMDBBackend:
     def snapshot(self) -> LMDBSnapshot:
         """Pin the current state so that another thread can copy it.
 
-        No page is reused until it is released.
+        No page is reused until it is released. If that takes too much of the disk, writes raise StoreFull.
         """
         pages = int(self._env.info()["last_pgno"]) + 1
         snapshot = LMDBSnapshot(self.file, self._env.begin(), self._page_bytes, pages)
@@ -284,7 +310,7 @@ class LMDBBackend:
     def open_read_view(self) -> "LMDBReadView":
         """Return a point-in-time view for any one thread to read. No page is reused until it is closed.
 
-        No other process may be writing to the store.
+        The store closes the view if that takes too much of the disk. No other process may be writing to the store.
         """
         meta_pages = os.pread(self._descriptor, META_PAGES * self._page_bytes, 0)
         read_view = LMDBReadView(
@@ -310,7 +336,8 @@ class LMDBBackend:
         old_file = self.file.with_name(f"{_REPLACED_FILE_PREFIX}{self.epoch}")
         with suppress(OSError):
             os.link(self.file, old_file)
-        self._close_read_views()
+        for read_view in list(self._read_views):
+            read_view.close("the store was replaced")
         for snapshot in self._snapshots:
             snapshot.invalidate()
         self._epoch_offset = self.epoch + 1
@@ -390,6 +417,8 @@ class LMDBReadView:
         on_close: Callable[["LMDBReadView"], None],
     ) -> None:
         self._transaction: Any = transaction
+        self.transaction_id: int = transaction.id()
+        self._close_reason = ""
         self._digest = digest
         self._open_pages = open_pages
         self._on_corrupt = on_corrupt
@@ -434,16 +463,17 @@ class LMDBReadView:
 
     @property
     def is_closed(self) -> bool:
-        """Return whether the view has been closed, by its owner or by a replacement of the store."""
+        """Return whether the view has been closed, by its owner or by the store."""
         return self._transaction is None
 
     def _require_open(self) -> None:
         if self._transaction is None:
-            raise ReadViewClosed("the read view of the store is closed")
+            raise ReadViewClosed(f"the read view of the store is closed: {self._close_reason}")
 
-    def close(self) -> None:
-        """Allow the store to reuse the pinned pages. Idempotent."""
+    def close(self, reason: str = "the read was aborted") -> None:
+        """Allow the store to reuse the pinned pages. A later read fails with `reason`. Idempotent."""
         with self._read_lock:
+            self._close_reason = self._close_reason or reason
             transaction, self._transaction = self._transaction, None
             if transaction is not None:
                 transaction.abort()

@@ -6,6 +6,7 @@ not become resident, and a bad sector raises an exception instead of a bus error
 """
 
 import os
+import re
 from collections.abc import Iterator
 from operator import gt, lt
 from pathlib import Path
@@ -34,6 +35,8 @@ _OVERFLOW_NODE: Final = 1
 _INTEGER_KEYS: Final = 8
 _NO_PAGE: Final = (1 << 64) - 1
 _DEPTH_MAX: Final = 32
+_IN_USE: Final = 1
+_FREE: Final = 2
 _PAGE_SIZES: Final = (4 << 10, 8 << 10, 16 << 10, 32 << 10)
 _AFTER_ALL_KEYS: Final = b"\xff" * 512
 _PREFETCH_BYTES: Final = 128 << 10  # Linux's default readahead, to which it may limit one request
@@ -69,7 +72,7 @@ class PageReader:
         self._meta = self._select_meta(meta_pages or self._read(0, META_PAGES * max(_PAGE_SIZES)))
         self._page_bytes = self._meta.free_tree.page_bytes
         self._file_pages = min(self._meta.page_count, os.fstat(descriptor).st_size // self._page_bytes)
-        self._claimed = bytearray(self._file_pages)
+        self._claimed = bytearray(self._file_pages)  # `_IN_USE` or `_FREE` for each page that was seen
         tree = self._meta.main_tree
         self._used_pages = tree.branch_pages + tree.leaf_pages + tree.overflow_pages
         self.used_bytes = (META_PAGES + self._used_pages) * self._page_bytes
@@ -83,7 +86,7 @@ class PageReader:
     def read_records(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield all (key, record) pairs in key order. The file is verified once the iterator is exhausted."""
         yield from self.walk_records()
-        if self._claimed.count(1) != self._used_pages:
+        if self._claimed.count(_IN_USE) != self._used_pages:
             raise self._build_error("its page count is wrong")
         self.verify_free_list()
 
@@ -107,11 +110,18 @@ class PageReader:
                 raise self._build_error("its free list is out of order")
             for number in numbers:
                 if number < self._file_pages or number in unwritten_pages:
-                    self._claim(number)
+                    self._claim(number, _FREE)
                 else:
                     unwritten_pages.add(number)
         if self._file_pages + len(unwritten_pages) != self._meta.page_count:
             raise self._build_error(f"it is truncated to {self._file_pages} of {self._meta.page_count} pages")
+
+    def list_free_ranges(self) -> list[tuple[int, int]]:
+        """Verify the file like `read_records`, and return the offset and size of each run of free pages."""
+        for _ in self.read_records():
+            pass
+        runs = re.finditer(b"%c+" % _FREE, self._claimed)
+        return [(run.start() * self._page_bytes, (run.end() - run.start()) * self._page_bytes) for run in runs]
 
     def _select_meta(self, content: bytes) -> _Meta:
         first = self._parse_meta(content)
@@ -195,12 +205,12 @@ class PageReader:
             self._claim(next_number)
         return self._read(offset + _HEADER_BYTES, size)
 
-    def _claim(self, number: int) -> None:
+    def _claim(self, number: int, use: int = _IN_USE) -> None:
         if not META_PAGES <= number < self._file_pages:
             raise self._build_error(f"it is truncated, or page {number} does not exist")
         if self._claimed[number]:
             raise self._build_error(f"page {number} is used twice")
-        self._claimed[number] = 1
+        self._claimed[number] = use
 
     def _read(self, offset: int, size: int) -> bytes:
         try:

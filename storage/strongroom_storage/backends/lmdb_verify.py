@@ -1,5 +1,6 @@
 """Verify a store's file against its digest, and copy it without its free pages. LMDB never maps the source."""
 
+import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from itertools import takewhile
@@ -7,16 +8,17 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from strongroom_storage.backends.lmdb import LOCK_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_growth import UNUSED_BYTES_MIN
 from strongroom_storage.backends.lmdb_pages import PageReader
 from strongroom_storage.digest import DIGEST_KEY, compute_digest, decode_digest
 from strongroom_storage.entry import APPLIED_KEY, INDEX
 from strongroom_storage.errors import DigestMismatch, StoreCorrupt
+from strongroom_storage.files import punch_hole
 
 Records = list[tuple[bytes, bytes]]
 
 _BATCH_BYTES: Final = 64 << 10  # under a millisecond of work
 _SYNC_INTERVAL_BYTES: Final = 1 << 20  # as in `lmdb_copy`: the journal's syncs wait for this much
-_RECLAIMED_BYTES_MIN: Final = 8 << 20  # half a journal segment; less is not worth a copy
 
 
 class VerifiedStore(NamedTuple):
@@ -99,7 +101,19 @@ def read_digest_index(file: Path) -> int:
 
 def is_mostly_free(pages: PageReader) -> bool:
     """Return whether a compact copy would save over half of a store's file."""
-    return pages.allocated_bytes - pages.used_bytes > max(pages.used_bytes, _RECLAIMED_BYTES_MIN)
+    return pages.allocated_bytes - pages.used_bytes > max(pages.used_bytes, UNUSED_BYTES_MIN)
+
+
+def release_free_pages(file: Path) -> None:
+    """Return a closed store's free pages to the file system, which needs no free space. Raises StoreCorrupt or OSError.
+
+    No page in use changes, so the store is intact wherever this is interrupted.
+    """
+    with file.open("r+b") as stream:
+        os.fsync(stream.fileno())  # a power failure must not bring back an earlier state, which used those pages
+        for offset, size in PageReader(file, stream.fileno()).list_free_ranges():
+            punch_hole(stream.fileno(), offset, size)
+        os.fsync(stream.fileno())  # some file systems reuse the blocks only after their next commit
 
 
 def write_compact_copy(pages: PageReader, directory: Path, is_stopping: Callable[[], bool] = bool) -> None:

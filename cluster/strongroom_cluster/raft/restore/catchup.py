@@ -12,7 +12,7 @@ from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES, FollowerProgress, OutgoingSnapshot
 from strongroom_cluster.raft.syncobj import SyncObjRaft
-from strongroom_storage.errors import StoreFull
+from strongroom_storage.errors import ReadViewClosed, StoreFull
 from strongroom_storage.files import is_disk_full_error
 
 # Delay before requesting a snapshot again after the disk filled up: the snapshot may be as large as the disk.
@@ -99,7 +99,7 @@ class SnapshotCatchup:
             self._context.events.log(RaftEvent.SNAPSHOT_STARTED, peer=peer, index=outgoing.reader.index)
         else:
             outgoing.rewind_if_lost(round_number, progress.round, now())
-        self._send_chunks(peer, outgoing, round_number)
+        self._send_chunks(peer, progress, outgoing, round_number)
 
     def _must_withhold_state(self, peer: str) -> bool:
         """Return whether a copy could spread corruption.
@@ -120,14 +120,21 @@ class SnapshotCatchup:
         term = self._context.journal.term_at(index) or 0
         self._context.network.send(peer, wire.SnapshotChunk(self._raft.term, index, term, 0, b"", False, round_number))
 
-    def _send_chunks(self, peer: str, outgoing: OutgoingSnapshot, round_number: int) -> None:
+    def _send_chunks(
+        self, peer: str, progress: FollowerProgress, outgoing: OutgoingSnapshot, round_number: int
+    ) -> None:
         reader = outgoing.reader
         is_first = True
         while outgoing.may_send or is_first:
             is_first = False
             offset = outgoing.sent_bytes if outgoing.may_send else outgoing.acked_bytes
             size = SNAPSHOT_CHUNK_BYTES if outgoing.may_send else 0  # an empty chunk is a heartbeat
-            data, is_last = reader.read(offset, size) if size else (b"", False)
+            try:
+                data, is_last = reader.read(offset, size) if size else (b"", False)
+            except ReadViewClosed as error:  # the next round starts another snapshot
+                self._context.events.log(RaftEvent.SNAPSHOT_UNUSABLE, peer=peer, index=reader.index, reason=str(error))
+                progress.close_snapshot()
+                return
             chunk = wire.SnapshotChunk(self._raft.term, reader.index, reader.term, offset, data, is_last, round_number)
             self._context.network.send(peer, chunk)
             if size:
@@ -138,7 +145,7 @@ class SnapshotCatchup:
         """Handle a follower's acknowledgment of a chunk."""
         progress = self._configuration.progress.get(peer)
         outgoing = progress.snapshot if progress is not None else None
-        if outgoing is None or message.last_included_index != outgoing.reader.index:
+        if progress is None or outgoing is None or message.last_included_index != outgoing.reader.index:
             return
         if outgoing.store_generation != self._machine.store_generation:
             return  # its read view is closed; the next round starts another snapshot
@@ -149,7 +156,7 @@ class SnapshotCatchup:
                     RaftEvent.SNAPSHOT_SENDING, peer=peer, **timer.build_log_fields(outgoing.acked_bytes, now())
                 )
             if outgoing.may_send:
-                self._send_chunks(peer, outgoing, message.round)
+                self._send_chunks(peer, progress, outgoing, message.round)
 
     def finish_if_caught_up(self, peer: str, progress: FollowerProgress, next_index: int) -> None:
         """Finish the transfer if a follower with all entries below `next_index` has the snapshot, or needs none."""

@@ -15,7 +15,7 @@ from strongroom_cluster.port import ClusterStore
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
-from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.errors import ReadViewClosed, StoreCorrupt
 
 _log = structlog.get_logger("core.snapshot")
 
@@ -148,7 +148,8 @@ class ArchiveStream:
         try:
             chunk = await asyncio.get_running_loop().run_in_executor(archive.executor, next, archive.iterator, None)
         except StoreCorrupt as error:
-            raise Unavailable("the snapshot was aborted because the store was replaced") from error
+            reason = error if isinstance(error, ReadViewClosed) else "the store is corrupt"
+            raise Unavailable(f"the snapshot was aborted because {reason}") from error
         if chunk is None:
             elapsed_seconds = round(time.monotonic() - archive.started_at, 3)
             _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=elapsed_seconds)

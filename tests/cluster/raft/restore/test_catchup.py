@@ -15,7 +15,7 @@ from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES, FollowerProgr
 from strongroom_cluster.raft.restore.catchup import DISK_FULL_RETRY_SECONDS, PROGRESS_INTERVAL_SECONDS, SnapshotCatchup
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.replicas.quarantine import Quarantine
-from strongroom_storage.errors import StoreFull
+from strongroom_storage.errors import ReadViewClosed, StoreFull
 
 PART = b"x" * 100
 
@@ -281,4 +281,23 @@ def test_transfer_starts_again_after_a_repair_has_replaced_the_store(catchup_set
     node.sent.clear()
     catchup.on_ack("n2", wire.SnapshotAck(3, 50, SNAPSHOT_CHUNK_BYTES, 1))
     catchup.send("n2", progress, 2)
+    assert (node.sent[0].offset, len(node.sent[0].data)) == (0, SNAPSHOT_CHUNK_BYTES)
+
+
+@pytest.mark.parametrize("step", ["round", "acknowledgment"])
+def test_transfer_starts_again_after_the_store_has_closed_its_read_view(catchup_setup, step: str) -> None:
+    def read_closed_view(_offset: int, _size: int) -> tuple[bytes, bool]:
+        raise ReadViewClosed("the disk has too little space")
+
+    node, _, catchup = catchup_setup
+    progress = node.configuration.progress["n2"]
+    catchup.send("n2", progress, 1)
+    progress.snapshot.reader.read = read_closed_view
+    if step == "round":
+        progress.snapshot.acknowledge(SNAPSHOT_CHUNK_BYTES)
+        catchup.send("n2", progress, 2)
+    else:
+        catchup.on_ack("n2", wire.SnapshotAck(3, 50, SNAPSHOT_CHUNK_BYTES, 1))
+    node.sent.clear()
+    catchup.send("n2", progress, 3)
     assert (node.sent[0].offset, len(node.sent[0].data)) == (0, SNAPSHOT_CHUNK_BYTES)
