@@ -54,6 +54,8 @@ class StateMachine:
         """Receives the index, term and command of each applied entry. The command is None after a store replacement."""
         self.on_check: Callable[[], None] | None = None
         """Called after a write of `CHECK_KEY`, before the next entry is applied."""
+        self.on_advanced: Callable[[], None] | None = None
+        """Called after each entry."""
         self.on_changes: Callable[[Sequence[Change]], None] | None = None
         """Receives all that each entry has changed in the backend."""
         self.applied_index: int
@@ -118,6 +120,8 @@ class StateMachine:
         self.applied_index, self.applied_term = index, term
         if self.on_entry is not None:
             self.on_entry(index, term, command)
+        if self.on_advanced is not None:
+            self.on_advanced()
 
 
 def list_generation_classes(keys: Iterable[bytes]) -> set[bytes]:

@@ -35,6 +35,13 @@ POLL_SECONDS: Final = 0.5
 PIN_TTL_SECONDS: Final = 20.0
 """How long a state stays pinned without a message. The store's file grows meanwhile, because no page is reused."""
 
+UNQUERIED_ENTRIES_MAX: Final = 128
+"""How many entries a state stays pinned without a query, which takes about 6 MiB if each has one write.
+
+No query follows a check record that is replayed. That of a running check needs a few round trips, and so do these
+entries, whatever the load.
+"""
+
 FREE_SPACE_SHARE_MAX: Final = 0.1
 """How much of the free disk space that growth may take. The node then leaves the check, rather than fill its disk."""
 
@@ -42,8 +49,11 @@ FREE_SPACE_SHARE_MAX: Final = 0.1
 class _PinnedState:
     """This node's state at one check record."""
 
-    def __init__(self, replica: Replica, on_expired: Callable[[], None]) -> None:
+    def __init__(self, replica: Replica, on_expired: Callable[[], None], *, is_queried: bool) -> None:
+        self._replica = replica
         self._on_expired = on_expired
+        self.is_queried = is_queried
+        self.abandon_reason = ""
         self.index = replica.machine.applied_index
         self.term = replica.machine.applied_term
         self.view = replica.backend.open_read_view()
@@ -57,6 +67,21 @@ class _PinnedState:
         self.repair_error = ""
         self._expiry: asyncio.TimerHandle | None = None
         self.renew()
+        replica.machine.on_advanced = self.limit_growth
+
+    def limit_growth(self) -> None:
+        """Release the state if no check uses it, or the store grows too much. Its expiry then requests a check."""
+        replica = self._replica
+        if self.view.is_closed:
+            return
+        growth_bytes = replica.backend.size_bytes() - self.store_bytes
+        if not self.is_queried and replica.machine.applied_index - self.index > UNQUERIED_ENTRIES_MAX:
+            self.abandon_reason = f"this node no longer has the state at index {self.index}"
+        elif growth_bytes > 0 and growth_bytes > FREE_SPACE_SHARE_MAX * free_bytes(replica.directory):
+            _log.warning("leaving the replica check: too little disk space for concurrent writes", bytes=growth_bytes)
+            self.abandon_reason = "the disk is nearly full"
+        if self.abandon_reason:
+            self._release()
 
     def renew(self) -> None:
         if self._expiry is not None:
@@ -64,14 +89,19 @@ class _PinnedState:
         self._expiry = asyncio.get_running_loop().call_later(PIN_TTL_SECONDS, self._expire)
 
     def _expire(self) -> None:
-        was_open = not self.view.is_closed
+        is_missed = self.abandon_reason or not self.view.is_closed
         self.close()
-        if was_open:
+        if is_missed:
             self._on_expired()
 
     def close(self) -> None:
         if self._expiry is not None:
             self._expiry.cancel()
+        self._release()
+
+    def _release(self) -> None:
+        if self._replica.machine.on_advanced == self.limit_growth:
+            self._replica.machine.on_advanced = None
         self.view.close()
         if self.changes is not None:
             self.changes.close()
@@ -91,6 +121,7 @@ class ReplicaAgent:
         self._replica = replica
         self._send = send
         self._pin: _PinnedState | None = None
+        self._queried_index = 0  # of a query that waits for this node to apply the check record
         self._reload_changes: ChangeBuffer | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._shared_keys: set[bytes] = set()  # unreadable on the other nodes too
@@ -122,16 +153,16 @@ class ReplicaAgent:
 
     def _pin_state(self) -> None:
         self._abort_all()
-        self._pin = _PinnedState(self._replica, self._on_check_missed)
+        is_queried = self._queried_index == self._replica.machine.applied_index
+        self._pin = _PinnedState(self._replica, self._on_check_missed, is_queried=is_queried)
 
     def _require_pin(self, index: int) -> _PinnedState:
         if self._pin is None or self._pin.index != index:
             raise CheckFailed(f"this node does not have the state at index {index}")
-        growth_bytes = self._replica.backend.size_bytes() - self._pin.store_bytes
-        if not self._pin.view.is_closed and growth_bytes > FREE_SPACE_SHARE_MAX * free_bytes(self._replica.directory):
-            self._pin.close()
-            _log.warning("leaving the replica check: too little disk space for concurrent writes", bytes=growth_bytes)
-            raise CheckFailed("the disk is nearly full")
+        self._pin.is_queried = True
+        self._pin.limit_growth()
+        if self._pin.abandon_reason:
+            raise CheckFailed(self._pin.abandon_reason)
         self._pin.renew()
         return self._pin
 
@@ -142,7 +173,11 @@ class ReplicaAgent:
 
     async def handle_query(self, query: DigestQuery) -> ReplicaReport:
         """Start the scan if necessary, and report its progress or that of the repair. Raises CheckFailed."""
-        await self._replica.log.wait_until_applied(query.index, APPLY_TIMEOUT_SECONDS)
+        self._queried_index = query.index
+        try:
+            await self._replica.log.wait_until_applied(query.index, APPLY_TIMEOUT_SECONDS)
+        finally:
+            self._queried_index = 0  # the check leaves out a node that is further behind
         pin = self._require_pin(query.index)
         if pin.task is None:
             pin.task = self._track(asyncio.create_task(self._scan(pin), name="replica scan"))
