@@ -66,7 +66,8 @@ class Checkpointer:
         self._entries_min = entries_min
         self._sync_speed = sync_speed or SyncSpeed()
         self._next_checkpoint_at_bytes = max(bytes_min, backend.size_bytes() // 2)
-        self._next_checkpoint_at_index = journal.first_index + entries_min
+        # Not during the replay at startup: it runs at full speed, and the copy keeps the store from reusing any page.
+        self._next_checkpoint_at_index = max(journal.first_index + entries_min, journal.last_index)
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._copy_future: asyncio.Future[bool] | None = None
         self._is_stopping = False
@@ -197,10 +198,10 @@ def _get_loop_time() -> float:
 
 
 def _write_verified_copy(snapshot: LMDBSnapshot, directory: Path, index: int, is_stopping: Callable[[], bool]) -> bool:
-    """Copy a snapshot, without its free pages if they are over half of it. Return False if stopped."""
+    """Copy a snapshot, without its free pages if they are over half of it or do not fit. Return False if stopped."""
     try:
         pages = snapshot.open_pages()
-        if is_mostly_free(pages):
+        if is_mostly_free(pages) or free_bytes(directory) < pages.allocated_bytes:
             write_compact_copy(pages, directory, is_stopping)
         elif not snapshot.copy_to(directory / DATA_FILE, is_stopping):
             return False

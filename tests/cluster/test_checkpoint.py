@@ -5,6 +5,7 @@ import errno
 from pathlib import Path
 
 import pytest
+from support.harness.polling import wait_until
 
 from strongroom_cluster import checkpoint
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, Checkpointer, create_checkpoint, list_checkpoints
@@ -99,3 +100,26 @@ def test_existing_checkpoint_of_the_same_index_is_never_replaced(tmp_path: Path,
 
         monkeypatch.setattr(Path, "rename", raise_io_error)
     assert list(list_checkpoints(tmp_path)) == [20]
+
+
+async def test_checkpoint_waits_for_the_end_of_the_replay(tmp_path: Path, store) -> None:
+    backend, machine, journal = store
+    for index in range(1, 31):
+        journal.append(index, 1, bytes(10_000))
+    journal.sync()
+    checkpointer = Checkpointer(tmp_path, backend, journal, machine, bytes_min=0)
+    for index in range(21, 31):
+        machine.advance(index, 1)
+        checkpointer.after_apply(index)
+    await wait_until(lambda: list_checkpoints(tmp_path))
+    await checkpointer.close()
+    assert list(list_checkpoints(tmp_path)) == [30]
+
+
+def test_checkpoint_omits_free_pages_that_do_not_fit(tmp_path: Path, store, monkeypatch) -> None:
+    backend, _, _ = store
+    monkeypatch.setattr(checkpoint, "free_bytes", lambda _directory: backend.used_bytes())
+    monkeypatch.setattr(LMDBSnapshot, "copy_to", copy_to_full_disk)
+    snapshot = backend.snapshot()
+    assert create_checkpoint(tmp_path, snapshot, 20, bool)
+    snapshot.release()

@@ -2,13 +2,14 @@
 
 import os
 import shutil
+from contextlib import closing
 
 import pytest
 from support.harness.faults.corruption import edit_marker, edit_record, find_file, flip_after, overwrite
 
 from strongroom_cluster.database.local_copy import open_backend
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.integrity import rebuild, startup
+from strongroom_cluster.integrity import compaction, rebuild, startup
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.live_store import ACCEPT_FILE
 from strongroom_cluster.recovery import StoreDirectory
@@ -200,6 +201,20 @@ async def test_free_space_is_reclaimed(node, has_new_checkpoint: bool) -> None:
     await node.start()
     await node.assert_intact()
     assert sum(file.stat().st_size for file in node.directory.rglob("data.mdb")) < 200_000
+
+
+async def test_free_pages_are_released_in_place_if_no_copy_fits(node, monkeypatch) -> None:
+    with closing(node.store.backend.open_read_view()):
+        for _ in range(10):
+            node.store.backend.apply([(b"temporary", bytes(1 << 20))])
+            node.store.backend.apply([(b"temporary", None)])
+    await node.stop()
+    monkeypatch.setattr(compaction, "has_space_for", lambda _directory, _size: False)
+    monkeypatch.setattr(compaction, "write_compact_copy", raise_disk_full)
+    await node.start()
+    assert find_file(node.directory, "store").stat().st_blocks * 512 < 1 << 20
+    await node.put("later", bytes(5000))
+    await node.assert_intact()
 
 
 @pytest.mark.parametrize("corruption", CORRUPTIONS)
