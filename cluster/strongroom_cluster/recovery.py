@@ -18,6 +18,7 @@ from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
+from strongroom_storage.backends.lmdb_verify import verify_file
 from strongroom_storage.errors import StoreCorrupt, StoreLocked
 from strongroom_storage.files import replace_file, sync_directory
 
@@ -179,6 +180,16 @@ class StoreDirectory:
         (self.live / LOCK_FILE).unlink(missing_ok=True)
         file.replace(self.live / DATA_FILE)
         sync_directory(self.live)
+
+    def discard_live_store(self, checkpoint_index: int) -> None:
+        """Delete the live store, so that the start rebuilds it. Raises StoreCorrupt if the checkpoint is corrupt."""
+        try:
+            verify_file(list_checkpoints(self.path)[checkpoint_index] / DATA_FILE, needs_digest=False)
+        except StoreCorrupt as error:
+            raise StoreCorrupt(f"{error}; let the node rejoin its cluster, or {_CORRUPTION_ADVICE}") from error
+        shutil.rmtree(self.live, ignore_errors=True)
+        (self.path / "state").unlink(missing_ok=True)
+        sync_directory(self.path)
 
     def unlock(self) -> None:
         """Let another process open the store."""

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.harness.faults.corruption import flip_after
 from support.harness.faults.tiny_disk import tiny_disks
 from support.harness.polling import wait_until
 
@@ -186,10 +187,11 @@ async def test_checkpoints_truncate_the_journal(tmp_path: Path) -> None:
     await reopened.close()
 
 
-async def test_missing_journal_prevents_startup(tmp_path: Path) -> None:
+async def test_missing_journal_prevents_startup_unless_the_store_is_intact(tmp_path: Path) -> None:
     store = await open_unsealed(tmp_path / "a")
-    await put(store, ("a", b"1"))
+    await put(store, ("damaged", bytes(50)))
     await store.close()
+    flip_after(tmp_path / "a" / "store" / "data.mdb", b"k/damaged")
     for _ in range(2):  # a failed attempt must not make the next one succeed
         shutil.rmtree(tmp_path / "a" / "journal", ignore_errors=True)
         with pytest.raises(StoreCorrupt, match="restore"):

@@ -16,7 +16,7 @@ from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_verify import read_digest_index, verify_file
+from strongroom_storage.backends.lmdb_verify import matches_digest, read_digest_index, verify_file
 from strongroom_storage.entry import RESERVED_PREFIX
 from strongroom_storage.errors import StoreCorrupt
 
@@ -31,10 +31,14 @@ COMMAND_PREFIX: Final = bytes([KIND_COMMAND])
 
 
 def open_backend(directory: StoreDirectory) -> LMDBBackend:
-    """Open the local copy, discarding it if it is corrupt or the machine has rebooted since an unclean shutdown."""
+    """Open the local copy, discarding it if it is corrupt. After a power failure, only its digest can rule that out.
+
+    An intact copy is kept, because it is the only evidence and source of entries that the database has lost.
+    """
     marker = directory.read_marker()  # records the boot ID and whether the last shutdown was clean
     lmdb_path = directory.live
-    if lmdb_path.exists() and (marker is None or not marker.is_store_intact(read_boot_id())):
+    may_be_torn = marker is None or not marker.is_store_intact(read_boot_id())
+    if lmdb_path.exists() and may_be_torn and not matches_digest(lmdb_path / DATA_FILE):
         _log.warning("local copy discarded after an unclean reboot; reloading it from the database")
         shutil.rmtree(lmdb_path, ignore_errors=True)
     # A copy of an earlier release gets its digest when it is opened, and must have one from the next start on.

@@ -1,6 +1,7 @@
 """Read a journal's files from any index on, even if earlier records are corrupt or the journal is being written."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from strongroom_cluster import record
@@ -62,12 +63,39 @@ class JournalCursor:
     def has_later_entries(self) -> bool:
         """Return whether there is any trace of an entry after this position."""
         if not self._is_in_last_segment():
-            return True
+            return any(self._directory.glob("*.log"))
         buffer = self._path.read_bytes()
         return bool(record.find_header(buffer, self.index + 1) or record.find_durability_proof(buffer, 0, self.index))
 
     def _is_in_last_segment(self) -> bool:
         return self._path == max(self._directory.glob("*.log"), default=None)
+
+
+def find_replay_obstacle(
+    directory: Path, indexes: range, can_replay: Callable[[JournalEntry], bool], is_stopping: Callable[[], bool] = bool
+) -> str:
+    """Return why a journal's entries could not rebuild a store, or "". Raises OSError, or InterruptedError."""
+    try:
+        for entry in JournalCursor(directory, indexes.start - 1).read_until(indexes.stop - 1):
+            if is_stopping():
+                raise InterruptedError
+            if not can_replay(entry):
+                return f"entry {entry.index} in {directory} restores a snapshot, whose checkpoint is missing"
+    except JournalCorrupt as error:
+        return str(error)
+    return ""
+
+
+def is_journal_cut_off(directory: Path, index: int) -> bool:
+    """Return whether a journal ends before an entry without a sign of corruption, as when files were deleted."""
+    last_path = max(directory.glob("*.log"), default=None)
+    if last_path is None or not last_path.stat().st_size:
+        return True
+    cursor = JournalCursor(directory, parse_file_name_index(last_path) - 1)
+    with suppress(JournalCorrupt):
+        for _ in cursor.read_until(index):
+            pass
+    return cursor.index < index and cursor.is_at_end()
 
 
 def _find_offset_after(buffer: bytes, index: int) -> int | None:

@@ -104,7 +104,7 @@ class LiveStoreCheck:
         """Replace the store and return "", or describe the corruption and why it remains."""
         checkpoint = self._checkpoint
         # The store's own applied index may be corrupt, and later entries may be uncommitted.
-        digest_index = read_digest_index(self._file) if self._file.exists() else 0
+        digest_index = read_digest_index(self._file)
         index = max(digest_index, checkpoint.applied_index, 1 if checkpoint.problem else 0)
         with closing(RebuiltStore(self._directory, checkpoint, self._apply_entry)) as rebuilt:
             obstacle = _try_replay(rebuilt, index)

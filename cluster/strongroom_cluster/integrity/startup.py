@@ -14,14 +14,14 @@ from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.compaction import compact_live_store
 from strongroom_cluster.integrity.evidence import keep_corrupt
-from strongroom_cluster.integrity.journal_cursor import JournalCursor
+from strongroom_cluster.integrity.journal_cursor import JournalCursor, find_replay_obstacle, is_journal_cut_off
 from strongroom_cluster.integrity.live_store import ACCEPT_FILE, LiveStoreCheck
 from strongroom_cluster.integrity.rebuild import REBUILD_DIRECTORY, ApplyEntry, CheckpointStatus, verify_checkpoint
-from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.journal import FileJournal, JournalEntry
 from strongroom_cluster.recovery import StoreDirectory, StoreSource, has_unfinished_import, read_boot_id
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_verify import read_digest_index, verify_file
-from strongroom_storage.errors import StorageError, StoreCorrupt
+from strongroom_storage.backends.lmdb_verify import matches_digest, read_digest_position
+from strongroom_storage.errors import StorageError
 from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("strongroom.store")
@@ -42,6 +42,13 @@ class StorageRules(Generic[JournalT]):
     """Returns whether the unreadable rest of the journal can be dropped without the silent loss of a write."""
     request_repair: Callable[[str], bool] = lambda _reason: False
     """Quarantines a readable store that cannot be rebuilt, if other nodes can repair it."""
+    can_replay: Callable[[JournalEntry], bool] = lambda _entry: True
+    """Returns whether `apply_entry` accepts an entry."""
+    record_lost_tail: Callable[[tuple[int, int], int], None] | None = None
+    """Durably records that the journal has lost its end, if other nodes can resend that.
+
+    It takes the index and term that the store had applied, and the index from which the node continues.
+    """
 
 
 def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]) -> tuple[LMDBBackend, JournalT]:
@@ -52,7 +59,7 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
         shutil.rmtree(directory.path / name, ignore_errors=True)
     has_all_writes = marker is not None and marker.is_store_intact(read_boot_id())
     checkpoint = verify_checkpoint(directory)
-    source = _prepare_live_store(directory, checkpoint, has_all_writes=has_all_writes)
+    source = _prepare_live_store(directory, checkpoint, rules, has_all_writes=has_all_writes)
     live = LiveStoreCheck(directory, checkpoint, rules.apply_entry, rules.request_repair)
     is_compacted = False
     if source is StoreSource.LIVE:
@@ -72,7 +79,9 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
         try:
             journal = rules.open_journal(index, should_rewrite)
         except JournalCorrupt as error:
-            may_drop_tail = rules.may_drop_tail if has_all_writes and is_original else lambda _cursor: False
+            # After a power failure, a corrupt tail may hold writes that the store lacks. A deleted one is beyond rescue.
+            is_store_current = is_original and (has_all_writes or is_journal_cut_off(directory.journal, index))
+            may_drop_tail = rules.may_drop_tail if is_store_current else lambda _cursor: False
             if not _salvage_journal(directory, index, may_drop_tail):
                 raise
             if not live.is_quarantined:
@@ -82,7 +91,9 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
             journal = rules.open_journal(index, should_rewrite)
         cleanup.callback(journal.close)
         if not live.is_quarantined:
-            _renew_checkpoint(directory, backend, checkpoint, is_outdated=is_compacted or not live.has_digest)
+            is_only_copy = is_original and not has_all_writes and checkpoint.applied_index != index
+            is_outdated = is_compacted or is_only_copy or not live.has_digest
+            _renew_checkpoint(directory, backend, checkpoint, is_outdated=is_outdated)
         (directory.path / ACCEPT_FILE).unlink(missing_ok=True)
         directory.write_state_marker(is_clean=False)
         cleanup.pop_all()
@@ -90,11 +101,12 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
 
 
 def _prepare_live_store(
-    directory: StoreDirectory, checkpoint: CheckpointStatus, *, has_all_writes: bool
+    directory: StoreDirectory, checkpoint: CheckpointStatus, rules: StorageRules[JournalT], *, has_all_writes: bool
 ) -> StoreSource:
-    is_needed = checkpoint.problem or (not has_all_writes and _covers_corrupt_entry(directory, checkpoint))
-    if is_needed and not has_unfinished_import(directory.path):
-        return StoreSource.LIVE  # even after a power failure: it may be the only copy, and its digest decides
+    if not has_unfinished_import(directory.path):
+        is_needed = not has_all_writes and _preserve_live_store(directory, checkpoint, rules)
+        if is_needed or checkpoint.problem:
+            return StoreSource.LIVE  # even after a power failure: it may be the only copy, and its digest decides
     source, _ = directory.prepare()
     if source is StoreSource.FRESH:
         # Create the journal first, so that a store without a journal is known to be corrupt, not new.
@@ -104,19 +116,31 @@ def _prepare_live_store(
     return source
 
 
-def _covers_corrupt_entry(directory: StoreDirectory, checkpoint: CheckpointStatus) -> bool:
-    """Return whether the live store is intact, and has applied an entry that is corrupt in the journal."""
+def _preserve_live_store(
+    directory: StoreDirectory, checkpoint: CheckpointStatus, rules: StorageRules[JournalT]
+) -> bool:
+    """Keep a store that the journal cannot rebuild after a power failure, and return whether the start needs it.
+
+    One that does not match its digest is moved to `corrupt/`, unless the node could only lose its writes that way.
+    """
     file = directory.live / DATA_FILE
-    if not file.exists() or not any(directory.journal.glob("*.log")):
+    position = read_digest_position(file)
+    index = max(position[0], checkpoint.applied_index)
+    is_cut_off = index > 0 and is_journal_cut_off(directory.journal, index)
+    indexes = range(checkpoint.applied_index + 1, index + 1)
+    if not (is_cut_off or find_replay_obstacle(directory.journal, indexes, rules.can_replay)):
         return False
-    cursor = JournalCursor(directory.journal, checkpoint.applied_index)
-    try:
-        for _ in cursor.read_until(read_digest_index(file)):
-            pass
-    except JournalCorrupt:
-        with suppress(StoreCorrupt):
-            return not cursor.is_at_end() and verify_file(file).has_digest
-    return False
+    is_needed = bool(checkpoint.problem) or (position[0] == index and matches_digest(file))
+    if is_cut_off:
+        if rules.record_lost_tail is not None:
+            rules.record_lost_tail(position, index if is_needed else checkpoint.applied_index)
+        elif file.exists():
+            is_needed = True
+        _log.error("the journal's latest files are missing; writes after the store's index may be lost", index=index)
+    if not is_needed and file.exists():
+        kept = keep_corrupt(directory.path, file, "store")
+        _log.error("store cannot be used or completely rebuilt", kept=str(kept))
+    return is_needed
 
 
 def _renew_checkpoint(

@@ -13,6 +13,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.space import DISK_CHECK_INTERVAL_SECONDS
+from strongroom_cluster.raft.disk.watermark import LogEnd
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.log_matching import DeferredAck
@@ -58,6 +59,8 @@ class Elections:
         self._has_won_pre_vote = False
         self._is_transfer = False
         self._vote_save_retry_at = 0.0
+        self._announced_at = now()
+        self._voter_ends: dict[str, LogEnd] = {}  # from pre-vote requests, while this node lacks acknowledged entries
 
     # Leader contact
 
@@ -175,10 +178,14 @@ class Elections:
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
         can_write = not self._context.space.is_full and not self._context.disk_health.is_hung
-        if not can_write or self._is_held_by_quarantine() or self._context.journal.ack_watermark.has_missing_entries:
-            # A node that cannot write cannot commit, so a node with a working disk should lead. A log that lacks
-            # acknowledged entries must never be replicated.
+        if not can_write or self._is_held_by_quarantine():
+            # A node that cannot write cannot commit, so a node with a working disk should lead.
             raft.is_transfer_target = False
+            raft.reset_election_timer()
+        elif self._context.journal.ack_watermark.has_missing_entries and not self._may_elect(self._context.journal.end):
+            # A log that lacks acknowledged entries must never be replicated.
+            raft.is_transfer_target = False
+            self._announce_log_end()
             raft.reset_election_timer()
         elif raft.is_transfer_target:
             self._is_transfer = True
@@ -190,6 +197,22 @@ class Elections:
             self._has_won_pre_vote = False
         else:
             self._start_pre_vote()
+
+    def _announce_log_end(self) -> None:
+        """Send pre-vote requests whose responses do not count, for the other voters' `_may_elect`."""
+        if (
+            min(self._leaderless_seconds, now() - self._announced_at)
+            > self._context.timings.election_timeout_seconds_max
+        ):
+            self._announced_at = now()
+            self._start_pre_vote()
+        self._cancel_pre_vote()
+
+    def _may_elect(self, candidate: LogEnd) -> bool:
+        """Return whether the entries that this node has lost allow it to vote for a log, which may be its own."""
+        context = self._context
+        others = self._configuration.members.voters.keys() - {context.name}
+        return context.journal.ack_watermark.may_elect(candidate, [self._voter_ends.get(name) for name in others])
 
     def _is_held_by_quarantine(self) -> bool:
         """Return whether this node leaves the election to nodes with a good store.
@@ -253,13 +276,16 @@ class Elections:
         """Grant or deny a pre-vote request."""
         self._configuration.discard_unwritten()
         journal, events = self._context.journal, self._context.events
+        candidate = LogEnd(message.last_term, message.last_index)
+        if journal.ack_watermark.has_missing_entries:
+            self._voter_ends[peer] = candidate
         if self._has_live_leader:
             reason = "a leader is active"
         elif message.term <= self._raft.term:
             reason = "its term is stale"
-        elif journal.ack_watermark.has_missing_entries:
+        elif not self._may_elect(candidate):
             reason = "this node is missing acknowledged entries"
-        elif (message.last_term, message.last_index) < (journal.last_term, journal.last_index):
+        elif candidate < journal.end:
             reason = "its log is behind"
         else:
             reason = ""
@@ -284,9 +310,8 @@ class Elections:
 
     def on_vote_request(self, peer: str, message: wire.VoteRequest) -> None:
         """Handle a RequestVote. pysyncobj decides based on the term and the log."""
-        if (
-            self._has_live_leader and not message.is_transfer
-        ) or self._context.journal.ack_watermark.has_missing_entries:
+        is_disruptive = self._has_live_leader and not message.is_transfer
+        if is_disruptive or not self._may_elect(LogEnd(message.last_term, message.last_index)):
             return
         is_newer = message.term > self._raft.term
         if is_newer:

@@ -456,10 +456,13 @@ def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_rec
     ack_watermark, end = journal.ack_watermark, journal.end
     if not ack_watermark.has_missing_entries:
         return
-    indexes = {"last_index": end.last_index, "acknowledged_index": ack_watermark.watermark.last_index}
+    acknowledged_index = "unknown" if ack_watermark.is_index_unknown else ack_watermark.watermark.last_index
+    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged_index}
     if is_recovering_quorum:
         _log.warning("quorum recovery: continuing without the missing acknowledged entries", **indexes)
         ack_watermark.accept_loss(end)
+    elif is_sole_voter and ack_watermark.is_index_unknown:
+        ack_watermark.accept_loss(end)  # no entry is known to be missing, and no other node could have one
     elif is_sole_voter:
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {ack_watermark.watermark.last_index} was acknowledged, and"

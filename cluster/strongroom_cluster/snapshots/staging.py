@@ -60,7 +60,7 @@ class StagingRejected(ClusterError):
 def finish_interrupted_restore(directory: StoreDirectory) -> None:
     """Complete a restore that a crash interrupted and delete partially staged states. Call at startup.
 
-    Raises JournalCorrupt.
+    Raises JournalCorrupt or StoreCorrupt.
     """
     staged = directory.path / STAGED_DIRECTORY
     for name in (_RECEIVED_DRAFT, UNPACKED_DRAFT):
@@ -74,9 +74,7 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
     except (ValueError, KeyError, TypeError) as error:
         raise JournalCorrupt(f"{intent} is corrupt; let the node rejoin its cluster with an empty directory") from error
     if index in list_checkpoints(directory.path):
-        shutil.rmtree(directory.live, ignore_errors=True)
-        (directory.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-        sync_directory(directory.path)
+        directory.discard_live_store(index)
     intent.unlink()
     sync_directory(directory.path)
 

@@ -42,6 +42,14 @@ def verify_file(file: Path, *, needs_digest: bool = True, is_stopping: Callable[
         return verify_pages(pages, needs_digest=needs_digest, is_stopping=is_stopping)
 
 
+def matches_digest(file: Path) -> bool:
+    """Return whether a store's file exists, is intact and has a current digest."""
+    try:
+        return verify_file(file).has_digest
+    except (StoreCorrupt, FileNotFoundError):
+        return False
+
+
 def verify_pages(
     pages: PageReader,
     *,
@@ -90,13 +98,19 @@ def _split_into_batches(records: Iterator[tuple[bytes, bytes]]) -> Iterator[Reco
 
 def read_digest_index(file: Path) -> int:
     """Return an index that a corrupt store has certainly applied: that of its digest, or 0 if that is unreadable."""
+    return read_digest_position(file)[0]
+
+
+def read_digest_position(file: Path) -> tuple[int, int]:
+    """Return the index and the term in a store's digest, or zeros if that is unreadable or the file is missing."""
     try:
         with open_pages(file) as pages:
             key, record = next(pages.read_records(), (b"", b""))
-    except StoreCorrupt:
-        return 0
+    except (StoreCorrupt, FileNotFoundError):
+        return 0, 0
     stored = decode_digest(record) if key == DIGEST_KEY else None
-    return 0 if stored is None else int.from_bytes(stored.position[: INDEX.size])
+    position = b"" if stored is None else stored.position
+    return int.from_bytes(position[: INDEX.size]), int.from_bytes(position[INDEX.size :])
 
 
 def is_mostly_free(pages: PageReader) -> bool:

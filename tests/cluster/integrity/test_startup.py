@@ -7,12 +7,14 @@ from contextlib import closing
 import pytest
 from support.harness.faults.corruption import edit_marker, edit_record, find_file, flip_after, overwrite
 
+from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.database.local_copy import open_backend
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity import compaction, rebuild, startup
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.live_store import ACCEPT_FILE
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.intent import write_intent
 from strongroom_storage.digest import DIGEST_KEY
 from strongroom_storage.entry import APPLIED_KEY
 from strongroom_storage.errors import StoreCorrupt, StoreFull
@@ -265,3 +267,70 @@ async def test_copy_that_a_crash_interrupted_is_deleted(node, name: str) -> None
     shutil.copytree(node.directory / "store", node.directory / name)
     await node.start()
     assert not (node.directory / name).exists()
+
+
+JOURNAL_LOSSES = {
+    "all segments": lambda directory: [file.unlink() for file in directory.glob("journal/*.log")],
+    "last segment": lambda directory: find_file(directory, "journal").unlink(),
+    "emptied": lambda directory: [os.truncate(file, 0) for file in directory.glob("journal/*.log")],
+    "directory": lambda directory: shutil.rmtree(directory / "journal"),
+}
+
+
+async def stop_and_lose_journal(node, loss: str, *, is_power_lost: bool = True) -> None:
+    await node.put("in the next segment", bytes(20_000))
+    await node.stop(is_killed=True)
+    JOURNAL_LOSSES[loss](node.directory)
+    if is_power_lost:
+        lose_power(node)
+
+
+@pytest.mark.parametrize("is_power_lost", [False, True])
+@pytest.mark.parametrize("loss", JOURNAL_LOSSES)
+async def test_intact_store_that_is_ahead_of_its_journal_is_used(node, loss: str, is_power_lost: bool) -> None:
+    await stop_and_lose_journal(node, loss, is_power_lost=is_power_lost)
+    await node.start()
+    await node.put("later")
+    await node.stop()
+    shutil.rmtree(node.directory / "store")
+    await node.start()
+    await node.assert_intact()
+
+
+@pytest.mark.parametrize("loss", ["all segments", "last segment"])
+async def test_corrupt_store_that_is_ahead_of_its_journal_is_not_deleted(node, loss: str) -> None:
+    await stop_and_lose_journal(node, loss)
+    flip_after(find_file(node.directory, "store"), b"k/before")
+    content = find_file(node.directory, "store").read_bytes()
+    (node.directory / "acknowledged").unlink(missing_ok=True)  # it may lag after a power failure
+    for _ in range(2):
+        with pytest.raises(StoreCorrupt, match="restore"):
+            await node.start()
+    assert content in [
+        file.read_bytes() for file in (*node.directory.glob("corrupt/store-*"), *node.directory.glob("store/*"))
+    ]
+
+
+@pytest.mark.parametrize("is_intact", [False, True])
+def test_local_copy_of_a_database_survives_a_power_loss_if_it_is_intact(tmp_path, is_intact: bool) -> None:
+    directory = StoreDirectory(tmp_path)
+    with closing(open_backend(directory)) as backend:
+        StateMachine(backend).advance(1, 1, [(b"k/before", bytes(50))])
+    edit_marker(tmp_path, boot="another")
+    if not is_intact:
+        flip_after(find_file(tmp_path, "store"), b"k/before")
+    with closing(open_backend(directory)) as backend:
+        assert StateMachine(backend).applied_index == is_intact
+    directory.unlock()
+
+
+@pytest.mark.parametrize("node", ["raft"], indirect=True)
+@pytest.mark.parametrize("intent", ["installing", "restoring"])
+async def test_interrupted_replacement_deletes_nothing_if_its_checkpoint_is_corrupt(node, intent: str) -> None:
+    await node.stop()
+    write_intent(node.directory / intent, max(list_checkpoints(node.directory)))
+    flip_after(find_file(node.directory, "checkpoint"), b"k/before")
+    files = {part: find_file(node.directory, part).read_bytes() for part in ("store", "journal")}
+    with pytest.raises(StoreCorrupt, match="rejoin"):
+        await node.start()
+    assert {part: find_file(node.directory, part).read_bytes() for part in files} == files

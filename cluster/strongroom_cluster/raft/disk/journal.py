@@ -300,9 +300,16 @@ class RaftJournal:
         self.durable_index = max(self.durable_index, written_index)
         self._in_flight_last_index = -1
         if self.ack_watermark.has_missing_entries:
-            self.ack_watermark.clear_missing_if_recovered(
-                LogEnd(self.entry_at(self.durable_index)[2], self.durable_index)
-            )
+            self.ack_watermark.clear_missing_if_recovered(self._durable_end)
+
+    def resolve_unknown_watermark(self, committed: LogEnd) -> None:
+        """Pass a leader's commit index to `AckWatermark.resolve_unknown_index`."""
+        self.ack_watermark.resolve_unknown_index(max(committed, self.end))
+        self.ack_watermark.clear_missing_if_recovered(self._durable_end)
+
+    @property
+    def _durable_end(self) -> LogEnd:
+        return LogEnd(self.entry_at(self.durable_index)[2], self.durable_index)
 
     def _queue_step(self, step: LogEntry | int) -> None:
         """Queue a step. A truncation also drops the queued entries that it would delete."""

@@ -6,6 +6,7 @@ See `docs/adr/0018-acknowledged.md`.
 """
 
 import os
+from collections.abc import Collection
 from pathlib import Path
 from struct import Struct
 from typing import Final, NamedTuple, Protocol
@@ -35,6 +36,9 @@ class LogEnd(NamedTuple):
 
 
 EMPTY_LOG_END: Final = LogEnd(0, 0)
+
+UNKNOWN_INDEX: Final = (1 << 64) - 1
+"""The index in the watermark of a node that may have acknowledged any entry of that term."""
 
 
 class WatermarkStorage(Protocol):
@@ -77,7 +81,8 @@ class MemoryWatermark:
 class AckWatermark:
     """The last entry that a node may have acknowledged, and whether its log ends before that entry.
 
-    While entries are missing, the watermark is not lowered and the node neither votes nor campaigns.
+    While entries are missing, the watermark is not lowered, and the node takes part only in an election that
+    `may_elect` allows.
     """
 
     def __init__(self, storage: WatermarkStorage, end: LogEnd) -> None:
@@ -85,6 +90,29 @@ class AckWatermark:
         self.watermark, self.term = storage.load()
         self.has_missing_entries = end < self.watermark
         self.advance(end)
+
+    @property
+    def is_index_unknown(self) -> bool:
+        """Return whether the node has lost both the end of its log and the record of what it acknowledged."""
+        return self.watermark.last_index == UNKNOWN_INDEX
+
+    def may_elect(self, candidate: LogEnd, voter_ends: Collection[LogEnd | None]) -> bool:
+        """Return whether this node may vote for a candidate. `voter_ends` has None for a voter that it has not heard.
+
+        A node that lacks entries cannot vouch for them. But the best log of all voters has every entry that survives.
+        """
+        if not self.has_missing_entries:
+            return True
+        is_best = all(end is not None and candidate >= end for end in voter_ends)
+        return is_best and (self.is_index_unknown or candidate >= self.watermark)
+
+    def resolve_unknown_index(self, committed: LogEnd) -> None:
+        """Replace an unknown index with a leader's commit index, which must be an entry of the leader's own term.
+
+        This node's lost acknowledgments can have committed nothing beyond it.
+        """
+        if self.is_index_unknown and committed.term == self.watermark.term:
+            self._set_watermark(committed)
 
     def advance(self, end: LogEnd) -> None:
         """Raise the watermark to `end`, which is durable and may now be acknowledged."""

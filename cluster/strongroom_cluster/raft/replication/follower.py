@@ -8,6 +8,7 @@ from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import LogDiverged
 from strongroom_cluster.raft.disk.space import DiskStatus
+from strongroom_cluster.raft.disk.watermark import LogEnd
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.log_matching import DeferredAck, match_entries
@@ -88,6 +89,8 @@ class FollowerReplication:
         # A new leader's commit index may be outdated until it covers an entry of its own term.
         if self._configuration.quorum_recovery is not None and context.journal.term_at(commit) == message.term:
             self._configuration.drop_redundant_recovery(message.commit)
+        if context.journal.ack_watermark.is_index_unknown and context.journal.term_at(commit) == message.term:
+            context.journal.resolve_unknown_watermark(LogEnd(message.term, message.commit))
         self._acknowledge_append(peer, match.match_index, message)
 
     def _require_common_history(self, message: wire.AppendEntries) -> None:

@@ -19,6 +19,7 @@ import structlog
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, create_checkpoint, list_checkpoints
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.journal import FileJournal
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import MARKER_FILE
@@ -79,6 +80,12 @@ class RaftFileJournal(FileJournal):
                 create_checkpoint(directory, snapshot, index, lambda: False)
             finally:
                 snapshot.release()
+        if index not in list_checkpoints(directory):  # nothing replaces these entries yet
+            kept = keep_corrupt(directory, self._directory, "journal")
+            self._directory.mkdir(mode=0o700)
+            sync_directory(directory)
+            self._segments.clear()
+            _log.warning("journal of a quarantined store moved aside", kept=str(kept))
         _log.warning(
             "raft journal is behind the store; resetting the journal to the applied index",
             last_index=self.last_index,
@@ -90,7 +97,7 @@ class RaftFileJournal(FileJournal):
 def finish_installation(directory: StoreDirectory) -> None:
     """Complete an installation that a crash interrupted after its intent was written. Call at startup.
 
-    A partially received snapshot is deleted; the leader resends it. Raises JournalCorrupt.
+    A partially received snapshot is deleted; the leader resends it. Raises JournalCorrupt or StoreCorrupt.
     """
     intent = directory.path / _INTENT_FILE
     if intent.exists():
@@ -108,14 +115,12 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
         raise JournalCorrupt(
             f"{intent} names a checkpoint that does not exist; let the node rejoin with an empty directory"
         )
+    directory.discard_live_store(index)
     for path in sorted(directory.journal.glob("*.log"), reverse=True):
         path.unlink()
     journal = FileJournal(directory.journal)
     journal.reset(index)
     journal.close()
-    shutil.rmtree(directory.live, ignore_errors=True)
-    (directory.path / "state").unlink(missing_ok=True)  # the live store is gone: rebuild it from the checkpoint
-    sync_directory(directory.path)
     intent.unlink()
     sync_directory(directory.path)
     _log.info("interrupted snapshot installation completed", index=index)

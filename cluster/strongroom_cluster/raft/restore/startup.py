@@ -13,10 +13,11 @@ from strongroom_cluster.integrity.journal_cursor import JournalCursor
 from strongroom_cluster.integrity.startup import StorageRules, open_verified_files
 from strongroom_cluster.journal import JournalEntry
 from strongroom_cluster.membership import MEMBERS_KEY, Members, decode_stored_members
-from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
+from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore
+from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, UNKNOWN_INDEX, WATERMARK_FILE, FileWatermark, LogEnd
 from strongroom_cluster.raft.restore.installation import RaftFileJournal
 from strongroom_cluster.raft.state_machine import apply_in_place
-from strongroom_cluster.record import KIND_MEMBERS
+from strongroom_cluster.record import KIND_MEMBERS, KIND_RESTORE
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.messages import FIRST_CHECK_FORMAT
 from strongroom_cluster.replicas.quarantine import write_quarantine_marker
@@ -36,6 +37,8 @@ def open_raft_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJou
         apply_entry=apply_journal_entry,
         may_drop_tail=partial(_has_watermark, directory.path),
         request_repair=partial(_request_repair, directory),
+        can_replay=can_replay_entry,
+        record_lost_tail=partial(_record_lost_tail, directory.path),
     )
     return open_verified_files(directory, rules)
 
@@ -43,6 +46,11 @@ def open_raft_files(directory: StoreDirectory) -> tuple[LMDBBackend, RaftFileJou
 def apply_journal_entry(machine: StateMachine, entry: JournalEntry) -> None:
     """Apply an entry of a Raft journal to a store that is being rebuilt."""
     apply_in_place(machine, entry.index, entry.term, entry.data[0], entry.data[1:])
+
+
+def can_replay_entry(entry: JournalEntry) -> bool:
+    """Return whether a rebuild can apply an entry. The state that a restore installs is only in its checkpoint."""
+    return entry.data[0] != KIND_RESTORE
 
 
 def can_peers_repair(members: Members) -> bool:
@@ -54,6 +62,18 @@ def _has_watermark(path: Path, _cursor: JournalCursor) -> bool:
     """Return whether the node knows what it has acknowledged, and so does not vote until it has those entries again."""
     with closing(FileWatermark(path / WATERMARK_FILE)) as watermark:
         return watermark.load()[0] > EMPTY_LOG_END
+
+
+def _record_lost_tail(path: Path, applied: tuple[int, int], start_index: int) -> None:
+    """Raise the watermark after a power failure, which may have left it behind what the lost entries had acknowledged."""
+    applied_index, applied_term = applied
+    with closing(FileWatermark(path / WATERMARK_FILE)) as watermark:
+        end, term = watermark.load()
+        end = max(end, LogEnd(applied_term, applied_index))
+        if end.last_index <= start_index:
+            vote_term, _ = FileVoteStore(path / VOTE_FILE).load()
+            end = LogEnd(max(end.term, term, vote_term), UNKNOWN_INDEX)
+        watermark.save_end(end, should_sync=True)
 
 
 def _request_repair(directory: StoreDirectory, reason: str) -> bool:

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgpack
 import pytest
 from cluster.raft.test_store import fill, read, start_cluster
+from sim.disk import SimMark
 from sim.fault_free import build_fault_free_world, wait_for_leader
 from sim.paused import PausedCluster
 from support.harness.faults.torn_journal import cut
@@ -19,6 +20,7 @@ from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.disk.vote_store import FileVoteStore
 from strongroom_cluster.raft.disk.watermark import (
     EMPTY_LOG_END,
+    UNKNOWN_INDEX,
     WATERMARK_FILE,
     AckWatermark,
     FileWatermark,
@@ -283,6 +285,7 @@ async def test_follower_with_a_real_store_recovers_from_journal_loss(cluster, lo
     directory = cluster.folder / name
     LOSSES[loss](directory)
     if is_store_lost:  # as after a restart of the machine
+        (directory / "store" / "data.mdb").write_bytes(b"torn")
         (directory / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
         if loss in {"a file", "the folder"}:
             with pytest.raises(StoreCorrupt, match="there is no journal"):
@@ -306,6 +309,7 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
     await fill(store, 20)
     await store.close()
     (tmp_path / "state").write_text(json.dumps({"boot": "another", "is_clean": False, "format": 1}))
+    (tmp_path / "store" / "data.mdb").write_bytes(b"torn")
     cut(tmp_path / "journal", 37)
     with pytest.raises(StoreCorrupt, match=r"no other node has the missing entries.*peers\.json"):
         open_raft_store(tmp_path, settings)
@@ -355,3 +359,64 @@ def test_node_that_lacks_acknowledged_entries_grants_no_vote_and_does_not_campai
     node.receive(candidate.name, wire.PreVoteRequest(paused.term + 1, paused.index, paused.term))
     node.receive(candidate.name, wire.VoteRequest(paused.term + 1, paused.index, paused.term, True))
     assert paused.take_sent(wire.Message) == [wire.PreVote(paused.term + 1, paused.term, False)]
+
+
+def lose_tail_and_watermark(node, count: int) -> None:
+    """Leave a crashed node as a start does that finds the journal cut off after a power failure."""
+    node.disk.lose_end(count)
+    node.disk.mark.end = LogEnd(node.disk.mark.term, UNKNOWN_INDEX)
+
+
+def test_follower_with_an_unknown_watermark_recovers_from_the_same_idle_leader() -> None:
+    world = build_fault_free_world()
+    leader = wait_for_leader(world)
+    commit_writes(world, leader, 10)
+    victim = next(node for node in world.nodes.values() if node.core is not leader)
+    victim.crash(is_power_cut=True)
+    lose_tail_and_watermark(victim, 5)
+    victim.start()
+    assert world.run_for(1, lambda: not victim.core.journal.ack_watermark.has_missing_entries)
+    assert victim.disk.mark.end == victim.core.journal.end == leader.journal.end
+    world.check()
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("is_watermark_lost", [False, True])
+def test_nodes_that_lost_entries_elect_only_the_best_log_of_all_voters(seed: int, is_watermark_lost: bool) -> None:
+    world = build_fault_free_world(seed=seed)
+    best = world.nodes[wait_for_leader(world).name]
+    commit_writes(world, best.core, 10)
+    world.run_for(0.2)
+    others = [node for node in world.nodes.values() if node is not best]
+    for node in world.nodes.values():
+        node.crash(is_power_cut=True)
+    for node in others:
+        if is_watermark_lost:
+            lose_tail_and_watermark(node, 5)
+        else:
+            node.disk.lose_end(5)
+        node.start()
+    assert not world.run_for(3, lambda: any(node.core.raft.is_leader for node in others))
+    lose_tail_and_watermark(best, 0)
+    best.start()
+    assert wait_for_leader(world) is best.core
+    commit_writes(world, best.core, 1)
+    world.run_for(0.2)
+    assert not any(node.core.journal.ack_watermark.has_missing_entries for node in world.nodes.values())
+    world.check()
+
+
+@pytest.mark.parametrize(
+    ("watermark", "voter_ends", "is_allowed"),
+    [
+        (LogEnd(2, 10), [LogEnd(2, 10), LogEnd(2, 9)], True),
+        (LogEnd(2, 11), [LogEnd(2, 10), LogEnd(2, 9)], False),
+        (LogEnd(2, 10), [LogEnd(2, 10), None], False),
+        (LogEnd(2, 10), [LogEnd(2, 10), LogEnd(2, 11)], False),
+        (LogEnd(2, UNKNOWN_INDEX), [LogEnd(2, 10), LogEnd(2, 9)], True),
+    ],
+)
+def test_candidate_must_reach_the_watermark_and_every_voter(watermark, voter_ends, is_allowed: bool) -> None:
+    storage = SimMark()
+    storage.end = watermark
+    assert AckWatermark(storage, LogEnd(2, 5)).may_elect(LogEnd(2, 10), voter_ends) is is_allowed
