@@ -82,10 +82,6 @@ class Checkpointer:
         """Return the live store's index."""
         return self._machine.applied_index
 
-    def find_current_segment(self) -> Path | None:
-        """Return the journal's file that holds the last applied entry."""
-        return self._journal.find_segment(self._machine.applied_index)
-
     @asynccontextmanager
     async def pause(self) -> AsyncIterator[None]:
         """Wait for a checkpoint in progress, and defer the next one until the block exits."""

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from threading import RLock
 from typing import Final, Protocol
 
 import structlog
@@ -20,7 +21,7 @@ from strongroom_cluster.segment import (
     segment_path,
     zero_segment_tail,
 )
-from strongroom_storage.files import is_disk_full_error, report_progress, sync_directory, write_all
+from strongroom_storage.files import is_disk_full_error, is_file_at, report_progress, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.journal")
 
@@ -127,6 +128,7 @@ class FileJournal:
         self._fdatasync = sync
         self._segments: list[Segment] = []
         self._file = -1
+        self._lock = RLock()  # a check repairs the files on its own thread
         self._buffer: list[bytes] = []
         self._buffered_bytes = 0
         self.last_index = 0
@@ -154,18 +156,23 @@ class FileJournal:
         if index != self.last_index + 1 and (self._segments or self.last_index):
             raise ValueError(f"entry {index} does not follow {self.last_index}")
         encoded = record.encode(index, term, self._durable_index, data)
-        if not self._segments or self._segments[-1].end + self._buffered_bytes + len(encoded) > self._segments[-1].size:
-            self.sync()
-            report_progress()
-            self._create_segment(index, len(encoded))
-        self._buffer.append(encoded)
-        self._buffered_bytes += len(encoded)
-        self.last_index = index
+        with self._lock:
+            segments = self._segments
+            if not segments or segments[-1].end + self._buffered_bytes + len(encoded) > segments[-1].size:
+                self.sync()
+                report_progress()
+                self._create_segment(index, len(encoded))
+            self._buffer.append(encoded)
+            self._buffered_bytes += len(encoded)
+            self.last_index = index
 
     def sync(self) -> None:
         """Write and fdatasync what was appended."""
-        if not self._buffer:
-            return
+        if self._buffer:
+            with self._lock:
+                self._write_buffer()
+
+    def _write_buffer(self) -> None:
         segment = self._segments[-1]
         data = self._buffer[0] if len(self._buffer) == 1 else b"".join(self._buffer)
         try:
@@ -241,6 +248,10 @@ class FileJournal:
             return
         if not self._segments or index < self.first_index - 1:
             raise ValueError(f"entries up to {index} are no longer in the journal")
+        with self._lock:
+            self._truncate_files(index)
+
+    def _truncate_files(self, index: int) -> None:
         self._buffer.clear()
         self._buffered_bytes = 0
         self.close()
@@ -270,14 +281,15 @@ class FileJournal:
 
         A crash may leave no segment at all; the caller must detect that and repeat the reset.
         """
-        self._buffer.clear()
-        self._buffered_bytes = 0
-        self.close()
-        while self._segments:
-            self._segments.pop().path.unlink()
-        sync_directory(self._directory)
-        self.last_index = self._durable_index = index
-        self._create_segment(index + 1, 0)
+        with self._lock:
+            self._buffer.clear()
+            self._buffered_bytes = 0
+            self.close()
+            while self._segments:
+                self._segments.pop().path.unlink()
+            sync_directory(self._directory)
+            self.last_index = self._durable_index = index
+            self._create_segment(index + 1, 0)
 
     def reset_by_rename(self, new_directory: Path, old_directory: Path, index: int) -> None:
         """Discard all entries like `reset`, but only by renaming directories.
@@ -285,35 +297,76 @@ class FileJournal:
         `new_directory` holds a journal that was reset to `index` and closed. The current directory is moved to
         `old_directory`. A crash may leave no directory; the caller must detect that and create one.
         """
-        self._buffer.clear()
-        self._buffered_bytes = 0
-        self.close()
-        self._directory.rename(old_directory)
-        new_directory.rename(self._directory)
-        sync_directory(self._directory.parent)
-        self.last_index = self._durable_index = index
-        path = segment_path(self._directory, index + 1)
-        self._segments = [Segment(path, index + 1, HEADER_BYTES, path.stat().st_size)]
-        self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+        with self._lock:
+            self._buffer.clear()
+            self._buffered_bytes = 0
+            self.close()
+            self._directory.rename(old_directory)
+            new_directory.rename(self._directory)
+            sync_directory(self._directory.parent)
+            self.last_index = self._durable_index = index
+            path = segment_path(self._directory, index + 1)
+            self._segments = [Segment(path, index + 1, HEADER_BYTES, path.stat().st_size)]
+            self._file = os.open(path, os.O_RDWR | os.O_CLOEXEC)
 
     def close(self) -> None:
         """Close the file. Entries that were appended but not synced are lost."""
-        if self._file >= 0:
-            os.close(self._file)
-            self._file = -1
+        with self._lock:
+            if self._file >= 0:
+                os.close(self._file)
+                self._file = -1
+
+    def restore_open_segment(self) -> str:
+        """Write the current segment again if its file was deleted or replaced, and describe that. Safe on any thread.
+
+        Raises JournalFull or OSError.
+        """
+        with self._lock:
+            if self._file < 0 or is_file_at(self._segments[-1].path, os.fstat(self._file)):
+                return ""
+            segment = self._segments[-1]
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            sync_directory(self._directory.parent)
+            file = self._write_segment_file(segment.path, os.pread(self._file, segment.end, 0), segment.size)
+            self.close()
+            self._file = file
+        return f"{segment.path} was deleted or replaced while in use"
+
+    def start_segment(self) -> None:
+        """Continue in a new segment, so that a checkpoint can replace a corrupt one. Safe on any thread.
+
+        Raises JournalFull or OSError.
+        """
+        with self._lock:
+            if self._file >= 0:
+                self._create_segment(self.last_index + 1 - len(self._buffer), self._buffered_bytes)
 
     def _create_segment(self, first: int, first_record_bytes: int) -> None:
-        """Create the next segment. The file gets its final name only when it is complete and durable."""
+        """Create the next segment."""
         path = segment_path(self._directory, first)
-        temporary_path = path.with_suffix(".new")
-        # The last segment has the same name if it ran out of space before its first entry.
+        # The last segment has the same name if it is empty, as when it ran out of space before its first entry.
         replaces_last = bool(self._segments) and self._segments[-1].path == path
         size = max(self._segment_bytes, HEADER_BYTES + first_record_bytes)
+        try:
+            file = self._write_segment_file(path, build_segment_header(first), size)
+        except (JournalFull, OSError):
+            if not replaces_last:
+                path.unlink(missing_ok=True)
+            raise
+        self.close()
+        if replaces_last:
+            self._segments.pop()
+        self._file = file
+        self._segments.append(Segment(path, first, HEADER_BYTES, size))
+
+    def _write_segment_file(self, path: Path, content: bytes, size: int) -> int:
+        """Create a file and return its descriptor. It gets its final name only when it is complete and durable."""
+        temporary_path = path.with_suffix(".new")
         try:
             file = os.open(temporary_path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
             try:
                 os.posix_fallocate(file, 0, size)
-                write_all(file, build_segment_header(first), 0)
+                write_all(file, content, 0)
                 os.fsync(file)
                 temporary_path.rename(path)
                 sync_directory(self._directory)
@@ -324,14 +377,8 @@ class FileJournal:
             if not is_disk_full_error(error):
                 raise
             temporary_path.unlink(missing_ok=True)
-            if not replaces_last:
-                path.unlink(missing_ok=True)
             raise JournalFull(f"no space for another segment in {self._directory}") from error
-        self.close()
-        if replaces_last:
-            self._segments.pop()
-        self._file = file
-        self._segments.append(Segment(path, first, HEADER_BYTES, size))
+        return file
 
     # Recovery
 

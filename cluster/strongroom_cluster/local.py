@@ -12,6 +12,7 @@ from strongroom_cluster.errors import (
     ProposalDiskFull,
     ProposalDiskHung,
     ProposalOutcomeUnknown,
+    ProposalQuarantined,
     ProposalRejected,
     ProposalTimedOut,
 )
@@ -19,6 +20,7 @@ from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.errors import StoreFull
 
@@ -67,10 +69,13 @@ class LocalLog:
         self.disk_watch.on_hung.append(self._time_out_proposals)
         self._thread = DiskThread(self.disk_watch, "journal", is_volatile=is_volatile)
         self._on_applied: list[Callable[[int], None]] = []
+        self._is_running = False
+        self.quarantine = Quarantine()
+        self.quarantine.on_change.append(self._update_state)
 
     @property
     def is_active(self) -> bool:
-        """Return True from `start` until `close` or a failure."""
+        """Return True from `start` until `close` or a failure, except in quarantine."""
         return self._state is LeadershipState.ACTIVE
 
     @property
@@ -104,7 +109,13 @@ class LocalLog:
         if replayed_count:
             _log.info("journal replayed", entries=replayed_count, applied_index=self._state_machine.applied_index)
         self._next_index = self._state_machine.applied_index + 1
-        self._set_state(LeadershipState.ACTIVE)
+        self._is_running = True
+        self._update_state()
+
+    def _update_state(self) -> None:
+        if self._state is not LeadershipState.FAILED:
+            is_active = self._is_running and not self.quarantine.is_active
+            self._set_state(LeadershipState.ACTIVE if is_active else LeadershipState.STANDBY)
 
     def watch(self, listener: Callable[[LeadershipState], None]) -> None:
         """Call `listener` with the state now and whenever it changes."""
@@ -121,6 +132,8 @@ class LocalLog:
 
     async def read_index(self) -> int:
         """Return the applied index, which is always current on a single node."""
+        if self.quarantine.is_active:
+            raise ProposalQuarantined
         if self._state is not LeadershipState.ACTIVE:
             raise ProposalRejected("the log is not running")
         return self._state_machine.applied_index
@@ -143,8 +156,8 @@ class LocalLog:
     async def close(self) -> None:
         """Wait for commands in flight, then reject further ones."""
         await self._thread.wait_until_idle()
-        if self._state is LeadershipState.ACTIVE:
-            self._set_state(LeadershipState.STANDBY)
+        self._is_running = False
+        self._update_state()
         self._thread.close()
 
     def _append_and_sync_queued(self) -> None:
@@ -192,7 +205,7 @@ class LocalLog:
         else:
             self._record_sync_duration(duration_seconds)
         self._apply_and_acknowledge(batch)
-        if self._queued and self._state is LeadershipState.ACTIVE:
+        if self._queued and self._state is not LeadershipState.FAILED:
             self._append_and_sync_queued()
 
     def _apply_and_acknowledge(self, batch: list[_Proposal]) -> None:

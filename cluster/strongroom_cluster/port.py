@@ -130,6 +130,13 @@ class ClusterLog(OrderedLog, Protocol):
         ...
 
 
+class QuarantineState(Protocol):
+    """Whether nothing may be served from a store because it is corrupt, and the listeners for a change of that."""
+
+    is_active: bool
+    on_change: list[Callable[[], None]]
+
+
 class NodeStore(Protocol):
     """A node's storage: the barrier over a local copy of the state, and the log that orders changes."""
 
@@ -169,6 +176,11 @@ class NodeStore(Protocol):
 
     def set_format_limit(self, limit: int) -> None:
         """Change `format_limit`. A format that is already higher stays. Raises OSError."""
+        ...
+
+    @property
+    def quarantine(self) -> QuarantineState:
+        """Return the store's quarantine."""
         ...
 
     @property

@@ -20,7 +20,7 @@ from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.backends.lmdb_verify import verify_file
 from strongroom_storage.errors import StoreCorrupt, StoreLocked
-from strongroom_storage.files import replace_file, sync_directory
+from strongroom_storage.files import is_file_at, replace_file, sync_directory
 
 FORMAT: Final = 1
 IMPORTED_FORMAT: Final = 2
@@ -109,12 +109,33 @@ class StoreDirectory:
         self.has_digests = False
         self.repair_count = 0
         """How many corrupt files this process has replaced without other nodes."""
-        self._lock = os.open(path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._lock = self._acquire_lock()
+
+    def _acquire_lock(self) -> int:
+        descriptor = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            os.close(self._lock)
-            raise StoreLocked(f"{path} is open in another process") from error
+            os.close(descriptor)
+            raise StoreLocked(f"{self.path} is open in another process") from error
+        return descriptor
+
+    def restore_files(self) -> list[Path]:
+        """Write the lock and the marker of an open store again if they were lost or changed, and return their paths.
+
+        Raises StoreLocked or OSError.
+        """
+        paths = []
+        if not is_file_at(self.path / "lock", os.fstat(self._lock)):
+            descriptor = self._acquire_lock()
+            self.unlock()
+            self._lock = descriptor
+            paths.append(self.path / "lock")
+        marker_path = self.path / "state"
+        if not marker_path.exists() or marker_path.read_bytes() != self._encode_marker(is_clean=False):
+            self.write_state_marker(is_clean=False)
+            paths.append(marker_path)
+        return paths
 
     def prepare(self) -> tuple[StoreSource, bool]:
         """Rebuild the live store if necessary. Return its source and whether the last shutdown was clean.
@@ -161,8 +182,10 @@ class StoreDirectory:
 
     def write_state_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""
-        marker = StateMarker(read_boot_id(), is_clean, self.format, self.has_digests)
-        replace_file(self.path / "state", json.dumps(asdict(marker)).encode())
+        replace_file(self.path / "state", self._encode_marker(is_clean=is_clean))
+
+    def _encode_marker(self, *, is_clean: bool) -> bytes:
+        return json.dumps(asdict(StateMarker(read_boot_id(), is_clean, self.format, self.has_digests))).encode()
 
     def raise_format(self, number: int) -> None:
         """Durably record the new storage format of an open standalone store. Raises OSError."""

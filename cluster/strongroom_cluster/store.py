@@ -15,13 +15,13 @@ from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory
-from strongroom_cluster.integrity.checker import StoreChecker
-from strongroom_cluster.integrity.rebuild import ApplyEntry
+from strongroom_cluster.integrity.checker import CheckerHooks, StoreChecker
 from strongroom_cluster.integrity.startup import StorageRules, open_verified_files
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, JournalEntry, MemoryJournal
 from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.backends.inmem import InmemBackend
@@ -54,19 +54,18 @@ class StoreFiles:
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
 
-    def create_checker(
-        self, apply_entry: ApplyEntry, group_commit: GroupCommit, on_repaired: Callable[[], None]
-    ) -> StoreChecker:
+    def create_checker(self, group_commit: GroupCommit, quarantine: Quarantine, hooks: CheckerHooks) -> StoreChecker:
         """Create the checker of a store that has a journal. Close it before the log."""
-        if self.checkpointer is None:
-            raise ValueError("the store has no checkpoints")
+        if self.journal is None or self.checkpointer is None:
+            raise ValueError("the store has no journal")
         return StoreChecker(
             self.store_directory,
             self.backend,
+            self.journal,
             self.checkpointer,
-            apply_entry=apply_entry,
             group_commit=group_commit,
-            on_repaired=on_repaired,
+            quarantine=quarantine,
+            hooks=hooks,
         )
 
     def start_trimming_memory_map(self) -> None:
@@ -119,7 +118,11 @@ class LocalStore:
         self._files = files
         self._is_closed = False
         self.on_replaced: list[Callable[[], None]] = []
-        self.checker = files.create_checker(_apply_entry, self.group_commit, self._on_repaired) if files else None
+        self.quarantine = log.quarantine
+        hooks = CheckerHooks(
+            apply_entry=_apply_entry, on_repaired=self._on_repaired, get_store_generation=lambda: log.store_generation
+        )
+        self.checker = files.create_checker(self.group_commit, self.quarantine, hooks) if files else None
 
     def set_format_limit(self, limit: int) -> None:
         """Set the format that the store adopts, at once if it has started. Raises OSError."""
@@ -140,6 +143,8 @@ class LocalStore:
         self.barrier.on_store_replaced()
         for listener in self.on_replaced:
             listener()
+        if self.checker is not None:
+            self.checker.on_store_replaced()
 
     @property
     def local_repair_count(self) -> int:

@@ -61,6 +61,14 @@ def has_space_for(directory: Path, size: int) -> bool:
     return True
 
 
+def is_file_at(path: Path, status: os.stat_result) -> bool:
+    """Return whether a path still names the open file that has `status`."""
+    try:
+        return os.path.samestat(status, path.stat())
+    except FileNotFoundError:
+        return False
+
+
 def punch_hole(descriptor: int, offset: int, size: int) -> None:
     """Return a range of a file to the file system. It then reads as zeros. Raises OSError."""
     if load_libc().fallocate(descriptor, _PUNCH_HOLE_MODE, ctypes.c_int64(offset), ctypes.c_int64(size)):

@@ -79,7 +79,7 @@ def open_verified_files(directory: StoreDirectory, rules: StorageRules[JournalT]
         try:
             journal = rules.open_journal(index, should_rewrite)
         except JournalCorrupt as error:
-            # After a power failure, a corrupt tail may hold writes that the store lacks. A deleted one is beyond rescue.
+            # After a power failure, a corrupt tail may hold writes that the store lacks. A deleted one holds none.
             is_store_current = is_original and (has_all_writes or is_journal_cut_off(directory.journal, index))
             may_drop_tail = rules.may_drop_tail if is_store_current else lambda _cursor: False
             if not _salvage_journal(directory, index, may_drop_tail):

@@ -24,6 +24,18 @@ class LeadershipTransfer:
         """Start a transfer and return its target, by default the most up-to-date voter. Raises ProposalRejected."""
         if not self._raft.is_established_leader:
             raise ProposalRejected("this node is not the leader")
+        progress = self._configuration.progress
+        candidates = [name for name in self.list_candidates() if target in {None, name}]
+        if not candidates:
+            raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
+        successor = max(candidates, key=lambda name: progress[name].match_index)
+        self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
+        self.successor = successor
+        self._started_at = now()
+        return successor
+
+    def list_candidates(self) -> list[str]:
+        """Return the voters that could take over from this leader. A quarantined one reports its disk as hung."""
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
         # If the leader is low on disk space, the successor must have enough. Otherwise a low disk is acceptable.
@@ -33,14 +45,7 @@ class LeadershipTransfer:
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
         )
-        candidates = [name for name in eligible if target in {None, name} and not voters[name].is_disk_hung]
-        if not candidates:
-            raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
-        successor = max(candidates, key=lambda name: voters[name].match_index)
-        self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
-        self.successor = successor
-        self._started_at = now()
-        return successor
+        return [name for name in eligible if not voters[name].is_disk_hung]
 
     def send_timeout_now_if_ready(self, current_time: float) -> None:
         """Send TimeoutNow once the target has the entire log.

@@ -25,11 +25,11 @@ from strongroom_cluster.forwarding.outcome import (
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory, decode_typed_entry
+from strongroom_cluster.integrity.checker import CheckerHooks
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.commit_index import load_commit_index, save_commit_index
 from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
 from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
@@ -41,15 +41,16 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
-from strongroom_cluster.raft.disk.vote_store import VOTE_FILE, FileVoteStore, WatchedVoteStore
-from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END, WATERMARK_FILE, FileWatermark
+from strongroom_cluster.raft.disk.state_files import RaftStateFiles
+from strongroom_cluster.raft.disk.vote_store import WatchedVoteStore
+from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
     finish_installation,
 )
-from strongroom_cluster.raft.restore.startup import apply_journal_entry, can_peers_repair, open_raft_files
+from strongroom_cluster.raft.restore.startup import apply_journal_entry, can_replay_entry, open_raft_files
 from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -117,13 +118,13 @@ class RaftStore:
 
     def __init__(
         self, settings: RaftSettings, files: StoreFiles, components: StateComponents, log: RaftLog,
-        transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler, state_thread: DiskThread,
+        transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler, state_files: RaftStateFiles,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
         self.log = log
         self.disk_watch = log.disk_watch
-        self._state_thread = state_thread  # writes the vote and the commit index
+        self._state_files = state_files
         self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
         self.barrier = Barrier(files.backend, self.group_commit, clock, lambda required: required <= log.members.format)
         self._transport = transport
@@ -138,7 +139,8 @@ class RaftStore:
         self.on_replaced: list[Callable[[], None]] = []
         self._files = files
         self._components = components
-        self.checker = files.create_checker(apply_journal_entry, self.group_commit, components.machine.on_repaired)
+        self.quarantine = log.core.quarantine
+        self.checker = files.create_checker(self.group_commit, self.quarantine, self._build_checker_hooks())
         self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
@@ -147,8 +149,9 @@ class RaftStore:
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group_commit.reject_queued_writes)
         components.machine.on_replaced.append(self._on_store_replaced)
-        self.quarantine = log.core.quarantine
-        self.quarantine.on_change.append(self._on_quarantine_change)
+        self.quarantine.on_change.append(log.core.wake)
+        if files.checkpointer is not None:  # the last checkpoint may be a copy of the corrupt store
+            self.quarantine.on_released.append(files.checkpointer.start_checkpoint)
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,
@@ -159,17 +162,20 @@ class RaftStore:
             quarantine=self.quarantine,
             on_replaced=self.on_replaced,
             on_repaired=components.machine.on_repaired,
-            check_alone=self._check_alone,
+            checker=self.checker,
         )
 
-    async def _check_alone(self) -> str:
-        problems, is_intact = await self.checker.check()
-        return "" if is_intact else "; ".join(problems)
-
-    def _on_quarantine_change(self) -> None:
-        self.log.core.wake()
-        if not self.quarantine.is_active and self._files.checkpointer is not None:
-            self._files.checkpointer.start_checkpoint()  # the last one may be a copy of the corrupt store
+    def _build_checker_hooks(self) -> CheckerHooks:
+        core = self.log.core
+        machine = self._components.machine
+        return CheckerHooks(
+            apply_entry=apply_journal_entry,
+            on_repaired=machine.on_repaired,
+            get_store_generation=lambda: machine.store_generation,
+            can_replay=can_replay_entry,
+            restore_state_files=partial(self._state_files.restore, core.journal),
+            is_last_resort=lambda: core.raft.is_established_leader and not core.transfer.list_candidates(),
+        )
 
     def _describe_disk_shortage(self) -> str:
         core = self.log.core
@@ -221,7 +227,7 @@ class RaftStore:
     async def start(self) -> None:
         """Start limiting the resident memory of the store's mapping, and checking it after a mismatch."""
         self._files.start_trimming_memory_map()
-        self.checker.start(lambda: can_peers_repair(self.log.members))
+        self.checker.start()
 
     async def start_raft(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
@@ -256,8 +262,8 @@ class RaftStore:
         await self.checker.close()
         await self.leave()
         await self.log.close()
-        await self._state_thread.wait_until_idle()
-        self._state_thread.close()
+        await self._state_files.thread.wait_until_idle()
+        self._state_files.thread.close()
         if self.log.state is not LeadershipState.FAILED:
             self.log.core.journal.ack_watermark.sync()
         self.log.core.journal.ack_watermark.close()
@@ -309,7 +315,7 @@ class RaftStore:
     def _on_store_replaced(self) -> None:
         """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
         self.group_commit.reject_stale_writes()
-        self.checker.cancel_scheduled_check()
+        self.checker.on_store_replaced()
         for listener in self.on_replaced:
             listener()
 
@@ -325,7 +331,7 @@ class RaftStore:
         machine.may_have_new_startup_records = records != self._startup_records
         if records != self._startup_records and not self.disk_watch.health.is_hung:
             try:
-                self._state_thread.run(partial(save_commit_index, self._files.store_directory.path, index))
+                self._state_files.save_commit_index(index)
             except DiskTimedOut:
                 return
             except OSError as error:
@@ -381,16 +387,16 @@ def _open_store(
         stages = FileStagedStates(directory, backend)
         cleanup.callback(stages.close)
         raft_machine = RaftStateMachine(machine, snapshots, stages)
-        watermark = FileWatermark(path / WATERMARK_FILE)
-        cleanup.callback(watermark.close)
-        if journal.last_index < machine.applied_index and watermark.load()[0] > EMPTY_LOG_END:
+        state_files = RaftStateFiles(path, state_thread)
+        cleanup.callback(state_files.watermark.close)
+        if journal.last_index < machine.applied_index and state_files.watermark.load()[0] > EMPTY_LOG_END:
             journal.reset_to_applied_index(backend, machine.applied_index)
-        _replay_committed(raft_machine, journal, load_commit_index(path))
+        _replay_committed(raft_machine, journal, state_files.commit_index)
         raft_journal = RaftJournal(
             journal,
-            WatchedVoteStore(FileVoteStore(path / VOTE_FILE), state_thread),
+            WatchedVoteStore(state_files.votes, state_thread),
             (machine.applied_index, machine.applied_term),
-            watermark_storage=watermark,
+            watermark_storage=state_files.watermark,
             trailing_entries=settings.trailing_entries,
         )
         context = RaftContext(
@@ -418,7 +424,7 @@ def _open_store(
     log.after_apply(lambda index: None if context.quarantine.is_active else checkpointer.after_apply(index))
     files = StoreFiles(directory, backend, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
-    return RaftStore(settings, files, components, log, transport, clock, handler, state_thread)
+    return RaftStore(settings, files, components, log, transport, clock, handler, state_files)
 
 
 def _try_save_fence(state_thread: DiskThread, path: Path, generation: int) -> bool:

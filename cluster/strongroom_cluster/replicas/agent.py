@@ -9,7 +9,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.replicas.decision import ReplicaState
+from strongroom_cluster.replicas.decision import UNREADABLE, ReplicaState
 from strongroom_cluster.replicas.messages import (
     CheckFailed,
     CheckOutcome,
@@ -19,6 +19,7 @@ from strongroom_cluster.replicas.messages import (
 )
 from strongroom_cluster.replicas.repair import ChangeBuffer, ReplicaRepairer, load_from_peer
 from strongroom_cluster.replicas.replica import CopySource, Replica
+from strongroom_cluster.replicas.results import read_result_index
 from strongroom_cluster.replicas.scan import ReplicaScan, prefetch_file
 from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_storage.errors import StorageError
@@ -36,10 +37,10 @@ PIN_TTL_SECONDS: Final = 20.0
 """How long a state stays pinned without a message. The store's file grows meanwhile, because no page is reused."""
 
 UNQUERIED_ENTRIES_MAX: Final = 128
-"""How many entries a state stays pinned without a query, which takes about 6 MiB if each has one write.
+UNQUERIED_GROWTH_BYTES_MAX: Final = 16 << 20
+"""How long a state stays pinned without a query: about 6 MiB of single writes, or a thousand writes in batches.
 
-No query follows a check record that is replayed. That of a running check needs a few round trips, and so do these
-entries, whatever the load.
+No query follows a check record that is replayed, and that of a running check needs only a few round trips.
 """
 
 FREE_SPACE_SHARE_MAX: Final = 0.1
@@ -75,13 +76,21 @@ class _PinnedState:
         if self.view.is_closed:
             return
         growth_bytes = replica.backend.size_bytes() - self.store_bytes
-        if not self.is_queried and replica.machine.applied_index - self.index > UNQUERIED_ENTRIES_MAX:
+        if not self.is_queried and not self._may_be_queried(growth_bytes):
             self.abandon_reason = f"this node no longer has the state at index {self.index}"
         elif growth_bytes > 0 and growth_bytes > FREE_SPACE_SHARE_MAX * free_bytes(replica.directory):
             _log.warning("leaving the replica check: too little disk space for concurrent writes", bytes=growth_bytes)
             self.abandon_reason = "the disk is nearly full"
         if self.abandon_reason:
             self._release()
+
+    def _may_be_queried(self, growth_bytes: int) -> bool:
+        """Return whether the first query may still arrive. None does after the check's result."""
+        replica = self._replica
+        is_recent = replica.machine.applied_index - self.index <= UNQUERIED_ENTRIES_MAX
+        return (
+            is_recent and growth_bytes <= UNQUERIED_GROWTH_BYTES_MAX and read_result_index(replica.backend) < self.index
+        )
 
     def renew(self) -> None:
         if self._expiry is not None:
@@ -124,6 +133,8 @@ class ReplicaAgent:
         self._queried_index = 0  # of a query that waits for this node to apply the check record
         self._reload_changes: ChangeBuffer | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self.file_repairs = replica.checker.repairs if replica.checker else []
+        """The problems that this node has repaired by itself, until a check has reported them."""
         self._shared_keys: set[bytes] = set()  # unreadable on the other nodes too
         replica.on_replaced.append(self._abort_all)
         replica.quarantine.is_suspect = lambda: not self._shared_keys.issuperset(replica.barrier.unreadable.list_keys())
@@ -171,6 +182,21 @@ class ReplicaAgent:
         pin = self._require_pin(index)
         return stream_snapshot(pin.view.items(), pin.index, pin.term)
 
+    async def check_files(self) -> None:
+        """Verify and repair what a comparison of replicas does not read: all files but the store's content."""
+        replica = self._replica
+        if replica.checker is not None:
+            await replica.checker.check(verifies_store=False)
+        elif (problem := replica.backend.find_lost_file()) and not await self.reload_from_database():
+            self.file_repairs[:] = [problem]
+
+    def describe_file_problems(self) -> str:
+        """Return the problems of this node's files that the last attempt did not repair, or ""."""
+        checker = self._replica.checker
+        if checker is None:
+            return self._replica.backend.find_lost_file()
+        return "" if checker.last_result.is_intact else "; ".join(checker.last_result.problems)
+
     async def handle_query(self, query: DigestQuery) -> ReplicaReport:
         """Start the scan if necessary, and report its progress or that of the repair. Raises CheckFailed."""
         self._queried_index = query.index
@@ -195,6 +221,9 @@ class ReplicaAgent:
         )
 
     async def _scan(self, pin: _PinnedState) -> None:
+        if self._replica.quarantine.has_mismatch:  # it may be in the free list, which a scan does not read
+            pin.digest = UNREADABLE
+            return
         await prefetch_file(self._replica.backend.file, pin.store_bytes)
         with suppress(CheckFailed):
             pin.digest = await pin.scan.compute_digest()
@@ -205,6 +234,7 @@ class ReplicaAgent:
         pin = self._require_pin(outcome.index)
         if pin.digest is None or pin.view.is_closed:
             raise CheckFailed("the store was replaced during the check")
+        self.file_repairs.clear()
         if outcome.state is not ReplicaState.UNVERIFIED:
             self.checked_index = pin.index
         if outcome.state is ReplicaState.MATCH:
@@ -237,7 +267,11 @@ class ReplicaAgent:
         """
         replica = self._replica
         keys = set(replica.barrier.unreadable.list_keys())
-        problem = await (replica.check_alone or self._compare_with_database)()
+        if replica.checker is None:
+            problem = await self._compare_with_database()
+        else:
+            await replica.checker.check()
+            problem = self.describe_file_problems()
         if problem:
             _log.error("store may be corrupt, and cannot be repaired without comparing replicas", reason=problem)
         else:

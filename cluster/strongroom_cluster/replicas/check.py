@@ -49,9 +49,10 @@ class ClusterCheck:
             tx.put(name, b"")
         try:
             self.index = await tx.commit()
-            if len(self._node_ids) == 1 and replica.check_alone is not None:
+            if len(self._node_ids) == 1 and replica.checker is not None:
                 self._agent.release_state()
-                return await self._store_own_result(await replica.check_alone())
+                await replica.checker.check()
+                return await self._store_own_result(self._agent.describe_file_problems())
             return await self._compare()
         finally:
             self._agent.release_state()

@@ -13,7 +13,7 @@ class ReplicaState(StrEnum):
     """The result of a check for one node. The values are stored, and appear in the API."""
 
     MATCH = "match"
-    CORRUPT = "corrupt"  # differs from the majority
+    CORRUPT = "corrupt"  # differs from the majority, or fails its own digest while another node passes its own
     DISPUTED = "disputed"  # replicas differ, and there is no majority
     UNVERIFIED = "unverified"  # too few nodes responded
     UNREACHABLE = "unreachable"
@@ -44,5 +44,7 @@ def classify_replica(node_id: str, digests: Mapping[str, bytes], agreed_digest: 
         return ReplicaState.UNREACHABLE
     if agreed_digest is not None:
         return ReplicaState.MATCH if digests[node_id] == agreed_digest else ReplicaState.CORRUPT
-    is_disputed = len(set(digests.values())) > 1 or digests[node_id] == UNREADABLE
-    return ReplicaState.DISPUTED if is_disputed else ReplicaState.UNVERIFIED
+    readable_digests = set(digests.values()) - {UNREADABLE}
+    if digests[node_id] == UNREADABLE:
+        return ReplicaState.CORRUPT if readable_digests else ReplicaState.DISPUTED
+    return ReplicaState.DISPUTED if len(readable_digests) > 1 else ReplicaState.UNVERIFIED

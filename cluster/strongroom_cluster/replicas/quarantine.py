@@ -19,31 +19,73 @@ def write_quarantine_marker(directory: Path, reason: str) -> None:
 
 
 class Quarantine:
-    """Whether this node is quarantined. With a `directory`, that state survives a restart."""
+    """Whether this node is quarantined, for either of two reasons.
+
+    A verdict of the other nodes or the database holds until `release`. With a `directory`, it survives a restart.
+
+    A mismatch with the store's own digest holds until the store is replaced. It is not saved, because a start finds it
+    again. It is suspended while the node is the last resort: its repair has failed, and no other node can serve.
+    """
 
     def __init__(self, directory: Path | None = None) -> None:
         self._directory = directory
-        self.is_active = directory is not None and (directory / MARKER_FILE).exists()
+        self._has_verdict = directory is not None and (directory / MARKER_FILE).exists()
+        self._is_last_resort = False
+        self.has_mismatch = False
+        self.is_active = self._has_verdict
         self.is_suspect: Callable[[], bool] = lambda: False
         """Returns whether a record fails to decrypt here, and other replicas may have a good copy."""
         self.on_change: list[Callable[[], None]] = []
+        self.on_released: list[Callable[[], None]] = []
+        """Called when a verdict is lifted."""
         if self.is_active:
             _log.error("store is still quarantined; it waits for a repair from a majority", directory=str(directory))
 
     def enter(self, reason: str) -> None:
-        """Take this node out of service. Idempotent."""
-        if not self.is_active:
-            _log.error("store is corrupt; this node is quarantined until it is repaired", reason=reason)
-            self._change(reason)
+        """Take this node out of service because of a verdict. Idempotent."""
+        if not self._has_verdict:
+            self._save_verdict(reason)
+            self._update(reason)
 
     def release(self) -> None:
-        """Return this node to service. Idempotent."""
-        if self.is_active:
-            _log.info("quarantine released")
-            self._change(None)
+        """Lift the verdict. Idempotent."""
+        if self._has_verdict:
+            self._save_verdict(None)
+            self._update()
+            for listener in self.on_released:
+                listener()
 
-    def _change(self, reason: str | None) -> None:
-        self.is_active = reason is not None
+    def record_mismatch(self) -> None:
+        """Take this node out of service, because its store has failed its own digest. Idempotent."""
+        self.has_mismatch = True
+        self._update()
+
+    def clear_mismatch(self) -> None:
+        """Record that the store was replaced, or has passed a full verification."""
+        self.has_mismatch = self._is_last_resort = False
+        self._update()
+
+    def set_last_resort(self, *, is_last_resort: bool) -> None:
+        """Suspend the quarantine for a mismatch, or resume it."""
+        self._is_last_resort = is_last_resort and self.has_mismatch
+        self._update()
+
+    def _update(self, reason: str = "the store does not match its digest") -> None:
+        is_active = self._has_verdict or (self.has_mismatch and not self._is_last_resort)
+        if is_active == self.is_active:
+            return
+        self.is_active = is_active
+        if is_active:
+            _log.error("store is corrupt; this node is quarantined until it is repaired", reason=reason)
+        elif self.has_mismatch:
+            _log.error("serving from a corrupt store, because its repair has failed and no other node can serve")
+        else:
+            _log.info("quarantine released")
+        for listener in self.on_change:
+            listener()
+
+    def _save_verdict(self, reason: str | None) -> None:
+        self._has_verdict = reason is not None
         if self._directory is not None:
             try:
                 if reason is None:
@@ -52,5 +94,3 @@ class Quarantine:
                     write_quarantine_marker(self._directory, reason)
             except OSError as error:  # the check that follows a restart reaches the same result
                 _log.warning("cannot save the quarantine state", error=str(error))
-        for listener in self.on_change:
-            listener()

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Protocol
 
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.integrity.checker import CheckResult
 from strongroom_cluster.membership import Members
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_storage.backends.lmdb import LMDBBackend
@@ -37,6 +38,17 @@ class ReplicaLog(Protocol):
         ...
 
 
+class FileChecker(Protocol):
+    """Checks and repairs a node that has a journal from its own files; see `StoreChecker`."""
+
+    last_result: CheckResult
+    repairs: list[str]
+
+    async def check(self, *, verifies_store: bool = True) -> CheckResult:
+        """Run a check, or join the one in progress."""
+        ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Replica:
     """One node's copy of the state."""
@@ -53,5 +65,4 @@ class Replica:
     on_repaired: Callable[[], None]
     """Announces that a repair has replaced the store's file."""
     load_from_database: CopySource | None = None
-    check_alone: Callable[[], Awaitable[str]] | None = None
-    """Checks a node without peers against its own files. Returns the problem that remains, or ""."""
+    checker: FileChecker | None = None

@@ -5,8 +5,10 @@ from typing import Final
 from msgspec import Struct, msgpack
 
 from strongroom_cluster.replicas.decision import ReplicaState
+from strongroom_storage.backend import Backend
 from strongroom_storage.barrier.barrier import Barrier
-from strongroom_storage.errors import FrameInvalid
+from strongroom_storage.entry import INDEX
+from strongroom_storage.errors import FrameInvalid, StoreCorrupt
 
 RESULT_KEY: Final = "core/raft/verify/result"
 
@@ -38,6 +40,14 @@ def read_result(barrier: Barrier) -> ClusterCheckResult:
         return barrier.root_view.get_cached(RESULT_KEY, _decode_result) or ClusterCheckResult()
     except FrameInvalid:
         return ClusterCheckResult()
+
+
+def read_result_index(backend: Backend) -> int:
+    """Return the index of the entry that stored the last result, or 0. This decrypts nothing, and never raises."""
+    try:
+        return int.from_bytes((backend.get(RESULT_KEY.encode()) or b"")[: INDEX.size])
+    except StoreCorrupt:
+        return 0
 
 
 async def store_result(barrier: Barrier, result: ClusterCheckResult) -> None:

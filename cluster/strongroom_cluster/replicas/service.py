@@ -4,13 +4,13 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 import structlog
 from msgspec import DecodeError, msgpack
 
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.integrity.checker import bind_to_loop
 from strongroom_cluster.replicas.agent import ReplicaAgent
 from strongroom_cluster.replicas.check import ClusterCheck
 from strongroom_cluster.replicas.decision import ReplicaState
@@ -72,7 +72,6 @@ class ReplicaChecks:
         self._needed_after_index = 0
         self._verified_learners: set[str] = set()
         self._learner_retry_at: dict[str, float] = {}
-        self._has_mismatch = False
         replica.on_replaced.append(self._on_store_replaced)
         replica.quarantine.on_change.append(self._require_check)
         replica.barrier.unreadable.on_found.append(lambda _key: self._require_check())
@@ -99,7 +98,7 @@ class ReplicaChecks:
             return True
         if time.monotonic() >= self._learner_retry_at.get(node_id, 0.0) and not self.is_busy:
             self._learner_retry_at[node_id] = time.monotonic() + _LEARNER_RETRY_SECONDS
-            self.request_check()
+            self._requested.set()
         return False
 
     def forget_node(self, node_id: str) -> None:
@@ -127,6 +126,9 @@ class ReplicaChecks:
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_SECONDS):
                 result = await self.running_check.run()
+        except asyncio.CancelledError:
+            self._requested.set()  # a single node is active again after its repair, and its operator still waits
+            raise
         except (ClusterError, StorageError, TimeoutError) as error:
             _log.info("replica check interrupted", reason=str(error) or "timeout")
         else:
@@ -139,10 +141,11 @@ class ReplicaChecks:
 
     async def run_member(self) -> None:
         """Take part in checks until cancelled, and request one after each event that calls for it."""
-        listener = partial(asyncio.get_running_loop().call_soon_threadsafe, self._on_mismatch)
+        listener = bind_to_loop(self.replica.quarantine.record_mismatch)
         self.replica.backend.on_mismatch.append(listener)
         self.agent.start()
         self._require_check()
+        daily_task = asyncio.create_task(self._check_files_daily(), name="daily file check")
         try:
             while True:
                 await self._need_changed.wait()
@@ -151,15 +154,23 @@ class ReplicaChecks:
                     await self._request_until_checked()
         finally:
             self.replica.backend.on_mismatch.remove(listener)
+            daily_task.cancel()
             await self.agent.stop()
+            await asyncio.wait([daily_task])
 
-    def _on_mismatch(self) -> None:
-        if not self._has_mismatch:  # once for each store, because the check finds the mismatch again
-            self._has_mismatch = True
-            self._require_check()
+    async def _check_files_daily(self) -> None:
+        """Verify this node's files on its own schedule, which needs neither an active node nor a format."""
+        while True:
+            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
+            if self.is_supported or self.replica.checker is None:
+                await self.agent.check_files()
+            else:  # no comparison reads the store
+                await self.replica.checker.check()
+            if self.agent.describe_file_problems():
+                self._require_check()  # its result raises the alert
 
     def _on_store_replaced(self) -> None:
-        self._has_mismatch = False
+        self.replica.quarantine.clear_mismatch()
         self._require_check()
 
     def _require_check(self) -> None:
@@ -172,13 +183,14 @@ class ReplicaChecks:
 
     def _needs_check(self) -> bool:
         replica = self.replica
-        if replica.quarantine.is_active:
-            return True
+        if replica.quarantine.is_active or (replica.quarantine.has_mismatch and replica.checker is None):
+            return True  # a checker retries by itself
         is_alone = not set(self._list_node_ids()) - {replica.node_id}
+        is_suspect = replica.quarantine.has_mismatch or replica.quarantine.is_suspect()
         if (
             is_alone
             and replica.log.leader == replica.node_id
-            and not (self._has_mismatch or replica.quarantine.is_suspect())
+            and not (is_suspect or self.agent.describe_file_problems())
         ):
             own_result = read_result(replica.barrier).nodes.get(replica.node_id)
             if own_result is None or own_result.state is ReplicaState.MATCH:
@@ -188,7 +200,7 @@ class ReplicaChecks:
     def _needs_check_without_peers(self) -> bool:
         """Return whether no comparison will resolve a suspicion, which would hold up compaction and joins."""
         quarantine = self.replica.quarantine
-        return not (self.is_supported or quarantine.is_active) and (self._has_mismatch or quarantine.is_suspect())
+        return not (self.is_supported or quarantine.is_active) and (quarantine.has_mismatch or quarantine.is_suspect())
 
     async def _request_until_checked(self) -> None:
         replica = self.replica
@@ -205,18 +217,23 @@ class ReplicaChecks:
                     await self._send(leader, CheckRequest(self._needed_after_index))
                     delay_max = RETRY_SECONDS_MAX
             elif replica.quarantine.is_active and time.monotonic() - leader_seen_at >= LEADERLESS_SECONDS:
-                await self.agent.reload_from_database()
+                await self._reload_without_leader()
                 leader_seen_at = time.monotonic()
-            elif self._needs_check_without_peers():
-                if await self.agent.check_without_peers():
-                    self._has_mismatch = False
-                else:
-                    delay_max = RETRY_SECONDS_MAX
+            elif self._needs_check_without_peers() and not await self.agent.check_without_peers():
+                delay_max = RETRY_SECONDS_MAX
             delay = min(delay, delay_max)
             delay = RETRY_SECONDS_MIN if await _wait_and_clear(self._need_changed, delay) else 2 * delay
 
-    def on_leader_change(self, _leader: str | None) -> None:
+    async def _reload_without_leader(self) -> None:
+        """Repair a database's local copy. If that fails and no other node has become active, this one may."""
+        replica = self.replica
+        if replica.load_from_database is not None and await self.agent.reload_from_database():
+            replica.quarantine.set_last_resort(is_last_resort=replica.log.leader in {None, replica.node_id})
+
+    def on_leader_change(self, leader: str | None) -> None:
         """Repeat an open request, which the previous leader may have taken with it."""
+        if leader not in {None, self.replica.node_id}:
+            self.replica.quarantine.set_last_resort(is_last_resort=False)
         if self.replica.quarantine.is_active or self.agent.checked_index <= self._needed_after_index:
             self._need_changed.set()
 
@@ -235,7 +252,7 @@ class ReplicaChecks:
         match message:
             case CheckRequest() if self.replica.log.leader == self.replica.node_id:
                 if check is None or 0 < check.index <= message.after_index or peer not in check.reports:
-                    self.request_check()
+                    self._requested.set()
             case ChunkQuery() if check is not None:
                 return ReplicaReport(chunk=check.read_chunk(peer, message.index))
             case DigestQuery():

@@ -1,8 +1,9 @@
 """Admits requests and passes them to the forwarder, which selects their node. Counts them and lists those in flight."""
 
+import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, Final
 
 import structlog
 
@@ -11,14 +12,16 @@ from strongroom_cluster.port import OrderedLog
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_node.core.components import Components
 from strongroom_node.core.scheduling.admission import RequestAdmission
-from strongroom_node.ha.forwarder import RequestForwarder, RequestRunner
-from strongroom_node.sdk.errors import NotFound, RequestError
+from strongroom_node.ha.forwarder import LEADER_TIMEOUT_SECONDS, RequestForwarder, RequestRunner
+from strongroom_node.sdk.errors import NotFound, RequestError, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")
+
+_REPAIR_POLL_SECONDS: Final = 0.05
 
 
 class RequestDispatcher:
@@ -73,9 +76,20 @@ class RequestDispatcher:
 
     def _route_request(self, request: Request) -> Coroutine[Any, Any, Response | None]:
         """Route an admitted request. The node may have been sealed or unsealed while it waited."""
-        if self.forwarder is None or self._barrier.is_sealed:
+        if self._barrier.is_sealed:
             return self._handle_locally(request)
-        return self.forwarder.handle(request)
+        if self.forwarder is not None:
+            return self.forwarder.handle(request)
+        return self._handle_locally(request) if self._log.is_active else self._handle_after_repair(request)
+
+    async def _handle_after_repair(self, request: Request) -> Response | None:
+        """Wait for a standalone node to leave its quarantine, as long as a standby waits for an active node."""
+        deadline = time.monotonic() + LEADER_TIMEOUT_SECONDS
+        while not self._log.is_active:
+            if time.monotonic() >= deadline:
+                raise Unavailable("this node's store is being repaired or closed; retry the request")
+            await asyncio.sleep(_REPAIR_POLL_SECONDS)
+        return await self._handle_locally(request)
 
     async def _handle_locally(self, request: Request) -> Response | None:
         """Handle a request on this node, without the forwarder.

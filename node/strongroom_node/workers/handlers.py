@@ -108,6 +108,11 @@ class WorkerHandlers:
         listener_index, peer = decode_connection(message)
         self.listeners[listener_index].adopt_connection(client, peer, relayed_certificates=receive_certificates(client))
 
+    def report_store_mismatch(self) -> None:
+        """Treat a corrupt page that a worker has read like one that this process has read."""
+        if (backend := self._core.store.shared_backend) is not None:
+            backend.report_mismatch()
+
     def write_log_message(self, process: "WorkerProcess", message: bytes) -> None:
         """Write a worker's log message."""
         log_message = msgpack.decode(message[len(LOG_MESSAGE) :], type=WorkerLogMessage)

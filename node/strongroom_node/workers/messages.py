@@ -72,6 +72,9 @@ CONNECTION: Final = Struct(">cBH")
 SETTINGS_CHANGED: Final = b"n"
 """To a worker: the `WorkerSettings` have changed."""
 
+STORE_MISMATCH: Final = b"x"
+"""From a worker: it has read a corrupt page of the store."""
+
 LOG_MESSAGE: Final = b"g"
 """From a worker: a log message follows, as `WorkerLogMessage` in msgpack."""
 

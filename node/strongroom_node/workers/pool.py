@@ -72,6 +72,7 @@ class WorkerPool:
         self._reserved_count = 0
         self._tasks: set[asyncio.Task[None]] = set()
         core.cluster.add_change_listener(self._publish_single_node_store_generation)
+        core.store.quarantine.on_change.append(self._publish_single_node_store_generation)
 
     @property
     def forwarded_count(self) -> int:
@@ -212,5 +213,6 @@ class WorkerPool:
         single-node cluster can skip the read index, because the node's store has every acknowledged write.
         """
         core = self._core
-        is_sole_writer = core.cluster.is_single_node and not core.components.barrier.is_sealed
+        may_serve = not (core.components.barrier.is_sealed or core.store.quarantine.is_active)
+        is_sole_writer = core.cluster.is_single_node and may_serve
         self._shared_memory.single_node_store_generation = core.store.log.store_generation if is_sole_writer else -1

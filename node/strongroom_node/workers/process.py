@@ -33,6 +33,7 @@ from strongroom_node.workers.messages import (
     SETTINGS_CHANGED,
     SHUTDOWN,
     SHUTDOWN_TAG,
+    STORE_MISMATCH,
 )
 from strongroom_node.workers.scaling import ProcessLoad
 
@@ -189,6 +190,8 @@ class WorkerProcess:
         elif message == READY:
             self.is_ready = self.has_been_ready = True
             _log.info("worker started", pid=self.pid)
+        elif message == STORE_MISMATCH:
+            self._handlers.report_store_mismatch()
         elif message == SEAL:
             self._has_sealed.set()
         else:

@@ -39,6 +39,7 @@ from strongroom_node.workers.messages import (
     SHUTDOWN,
     SHUTDOWN_TAG,
     STARTUP_REQUEST,
+    STORE_MISMATCH,
     StartupSettings,
     WorkerSettings,
     decode_connection,
@@ -114,6 +115,7 @@ class WorkerService:
             self._read_index.request_read_index,
             lambda: self._shared_memory.single_node_store_generation,
         )
+        read_only_store.backend.on_mismatch.append(partial(self._channel.send, STORE_MISMATCH))
         read_only_store.log.on_applied.append(partial(self._refresh_keys, read_only_store.barrier.keys.refresh))
         read_only_store.log.on_replaced.append(partial(self._refresh_keys, read_only_store.barrier.on_store_replaced))
         await read_only_store.start()

@@ -26,12 +26,15 @@ from strongroom_storage.backends.resident import ResidentLimit
 from strongroom_storage.digest import DIGEST_KEY, compute_digest, decode_digest, encode_digest
 from strongroom_storage.entry import APPLIED_KEY
 from strongroom_storage.errors import DigestMismatch, ReadViewClosed, StoreCorrupt, StoreFull
-from strongroom_storage.files import has_space_for, sync_directory
+from strongroom_storage.files import has_space_for, is_file_at, sync_directory
 
 DATA_FILE: Final = "data.mdb"
 LOCK_FILE: Final = "lock.mdb"
 _REPLACED_FILE_PREFIX: Final = "retired-"
 _FIRST_VISIBLE_KEY: Final = DIGEST_KEY + b"\x00"
+
+# An invalid key, or a cursor that was used after a write. These must not take a node out of service.
+_USAGE_ERRORS: Final = (lmdb.Error, lmdb.BadValsizeError)
 
 # How much a `LMDBReadView` reads before it releases its lock: well under a millisecond of work.
 _READ_BATCH_RECORDS: Final = 64
@@ -110,6 +113,14 @@ class LMDBBackend:
         """Open the file for all read views, so that pinning a state cannot fail for lack of descriptors."""
         self._descriptor = os.open(self.file, os.O_RDONLY | os.O_CLOEXEC)
         self._close_descriptor = finalize(self, os.close, self._descriptor)
+        self._open_files = {self.file: os.fstat(self._descriptor)}
+        with suppress(FileNotFoundError):  # a read-only file system has none
+            self._open_files[self.file.with_name(LOCK_FILE)] = self.file.with_name(LOCK_FILE).stat()
+
+    def find_lost_file(self) -> str:
+        """Describe a file of this store that was deleted or replaced, or return ""."""
+        lost_paths = [path for path, status in self._open_files.items() if not is_file_at(path, status)]
+        return f"{lost_paths[0]} was deleted or replaced while in use" if lost_paths else ""
 
     def _load_digest(self, *, can_write: bool = True) -> None:
         stored = decode_digest(self.get(DIGEST_KEY))
@@ -143,7 +154,8 @@ class LMDBBackend:
     def _build_corruption_error(self, error: lmdb.Error) -> StoreCorrupt:
         if isinstance(error, lmdb.CorruptedError | lmdb.PageNotFoundError | lmdb.BadTxnError):
             self.refresh()  # LMDB would fail every later read of this transaction, whatever its key
-        self.report_mismatch()
+        if type(error) not in _USAGE_ERRORS:
+            self.report_mismatch()
         return StoreCorrupt(
             f"{self.file} cannot be read ({error}): stop the node and move the file aside to rebuild it"
         )
@@ -299,7 +311,7 @@ class LMDBBackend:
         No page is reused until it is released. If that takes too much of the disk, writes raise StoreFull.
         """
         pages = int(self._env.info()["last_pgno"]) + 1
-        snapshot = LMDBSnapshot(self.file, self._env.begin(), self._page_bytes, pages)
+        snapshot = LMDBSnapshot(self.file, self._descriptor, self._env.begin(), self._page_bytes, pages)
         self._snapshots.add(snapshot)
         return snapshot
 
@@ -334,6 +346,7 @@ class LMDBBackend:
         caller should delete it in the background.
         """
         old_file = self.file.with_name(f"{_REPLACED_FILE_PREFIX}{self.epoch}")
+        self.file.parent.mkdir(mode=0o700, exist_ok=True)
         with suppress(OSError):
             os.link(self.file, old_file)
         for read_view in list(self._read_views):

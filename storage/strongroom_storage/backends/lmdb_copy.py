@@ -22,10 +22,10 @@ _UNSUPPORTED_ERRORS: Final = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno
 class LMDBSnapshot:
     """A pinned state of a store. Create and `release` it on the store's thread; `copy_to` may run on any thread."""
 
-    def __init__(self, file: Path, transaction: Any, page_bytes: int, pages: int) -> None:
+    def __init__(self, file: Path, descriptor: int, transaction: Any, page_bytes: int, pages: int) -> None:
         self._file = file
         self._transaction = transaction
-        self._source_descriptor = os.open(file, os.O_RDONLY | os.O_CLOEXEC)
+        self._source_descriptor = os.dup(descriptor)  # the path may have been deleted, or name another file
         self._size = page_bytes * pages
         self._meta_pages = os.pread(self._source_descriptor, META_PAGES * page_bytes, 0)
         self._is_invalidated = False

@@ -15,6 +15,7 @@ from strongroom_cluster.replicas import agent
 from strongroom_cluster.replicas.agent import UNQUERIED_ENTRIES_MAX, ReplicaAgent
 from strongroom_cluster.replicas.messages import CheckFailed, DigestQuery
 from strongroom_cluster.replicas.replica import Replica
+from strongroom_cluster.replicas.results import RESULT_KEY
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 
@@ -76,6 +77,18 @@ async def test_replay_of_old_checks_adds_a_few_mebibytes(follower, check_count):
     for _ in range(check_count):
         follower.apply(CHECK, *[WRITE] * 500)
     assert follower.backend.size_bytes() < PINNED_BYTES_MAX
+
+
+async def test_replay_of_a_completed_check_adds_nothing(follower):
+    follower.apply(CHECK, encode_write([(RESULT_KEY.encode(), b"\x01")]), *[WRITE] * 100)
+    assert follower.backend.size_bytes() < 256 << 10
+
+
+async def test_replay_of_large_entries_releases_the_state_sooner(follower, monkeypatch):
+    """A secondary site writes such entries, and so does a busy cluster."""
+    monkeypatch.setattr(agent, "UNQUERIED_GROWTH_BYTES_MAX", 1 << 20)
+    follower.apply(CHECK, *[encode_write([(b"logical/large", b"\x01" * 100_000)])] * 50)
+    assert follower.backend.size_bytes() < 2 << 20
 
 
 async def test_node_that_the_queries_reach_too_late_requests_another_check(follower, monkeypatch):

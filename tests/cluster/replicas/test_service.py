@@ -2,21 +2,29 @@
 
 import asyncio
 import random
-from contextlib import closing
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from functools import partial
 
 import pytest
 from msgspec import msgpack
+from support.harness.faults.corruption import flip_after
 from support.harness.polling import wait_until
 
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.integrity.checker import CheckResult
 from strongroom_cluster.journal import MemoryJournal
 from strongroom_cluster.local import LocalLog
 from strongroom_cluster.membership import Members
 from strongroom_cluster.replicas import repair, service
-from strongroom_cluster.replicas.decision import UNREADABLE, ReplicaState, break_tie, find_majority_digest
+from strongroom_cluster.replicas.decision import (
+    UNREADABLE,
+    ReplicaState,
+    break_tie,
+    classify_replica,
+    find_majority_digest,
+)
 from strongroom_cluster.replicas.messages import CheckFailed, CheckOutcome, ChunkQuery
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
@@ -41,6 +49,20 @@ FAULTS = {
     "missing record": lambda _record: [(KEY, None)],
     "extra record": lambda record: [(b"logical/revoked", record)],
 }
+
+
+class FakeChecker:
+    def __init__(self, on_check, problem=""):
+        self.last_result = CheckResult()
+        self.repairs = []
+        self._on_check = on_check
+        self._problem = problem
+
+    async def check(self, *, verifies_store=True):
+        self.has_verified_store = verifies_store
+        await self._on_check()
+        self.last_result = CheckResult((self._problem,), is_intact=not self._problem)
+        return self.last_result
 
 
 class Replicas:
@@ -131,6 +153,23 @@ class Replicas:
     @property
     def repaired(self):
         return "".join(name * node.agent.repairer.repair_count for name, node in self.nodes.items())
+
+    def equip(self, name, **fields):
+        """Give a node a checker or a database."""
+        self.nodes[name] = ReplicaChecks(
+            replace(self[name], **fields), partial(self._forward, name), lambda: self.nodes, lambda: self.time
+        )
+        self.nodes[name].agent.start()
+
+    @asynccontextmanager
+    async def running_member(self, name):
+        task = asyncio.create_task(self.nodes[name].run_member())
+        await asyncio.sleep(0)
+        try:
+            yield
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
 
     def dump(self, name):
         with closing(self[name].backend.open_read_view()) as view:
@@ -268,12 +307,12 @@ async def test_suspicion_is_resolved_without_peers_below_format_6(replicas, stor
         with closing(LMDBBackend(directory, has_digest=True)) as copy:
             copy.append(list(replicas.dump("a").items()))
 
-    async def check_alone():
+    async def check_files():
         checks.append(storage)
-        return "the files cannot be repaired" if is_suspect else ""
 
+    checker = FakeChecker(check_files, "the files cannot be repaired" if is_suspect else "")
     replicas.members = Members(replicas.members.voters, format=5)
-    source = {"check_alone": check_alone} if storage == "raft" else {"load_from_database": load_from_database}
+    source = {"checker": checker} if storage == "raft" else {"load_from_database": load_from_database}
     replicas.nodes["c"] = ReplicaChecks(replace(replicas["c"], **source), pytest.fail, lambda: "abc", float)
     replicas.corrupt(corrupt)
     with pytest.raises(FrameInvalid):
@@ -407,3 +446,68 @@ async def test_random_events_during_checks_raise_no_alarm(replicas, seed):
     del replicas.wait_until_applied
     replicas.down.clear()
     assert await replicas.check() == ["match"] * 3
+
+
+@pytest.mark.parametrize("storage_format", [5, 6])
+async def test_node_checks_its_files_daily_without_an_active_node(replicas, monkeypatch, storage_format):
+    checked = asyncio.Event()
+
+    async def record_check():
+        checked.set()
+
+    checker = FakeChecker(record_check)
+    monkeypatch.setattr(service, "CHECK_INTERVAL_SECONDS", 0)
+    replicas.members = Members(replicas.members.voters, format=storage_format)
+    replicas.leader = None
+    replicas.equip("c", checker=checker)
+    async with replicas.running_member("c"):
+        await checked.wait()
+    assert checker.has_verified_store == (storage_format == 5)
+
+
+async def test_node_that_fails_its_own_digest_is_quarantined_without_a_majority(replicas):
+    replicas.down = {"b"}
+    flip_after(replicas["c"].backend.file, KEY)
+    async with replicas.running_member("c"):
+        assert await replicas.check() == ["unverified", "unreachable", "corrupt"]
+        assert (replicas.quarantined, replicas.repaired) == ("c", "")
+        assert not Quarantine(replicas["c"].directory).is_active, "a start verifies the store itself"
+        replicas.down = set()
+        await replicas.check()
+        assert (replicas.quarantined, replicas.repaired) == ("", "c")
+
+
+async def test_mismatch_that_a_scan_cannot_see_is_repaired_by_peers(replicas):
+    replicas["c"].quarantine.record_mismatch()
+    await replicas.check()
+    assert (replicas.quarantined, replicas.repaired) == ("", "c")
+
+
+async def test_corrupt_local_copy_that_cannot_be_reloaded_serves_only_while_no_other_node_does(replicas, monkeypatch):
+    async def fail_to_load(_directory, _index):
+        raise CheckFailed("no space")
+
+    monkeypatch.setattr(service, "LEADERLESS_SECONDS", 0)
+    replicas.leader = None
+    replicas.equip("c", load_from_database=fail_to_load)
+    async with replicas.running_member("c"):
+        replicas["c"].backend.report_mismatch()
+        assert replicas.quarantined == "c"
+        await wait_until(lambda: not replicas.quarantined)
+        replicas.leader = "a"
+        replicas.nodes["c"].on_leader_change("a")
+        assert replicas.quarantined == "c"
+
+
+def test_nodes_that_all_fail_their_own_digests_are_disputed():
+    assert classify_replica("a", {"a": UNREADABLE, "b": UNREADABLE}, None) == "disputed"
+
+
+def test_repair_from_own_files_does_not_lift_a_verdict():
+    quarantine = Quarantine()
+    quarantine.record_mismatch()
+    quarantine.enter("it differs from the majority")
+    quarantine.set_last_resort(is_last_resort=True)
+    assert quarantine.is_active
+    quarantine.clear_mismatch()
+    assert quarantine.is_active

@@ -139,8 +139,9 @@ def test_verify_restores_a_lifted_deny_despite_warm_caches(cluster, role):
 
 def test_quarantined_node_forwards_and_is_unhealthy_until_a_repair_succeeds(cluster):
     node = cluster.standbys()[0]
-    obstacle = find_directory(node) / "repair"
-    obstacle.touch()
+    obstacles = [find_directory(node) / name for name in ("repair", "new-store")]  # for peers, and for its own files
+    for obstacle in obstacles:
+        obstacle.touch()
     path = corrupt_secret(cluster, node)
     verification = run_cli(cluster, node, "raft", "verify")
     assert (verification.returncode, "File exists" in verification.stderr) == (2, True)
@@ -150,7 +151,8 @@ def test_quarantined_node_forwards_and_is_unhealthy_until_a_repair_succeeds(clus
     assert path.removeprefix("cubbyhole") not in node.log  # it did not try its own record
     assert b"replica_mismatches 1" in cluster.root(cluster.leader(), "GET", "sys/metrics?format=prometheus").raw
     with expect_repair(cluster, node):
-        obstacle.unlink()
+        obstacles[0].unlink()
+    obstacles[1].unlink()
 
 
 @pytest.mark.parametrize("count", [1, mark_slow(2)])

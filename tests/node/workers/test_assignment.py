@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_node.workers.pool import WorkerPool
 
 
@@ -20,7 +21,10 @@ class FakeWorker:
 
 
 def create_pool(*processes):
-    pool = WorkerPool(SimpleNamespace(cluster=SimpleNamespace(add_change_listener=id)), None, None, None, 7)
+    store = SimpleNamespace(quarantine=Quarantine())
+    pool = WorkerPool(
+        SimpleNamespace(cluster=SimpleNamespace(add_change_listener=id), store=store), None, None, None, 7
+    )
     pool.processes = list(processes)
     return pool
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 from support.harness.polling import wait_until
 
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_node.workers import pool as module
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pipeline import WorkerResponder
@@ -22,6 +23,8 @@ async def test_worker_follows_the_health_of_the_core_process_until_it_is_sealed(
     core = SimpleNamespace(
         audit_manager=SimpleNamespace(writer=SimpleNamespace(on_failing=[])),
         cluster=SimpleNamespace(add_change_listener=id, is_single_node=False, are_reads_failing=True),
+        components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=False)),
+        store=SimpleNamespace(quarantine=Quarantine()),
     )
     handlers = WorkerHandlers(core, [SimpleNamespace(responder=responder)], None, "", bool, shared_memory)
     pool = module.WorkerPool(core, None, handlers, shared_memory, 1)

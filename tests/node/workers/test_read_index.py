@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_node.workers.messages import (
     DISK_HUNG_GENERATION,
     READ_INDEX_REQUEST,
@@ -92,7 +93,7 @@ def test_workers_skip_the_read_index_only_on_an_unsealed_single_node(
     core = SimpleNamespace(
         cluster=SimpleNamespace(is_single_node=is_single_node, add_change_listener=listeners.append),
         components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=is_sealed)),
-        store=SimpleNamespace(log=SimpleNamespace(store_generation=4)),
+        store=SimpleNamespace(log=SimpleNamespace(store_generation=4), quarantine=Quarantine()),
     )
     shared_memory = SimpleNamespace(single_node_store_generation=3)
     WorkerPool(core, None, None, shared_memory, 1)
@@ -143,7 +144,7 @@ async def test_worker_starts_only_while_the_node_can_serve_reads(monkeypatch, ar
     core = SimpleNamespace(
         cluster=SimpleNamespace(add_change_listener=id, are_reads_failing=are_reads_failing),
         audit_manager=SimpleNamespace(worker_spools=SimpleNamespace(allocate_directory=str)),
-        store=SimpleNamespace(log=None),
+        store=SimpleNamespace(log=None, quarantine=Quarantine()),
     )
     delay_seconds = await WorkerPool(core, None, None, SimpleNamespace(descriptor=0), 1).run_worker(30)
     assert bool(starts) != are_reads_failing

@@ -2,6 +2,7 @@
 
 import os
 import stat
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
@@ -93,6 +94,14 @@ class FileVoteStore:
                 raise JournalFull(f"no space for {self._path}") from error
             raise
         self._reserve_space()
+
+    def restore(self, term: int, vote: str | None) -> list[Path]:
+        """Save the term and vote again if the file has others, and return its path then. Raises JournalFull."""
+        with suppress(JournalCorrupt):
+            if self.load() == (term, vote):
+                return []
+        self.save(term, vote)
+        return [self._path]
 
     def _reserve_space(self) -> None:
         """Reserve space for the next vote if the disk has any. A file left by a crash may be reused."""

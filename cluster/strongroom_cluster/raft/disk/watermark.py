@@ -9,12 +9,13 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 from struct import Struct
+from threading import Lock
 from typing import Final, NamedTuple, Protocol
 from zlib import crc32
 
 import structlog
 
-from strongroom_storage.files import is_disk_full_error, sync_directory, write_all
+from strongroom_storage.files import is_disk_full_error, is_file_at, replace_file, sync_directory, write_all
 
 _log = structlog.get_logger("strongroom.raft")
 
@@ -179,8 +180,10 @@ class FileWatermark:
         is_new = not path.exists()
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
         if is_new:
-            self._write(0, bytes(2 * _SECTOR_BYTES), should_sync=True)
+            self._write_file(0, bytes(2 * _SECTOR_BYTES), should_sync=True)
             sync_directory(path.parent)
+        self._lock = Lock()  # `restore` runs on a thread of its own
+        self._content = bytearray(os.pread(self._file, 2 * _SECTOR_BYTES, 0).ljust(2 * _SECTOR_BYTES, b"\x00"))
 
     def load(self) -> tuple[LogEnd, int]:
         """Return the saved watermark. An unreadable record counts as empty, which only weakens the check."""
@@ -193,6 +196,18 @@ class FileWatermark:
     def save_term(self, term: int) -> None:
         """Write the record of the term."""
         self._write(_SECTOR_BYTES, _encode_record(LogEnd(term, 0)), should_sync=False)
+
+    def restore(self) -> list[Path]:
+        """Write the file again if it was deleted, replaced or changed, and return its path then. Raises OSError."""
+        with self._lock:
+            content = os.pread(self._file, len(self._content), 0).ljust(len(self._content), b"\x00")
+            if is_file_at(self._path, os.fstat(self._file)) and content == self._content:
+                return []
+            replace_file(self._path, bytes(self._content))
+            descriptor = os.open(self._path, os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW)
+            self.close()
+            self._file = descriptor
+        return [self._path]
 
     def close(self) -> None:
         """Close the file."""
@@ -211,6 +226,11 @@ class FileWatermark:
         return EMPTY_LOG_END
 
     def _write(self, offset: int, content: bytes, *, should_sync: bool) -> None:
+        with self._lock:
+            self._content[offset : offset + len(content)] = content
+            self._write_file(offset, content, should_sync=should_sync)
+
+    def _write_file(self, offset: int, content: bytes, *, should_sync: bool) -> None:
         try:
             write_all(self._file, content, offset)
             if should_sync:

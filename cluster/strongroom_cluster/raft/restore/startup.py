@@ -53,7 +53,7 @@ def can_replay_entry(entry: JournalEntry) -> bool:
     return entry.data[0] != KIND_RESTORE
 
 
-def can_peers_repair(members: Members) -> bool:
+def _can_peers_repair(members: Members) -> bool:
     """Return whether a comparison of replicas can repair one node."""
     return len(members.voters) >= _REPAIR_VOTERS_MIN and members.format >= FIRST_CHECK_FORMAT
 
@@ -65,7 +65,7 @@ def _has_watermark(path: Path, _cursor: JournalCursor) -> bool:
 
 
 def _record_lost_tail(path: Path, applied: tuple[int, int], start_index: int) -> None:
-    """Raise the watermark after a power failure, which may have left it behind what the lost entries had acknowledged."""
+    """Raise the watermark, which a power failure may have left behind the entries that the journal has lost."""
     applied_index, applied_term = applied
     with closing(FileWatermark(path / WATERMARK_FILE)) as watermark:
         end, term = watermark.load()
@@ -88,7 +88,7 @@ def _request_repair(directory: StoreDirectory, reason: str) -> bool:
         return False
     if encoded_members != _find_members(directory, int.from_bytes(digest.position[: INDEX.size])):
         return False
-    if not can_peers_repair(decode_stored_members(encoded_members)):
+    if not _can_peers_repair(decode_stored_members(encoded_members)):
         return False
     write_quarantine_marker(directory.path, reason)
     return True

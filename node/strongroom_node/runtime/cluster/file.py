@@ -37,11 +37,15 @@ class FileBackend(StandaloneBackend):
         self._result = ClusterCheckResult()
         self._node_result = ReplicaResult()
         store.on_replaced.append(core.on_state_replaced)
+        store.quarantine.on_change.append(self._on_quarantine_change)
         store.barrier.unreadable.on_found.append(self._on_unreadable_record)
 
     def _on_unreadable_record(self, _key: bytes) -> None:
         self.checker.request_check()  # also if the record prevents an unseal, so that no loop runs
         self._requested.set()
+
+    def _on_quarantine_change(self) -> None:
+        self.are_reads_failing = self._store.quarantine.is_active
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loop of the checks."""
@@ -88,10 +92,11 @@ class FileBackend(StandaloneBackend):
             record_count=backend.count_records() if backend else 0,
             unreadable_count=len(self._store.barrier.unreadable.list_keys()),
             verified_at=now if is_intact else self._node_result.verified_at,
-            repaired_at=now if is_intact and problems else self._node_result.repaired_at,
+            repaired_at=now if self.checker.repairs else self._node_result.repaired_at,
             error="" if is_intact else "; ".join(problems),
         )
         if not self._requested.is_set():
+            self.checker.repairs.clear()
             self._result = ClusterCheckResult(
                 index=self._store.applied_index, time=now, nodes={_NODE_NAME: self._node_result}
             )

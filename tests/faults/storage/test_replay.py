@@ -8,7 +8,9 @@ import sys
 from contextlib import closing, contextmanager
 
 import pytest
-from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.cluster import PATIENT, Cluster, running_cluster
+from support.harness.clusters.database_cluster import running_database_cluster
+from support.harness.clusters.sites import running_sites
 from support.harness.faults.corruption import edit_marker, find_file
 from support.harness.faults.tiny_disk import tiny_disks
 from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
@@ -21,17 +23,9 @@ from strongroom_storage.backends.lmdb_verify import verify_file
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
+VERIFY = "sys/storage/raft/verify"
 DISK_MEBIBYTES = 100
 TOKEN_COUNT = 3000  # a pinned state makes each add 40 KiB or more
-
-
-@contextmanager
-def running_on_small_disks(folder, binary):
-    cluster = Cluster(folder, binary=binary, environment=PATIENT)
-    with tiny_disks(*(node.data for node in cluster), mebibytes=DISK_MEBIBYTES) as disks, closing(cluster):
-        cluster.bootstrap()
-        cluster.verify_replicas()
-        yield cluster, disks
 
 
 def create_tokens(cluster):
@@ -56,24 +50,52 @@ def assert_recovered(cluster, accessors):
         cluster.wait(lambda node=node: write(cluster, node) == 204, f"{node.name} accepts writes")
     cluster.verify_replicas()
     assert set(cluster.root(cluster.leader(), "LIST", "auth/token/accessors").data["keys"]) >= set(accessors)
-    sizes = [find_file(node.data, "store").stat().st_size >> 20 for node in cluster]
+    assert_stores_are_small(cluster)
+
+
+def assert_stores_are_small(cluster):
+    sizes = [file.stat().st_size >> 20 for node in cluster for file in node.data.rglob("store/data.mdb")]
     print("store sizes in MiB:", sizes)
     assert max(sizes) < 20
 
 
-@pytest.mark.parametrize("event", ["power failure", "standby catches up"])
-def test_replay_of_a_check_leaves_the_stores_small(tmp_path, event):
-    with running_on_small_disks(tmp_path, BINARY) as (cluster, _):
-        if event == "power failure":
-            accessors = create_tokens(cluster)
-            cut_power_and_start(cluster)
-        else:
-            standby = cluster.standbys()[0]
-            cluster.stop(standby)
-            cluster.root(cluster.leader(), "POST", "sys/storage/raft/verify")
-            accessors = create_tokens(cluster)
-            cluster.start(standby)
+def test_replay_after_a_power_failure_leaves_the_stores_small(tmp_path):
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        cluster.verify_replicas()
+        accessors = create_tokens(cluster)
+        cut_power_and_start(cluster)
         assert_recovered(cluster, accessors)
+
+
+@pytest.mark.parametrize("storage", ["raft", "postgres"])
+def test_standby_that_catches_up_with_a_check_keeps_its_store_small(tmp_path, request, storage):
+    if storage == "raft":
+        context = running_cluster(tmp_path, environment=PATIENT)
+    else:
+        context = running_database_cluster(tmp_path, request.getfixturevalue(storage).url, table="replay")
+    with context as cluster:
+        cluster.verify_replicas()
+        leader = cluster.leader()
+        standby = cluster.standbys()[0]
+        cluster.pause(standby)
+        after_index = cluster.root(leader, "POST", VERIFY).data["after_index"]
+        cluster.wait(lambda: cluster.root(leader, "GET", VERIFY).data["index"] > after_index, "the check is over")
+        accessors = create_tokens(cluster)
+        cluster.resume(standby)
+        assert_recovered(cluster, accessors)
+
+
+def test_replay_on_a_secondary_site_leaves_the_stores_small(tmp_path):
+    east = Cluster(tmp_path / "east", 1, environment=PATIENT)
+    west = Cluster(tmp_path / "west", 2, environment=PATIENT)
+    with running_sites(east, west) as sites:
+        sites.link()
+        west.verify_replicas(sites.token)
+        create_tokens(east)
+        sites.wait_until_current(east, west)
+        cut_power_and_start(west)
+        west.verify_replicas(sites.token)
+        assert_stores_are_small(west)
 
 
 @pytest.mark.parametrize("stop", ["stop", "kill"])
@@ -82,7 +104,10 @@ def test_upgrade_recovers_a_cluster_whose_disks_a_replay_has_filled(tmp_path, tm
         released = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.6.0"])
     except ReleaseMissing as error:
         pytest.skip(str(error))
-    with running_on_small_disks(tmp_path, released) as (cluster, disks):
+    cluster = Cluster(tmp_path, binary=released, environment=PATIENT)
+    with tiny_disks(*(node.data for node in cluster), mebibytes=DISK_MEBIBYTES) as disks, closing(cluster):
+        cluster.bootstrap()
+        cluster.verify_replicas()
         accessors = create_tokens(cluster)
         cut_power_and_start(cluster)
         cluster.wait(lambda: all(disk.free_bytes < 64 << 10 for disk in disks), "the replay fills the disks")
