@@ -29,6 +29,7 @@ class InFlightProposals:
         self._context = context
         self._core = core
         self._proposals: deque[_Proposal] = deque()
+        self._leader_contact_at = 0.0
 
     @property
     def is_full(self) -> bool:
@@ -41,7 +42,8 @@ class InFlightProposals:
         This node's own stalls extend the timeout, by at most `STALL_SECONDS_MAX` in total. Otherwise a local stall
         could force the leader to step down, which it does when a proposal times out.
         """
-        deadline = now() + self._context.timings.commit_timeout_seconds
+        self._leader_contact_at = now()
+        deadline = self._leader_contact_at + self._context.timings.commit_timeout_seconds
         self._proposals.append(_Proposal(deadline, self._core.stalls.own_stall_seconds, index, future))
 
     def drop_resolved(self) -> None:
@@ -50,7 +52,16 @@ class InFlightProposals:
             self._proposals.popleft()
 
     def expire(self, current_time: float, *, is_disk_full: bool) -> None:
-        """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon."""
+        """Time out overdue proposals. The timeout is shorter with a full disk, because nothing will commit soon.
+
+        A partitioned former leader waits only as long as a read does, so that its clients can move to another node.
+        """
+        if not self._proposals:
+            return
+        if self._core.raft.is_leader or self._core.elections.has_recent_leader_contact:
+            self._leader_contact_at = current_time
+        elif current_time - self._leader_contact_at >= self._context.timings.read_timeout_seconds:
+            current_time = float("inf")
         if is_disk_full:
             current_time += self._context.timings.commit_timeout_seconds - DISK_FULL_TIMEOUT_SECONDS
         self._time_out_before(current_time, "timed out waiting for a quorum")

@@ -13,7 +13,7 @@ from strongroom_cluster.raft.timeouts import DISK_FULL_TIMEOUT_SECONDS, RaftTimi
 
 
 def create_proposals(
-    count: int, stalls=None
+    count: int, stalls=None, *, is_leader=True, elections=None
 ) -> tuple[InFlightProposals, list[asyncio.Future[int]], list[int], RaftStats]:
     """Create `count` proposals.
 
@@ -22,6 +22,7 @@ def create_proposals(
     abandoned: list[int] = []
     stats, loop = RaftStats(), asyncio.get_running_loop()
     core = SimpleNamespace(abandon_proposal=abandoned.append, stalls=stalls or SimpleNamespace(own_stall_seconds=0.0))
+    core.raft, core.elections = SimpleNamespace(is_leader=is_leader), elections
     proposals = InFlightProposals(SimpleNamespace(timings=RaftTimings(), stats=stats), core)
     futures = [loop.create_future() for _ in range(count)]
     for index, future in enumerate(futures, 1):
@@ -52,6 +53,18 @@ async def test_stalls_of_the_leader_extend_the_commit_timeout_by_at_most_five_se
     assert not waiting.done()
     proposals.expire(now() + RaftTimings().commit_timeout_seconds + extension + 1, is_disk_full=False)
     assert isinstance(waiting.exception(), ProposalTimedOut)
+
+
+async def test_former_leaders_proposal_times_out_after_five_seconds_without_any_leader() -> None:
+    elections = SimpleNamespace(has_recent_leader_contact=False)
+    proposals, (waiting,), abandoned, _ = create_proposals(1, is_leader=False, elections=elections)
+    started_at = now()
+    for seconds, has_contact in ((1, False), (2, True), (6.9, False)):
+        elections.has_recent_leader_contact = has_contact
+        proposals.expire(started_at + seconds, is_disk_full=False)
+        assert not waiting.done()
+    proposals.expire(started_at + 7.1, is_disk_full=False)
+    assert (type(waiting.exception()), abandoned) == (ProposalTimedOut, [1])
 
 
 async def test_proposal_times_out_sooner_on_a_full_disk() -> None:
