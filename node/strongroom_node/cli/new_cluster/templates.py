@@ -61,7 +61,8 @@ def render_initialize(template: str, password_hash: str) -> str:
 
 def render_haproxy(template: str, settings: ClusterSettings) -> str:
     """Render HAProxy's configuration. It sends the PROXY protocol only if the nodes expect it."""
-    servers = "".join(f"    server {node.node_id} {node.format_endpoint()}\n" for node in settings.nodes)
+    options = template.partition("one.example.com:8200")[2].partition("\n")[0].strip()
+    servers = "".join(f"    server {node.node_id} {node.format_endpoint()} {options}\n" for node in settings.nodes)
     replacements = {r"(?:    server .*\n)+": servers, r"#\n# The PROXY protocol.*\n(?:#.*\n)+": ""}
     if not settings.balancer_sources:
         replacements[" send-proxy-v2 check-send-proxy"] = ""

@@ -190,7 +190,7 @@ async def test_watches_and_subscriptions_end_whatever_the_failure_is(monkeypatch
             assert await subscriber.receive_path() == "secret/data/b"
             monkeypatch.setattr(local, "_FAILURE_FIELDS", ("version",))  # stands for a condition that is added later
             pass_grace_period(node)
-            assert await subscriber.expect_close() == 1013
+            assert await asyncio.wait_for(subscriber.expect_close(), 60) == 1013
         async with asyncio.timeout(60):
             assert UNHEALTHY.encode() in await watcher.reader.readuntil(b"\r\n0\r\n\r\n")
 
