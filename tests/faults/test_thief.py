@@ -17,11 +17,13 @@ from support.servers.server import free_port
 from strongroom_cluster.command import decode_write
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import ForwardSender
+from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.join import JoinCandidate, JoinFailed, derive_join_key, solve_challenge
 from strongroom_cluster.raft.restore.installation import RaftFileJournal
 from strongroom_cluster.record import KIND_COMMAND
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificate
+from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
 from strongroom_node.ha.cluster import ECHO_HEADER
 from strongroom_node.ha.cluster_ca import StoredCA
@@ -74,24 +76,33 @@ class StolenKeys:
         )  # fmt: skip
 
     def is_certificate_accepted(self, node: Node, name: str) -> bool:
-        """Return whether a member accepts a certificate issued by the stolen CA.
+        """Return whether a member accepts a certificate issued by the stolen CA, for a request or an identity query."""
 
-        The member never returns the root key: it sends that to the address of the member named in the certificate.
-        """
+        async def query(ca: StoredCA) -> bool:
+            guard = IdentityGuard(name, dict, timeout_seconds=SECONDS_MAX)
+            guard.apply_credentials(self._issue_certificate(ca, name))
+            return await guard.query(node.name, f"127.0.0.1:{node.cluster_port}") is not None
+
+        return self.request_root_key(node, name) or any(asyncio.run(query(ca)) for ca in self.cas)
+
+    def request_root_key(self, node: Node, name: str) -> bool:
+        """Return whether a member accepts the request. It never returns the key, but sends it to `name`'s address."""
         return self._send_as_member(node, name, ROOT_KEY_REQUEST, b"")
 
     def announce_false_address(self, node: Node, name: str) -> None:
         """Report a new address to the active node in a member's name."""
         moved = NodeRecord(cluster_address=f"https://127.0.0.1:{free_port()}")
-        assert self._send_as_member(node, name, ECHO_HEADER, msgpack.encode(moved))
+        self._send_as_member(node, name, ECHO_HEADER, msgpack.encode(moved))
+
+    def _issue_certificate(self, ca: StoredCA, name: str) -> NodeCredentials:
+        trusted = b"".join(each.certificate for each in self.cas)
+        return issue_node_certificate(ClusterCA(ca.certificate, SecretBytes(ca.key)), name, other_ca=trusted)
 
     def _send_as_member(self, node: Node, name: str, header: dict[str, str], payload: bytes) -> bool:
         """Return whether a member responds, and check that the response has no payload."""
 
         async def send(ca: StoredCA) -> bool:
-            trusted = b"".join(each.certificate for each in self.cas)
-            credentials = issue_node_certificate(ClusterCA(ca.certificate, SecretBytes(ca.key)), name, other_ca=trusted)
-            sender = ForwardSender(credentials)
+            sender = ForwardSender(self._issue_certificate(ca, name))
             try:
                 address = f"127.0.0.1:{node.cluster_port}"
                 response = await sender.forward(node.name, address, header, payload, SECONDS_MAX)
@@ -172,6 +183,8 @@ def test_stolen_member_keys_grant_no_access_after_remove_rotate_and_rekey(tmp_pa
         assert others[0].request("GET", "secret/a", token=stolen.forge_token("root")).status == 403
         assert stolen.is_certificate_accepted(others[0], others[1].name)
         assert stolen.may_join(cluster.leader())
+        # Even now, the thief cannot act as a member that is running.
+        assert not stolen.request_root_key(others[0], others[1].name)
         addresses = {name: server["address"] for name, server in cluster.servers().items()}
         for name in addresses.keys() - {cluster.leader().name}:
             stolen.announce_false_address(cluster.leader(), name)

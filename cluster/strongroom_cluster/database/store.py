@@ -23,6 +23,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.history import LogHistory
+from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
@@ -88,8 +89,11 @@ class DatabaseStore:
         self.barrier = Barrier(
             files.backend, self.group_commit, clock, lambda format_version: format_version <= database.format
         )
+        self.stored_addresses: Mapping[str, str] = {}
+        """The cluster address in each node's record, reachable or not. The node layer sets them."""
+        guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses)
         self.peer_connections = PeerConnections(
-            settings.host, settings.port, None, handle_forwarded, lambda _node: True, log
+            settings.host, settings.port, None, handle_forwarded, lambda _node: True, log, guard
         )
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces  # track the log entries of the requests that this node has forwarded

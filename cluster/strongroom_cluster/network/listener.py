@@ -7,8 +7,9 @@ import asyncio
 import socket
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from strongroom_cluster.tls.certificates import is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
 
@@ -18,11 +19,16 @@ HANDSHAKES_MAX: Final = 64
 HANDSHAKES_PER_ADDRESS_MAX: Final = 8
 HANDSHAKE_TIMEOUT_SECONDS: Final = 2.0
 CONNECTIONS_MAX: Final = 256
+# A peer sends only a greeting or stall notices before this node responds.
+HELD_BYTES_MAX: Final = 64 << 10
 _BACKLOG: Final = 128
 _ACCEPT_RETRY_DELAY_SECONDS: Final = 0.1
 
 LinkFactory = Callable[[], asyncio.Protocol]
 """Creates a link, which is the `asyncio.Protocol` that handles one connection to a peer."""
+
+AdmissionCheck = Callable[[asyncio.Transport, str], bool | Awaitable[bool]]
+"""Decides whether to accept an authenticated connection with this ALPN protocol. It is held until then."""
 
 
 class ClusterListener:
@@ -36,7 +42,10 @@ class ClusterListener:
         credentials: NodeCredentials,
         rejection_log: RejectionLog,
         handshake_timeout_seconds: float = HANDSHAKE_TIMEOUT_SECONDS,
+        *,
+        admit: AdmissionCheck = lambda _transport, _protocol: True,
     ) -> None:
+        self.admit = admit
         self.port = port
         self.rejection_log = rejection_log
         self.protocols = protocols
@@ -51,6 +60,8 @@ class ClusterListener:
     def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs for new connections."""
         self._context = create_tls_context(credentials, is_server=True, protocols=tuple(self.protocols))
+        for dispatcher in list(self._open_connections):
+            dispatcher.abort_if_held_and_untrusted(credentials.trusted_cas)
 
     def start(self) -> None:
         """Bind and start accepting connections. Raises OSError if the address is in use."""
@@ -59,7 +70,7 @@ class ClusterListener:
         self._listen()
 
     async def close(self) -> None:
-        """Stop accepting connections and cancel the handshakes in progress. Idempotent."""
+        """Stop accepting connections and close those that no protocol has yet. Idempotent."""
         server_socket, self._socket = self._socket, None
         if server_socket is not None:
             asyncio.get_running_loop().remove_reader(server_socket)
@@ -73,7 +84,7 @@ class ClusterListener:
         if self._socket is not None:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
-    def _start_task(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
+    def start_task(self, awaitable: Awaitable[Any]) -> asyncio.Future[Any]:
         """Run `awaitable` as a task that `close` cancels."""
         task = asyncio.ensure_future(awaitable)
         self._tasks.add(task)
@@ -102,7 +113,7 @@ class ClusterListener:
             return
         handshakes[address[0]] += 1
         dispatcher = _ALPNDispatcher(self, remote_address)
-        handshake_task = self._start_task(self._perform_handshake(dispatcher, client_socket))
+        handshake_task = self.start_task(self._perform_handshake(dispatcher, client_socket))
         # Clean up in a callback, because the task may be canceled before it starts.
         handshake_task.add_done_callback(lambda _: self._on_handshake_done(dispatcher, client_socket, address[0]))
 
@@ -143,6 +154,8 @@ class _ALPNDispatcher(asyncio.Protocol):
         self._listener = listener
         self.remote_address = remote_address
         self._link: asyncio.Protocol | None = None
+        self._held_transport: asyncio.Transport | None = None  # set until the connection is admitted
+        self._held_data = bytearray()
         self.is_dispatched = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -157,13 +170,43 @@ class _ALPNDispatcher(asyncio.Protocol):
             transport.abort()  # type: ignore[attr-defined]  # every stream transport has it
             return
         self._listener.register_connection(self)
+        self._held_transport = cast("asyncio.Transport", transport)
+        is_admitted = self._listener.admit(self._held_transport, alpn_protocol)
+        if isinstance(is_admitted, bool):
+            self._release(create_link if is_admitted else None)
+        else:
+            self._listener.start_task(is_admitted).add_done_callback(
+                lambda task: self._release(create_link if not task.cancelled() and task.result() else None)
+            )
+
+    def _release(self, create_link: LinkFactory | None) -> None:
+        """Pass a held connection to a new link, or abort it."""
+        transport, self._held_transport = self._held_transport, None
+        if transport is None or transport.is_closing():
+            return
+        if create_link is None:
+            transport.abort()
+            return
         self._link = create_link()
         self._link.connection_made(transport)
+        if self._held_data and not transport.is_closing():
+            self._link.data_received(bytes(self._held_data))
+        self._held_data.clear()
+
+    def abort_if_held_and_untrusted(self, trusted_cas: bytes) -> None:
+        """Abort a held connection whose CA was retired, which its protocol would not notice later."""
+        transport = self._held_transport
+        if transport is not None and not is_trusted(transport.get_extra_info("ssl_object"), trusted_cas):
+            self._release(None)
 
     def data_received(self, data: bytes) -> None:
         """Delegate to the negotiated protocol."""
         if self._link is not None:
             self._link.data_received(data)
+        elif len(self._held_data) + len(data) <= HELD_BYTES_MAX:
+            self._held_data += data
+        else:
+            self._release(None)
 
     def eof_received(self) -> bool | None:
         """Delegate to the negotiated protocol."""
@@ -181,6 +224,7 @@ class _ALPNDispatcher(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Release the connection slot and notify the negotiated protocol."""
+        self._held_transport = None
         self._listener.unregister_connection(self)
         if self._link is not None:
             self._link.connection_lost(exc)

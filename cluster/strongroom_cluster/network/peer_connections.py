@@ -1,7 +1,7 @@
 """This node's connections to its peers: the cluster port, consensus, request forwarding and stall notices."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Protocol
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
@@ -14,6 +14,8 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.forwarding.receiver import ForwardReceiver
 from strongroom_cluster.forwarding.sender import ForwardSender
+from strongroom_cluster.network.identity import PROTOCOL as IDENTITY
+from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.listener import ClusterListener, LinkFactory
 from strongroom_cluster.stalls.notices import PROTOCOL as STALL_NOTICES
 from strongroom_cluster.stalls.receiver import NoticeReceiver
@@ -59,6 +61,8 @@ class PeerConnections:
 
     A stall notice tells peers that a node is alive but its event loop is blocked. A separate process, the stall
     reporter, sends this node's notices. `participant` supplies the term for them, and handles the notices of peers.
+
+    `identity_guard` rejects the connections of a member's copy, whatever their protocol.
     """
 
     def __init__(
@@ -69,8 +73,10 @@ class PeerConnections:
         handler: ForwardHandler,
         is_member: Callable[[str], bool],
         participant: StallParticipant,
+        identity_guard: IdentityGuard,
     ) -> None:
         self.port = port
+        self.identity_guard = identity_guard
         self.rejection_log = RejectionLog()
         self.stall_notice_receiver = NoticeReceiver(self._handle_stall_notice, self.rejection_log)
         self.stall_reporter: ReporterSupervisor | None = None
@@ -103,27 +109,49 @@ class PeerConnections:
         return 0 if self._outgoing is None else self._outgoing.in_flight_count
 
     def open(self, credentials: NodeCredentials) -> None:
-        """Start listening. Raises OSError if the port is in use."""
+        """Start listening, and accept peers. Raises OSError if the port is in use."""
+        self.listen(credentials)
+        self.accept_peers()
+
+    def listen(self, credentials: NodeCredentials) -> None:
+        """Start listening, for identity queries only. Raises OSError if the port is in use."""
         self._credentials = credentials
         self._incoming = ForwardReceiver(self._handle_forwarded, self._is_member, self.rejection_log)
-        # Stall notices come first: ALPN follows the server's order, and a stall reporter also offers the forwarding
-        # protocol, for older nodes.
-        protocols: dict[str, LinkFactory] = {STALL_NOTICES: self.stall_notice_receiver.create_link}
+        self.identity_guard.apply_credentials(credentials)
+        # These two come first: ALPN follows the server's order, and their dialers also offer the forwarding protocol,
+        # for older nodes.
+        protocols: dict[str, LinkFactory] = {
+            STALL_NOTICES: self.stall_notice_receiver.create_link,
+            IDENTITY: self.identity_guard.create_link,
+        }
         protocols |= dict.fromkeys(FORWARDING, self._incoming.create_link)
         if self._transport is not None:
             protocols |= dict.fromkeys(self._transport.protocols, self._transport.create_link)
-        listener = ClusterListener(self._host, self.port, protocols, credentials, self.rejection_log)
+        listener = ClusterListener(self._host, self.port, protocols, credentials, self.rejection_log, admit=self._admit)
         listener.start()
         self.port = listener.port
         self._listener = listener
-        self._outgoing = ForwardSender(credentials)
-        self.stall_reporter = ReporterSupervisor(self._participant, credentials)
-        self.stall_reporter.start()
+
+    def accept_peers(self) -> None:
+        """Start using all protocols on the open port."""
+        if self._credentials is not None:
+            self._outgoing = ForwardSender(self._credentials)
+            self.stall_reporter = ReporterSupervisor(self._participant, self._credentials)
+            self.stall_reporter.start()
+
+    def _admit(self, transport: asyncio.Transport, protocol: str) -> bool | Awaitable[bool]:
+        if protocol == IDENTITY:
+            return True
+        if self._outgoing is None:
+            return False
+        is_raft_link = self._transport is not None and protocol in self._transport.protocols
+        return self.identity_guard.admit(transport, is_raft_link=is_raft_link)
 
     def apply_credentials(self, credentials: NodeCredentials) -> None:
         """Use a new certificate and CAs. Connections to peers whose CA is no longer trusted are closed soon after."""
         self._credentials = credentials
         for component in (
+            self.identity_guard,
             self._listener,
             self._incoming,
             self._outgoing,
@@ -234,6 +262,7 @@ class PeerConnections:
             self.stall_reporter = None
         if listener is not None:
             await listener.close()
+        await self.identity_guard.close()
         self.stall_notice_receiver.close()
         if incoming is not None:
             await incoming.close(grace_seconds)

@@ -32,6 +32,7 @@ class ClusterConfiguration:
         self.members = Members()
         self.progress: dict[str, FollowerProgress] = {}
         self.connected: dict[str, int] = {}
+        self.durable_indexes: dict[str, int] = {}  # the last committed entry that each peer is known to have on disk
         self.format_limit = LATEST_FORMAT  # the latest format that this node's settings allow
         self.peer_format_limit = LATEST_FORMAT  # the same for all other members
         self.cluster_disks = ClusterDiskStatus()
@@ -203,12 +204,24 @@ class ClusterConfiguration:
 
     def disconnect(self, peer: str) -> None:
         """Record that a peer is unreachable."""
+        self.record_durable_indexes()
         self.connected.pop(peer, None)
         self._raft.disconnect(peer)
         progress = self.progress.get(peer)
         if progress is not None:
             progress.close_snapshot()
         self.update_cluster_disk_status()
+
+    def record_durable_indexes(self) -> None:
+        """Remember how far the peers' logs reach, beyond this term. A process with a shorter log is an earlier copy.
+
+        Only committed entries count, because others may be truncated.
+        """
+        raft = self._raft
+        for name in self.progress.keys() & self.connected.keys():
+            if raft.is_leader or name == raft.leader:
+                index = min(self.progress[name].match_index, raft.commit_index) if raft.is_leader else raft.commit_index
+                self.durable_indexes[name] = max(index, self.durable_indexes.get(name, 0))
 
     def list_peers(self) -> list[PeerStatus]:
         """Return the status of the members. Only a leader reports nodes other than itself."""
@@ -260,6 +273,7 @@ class ClusterConfiguration:
 
     def _reset_peer(self, name: str) -> None:
         self.removed_peers.pop(name, None)
+        self.durable_indexes.pop(name, None)
         self._raft.reset_match_index(name)
         progress = self.progress.pop(name, None)
         if progress is not None:

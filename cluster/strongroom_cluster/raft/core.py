@@ -17,6 +17,7 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import JournalWrite
+from strongroom_cluster.raft.disk.quorum_recovery import accept_missing_entries
 from strongroom_cluster.raft.disk.space import DiskConsumer, DiskStatus
 from strongroom_cluster.raft.disk_handover import DiskHandover
 from strongroom_cluster.raft.disk_monitor import DiskMonitor
@@ -40,6 +41,7 @@ class RaftCore:
     """Owns and drives the components of one node's consensus. `wake` makes the driver call `run_iteration`."""
 
     def __init__(self, context: RaftContext, wake: Callable[[], None]) -> None:
+        self._context = context
         self.name = context.name
         self.journal = context.journal
         self.network = context.network
@@ -97,7 +99,8 @@ class RaftCore:
         )  # fmt: skip
         self.restore_coordinator.delete_unreferenced_staged_states()
         self.configuration.adopt_latest()
-        self.elections.skip_terms_of_lost_nodes()
+        if not context.is_recovery_pending:
+            self.elections.skip_terms_of_lost_nodes()
         self.elections.campaign_if_sole_voter()
 
     # Interface for the driver and the node
@@ -170,6 +173,13 @@ class RaftCore:
         index = self.entries.append(bytes([KIND_MEMBERS]) + encode_members(members), on_resolved)
         self.configuration.adopt_latest()
         return index
+
+    def start_pending_recovery(self) -> None:
+        """Make the changes to the watermark, the fence and the term that a quorum recovery needs."""
+        self._context.is_recovery_pending = False
+        accept_missing_entries(self.journal)
+        self.configuration.force_adopt_latest()
+        self.elections.skip_terms_of_lost_nodes()
 
     def append(self, data: bytes, on_resolved: ProposalCallback) -> int:
         """Append an entry of any kind and return its index. The caller must check `may_propose`."""

@@ -17,6 +17,7 @@ from strongroom_cluster.errors import (
     ProposalTimedOut,
 )
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.identity import ClusterView
 from strongroom_cluster.network.pipelining import InFlightLimit
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -54,6 +55,7 @@ class RaftLog(NotifyingLog):
     ) -> None:
         super().__init__()
         self._timings = context.timings
+        self._wall_clock = context.wall_clock
         self._journal = context.journal
         self._machine = context.machine
         self._on_failure = on_failure
@@ -175,6 +177,21 @@ class RaftLog(NotifyingLog):
         if not self.members.voters or self.core.configuration.fence.is_fenced:
             return False
         return self.core.raft.is_leader or self.core.elections.has_recent_leader_contact
+
+    @property
+    def is_running(self) -> bool:
+        """Return whether the log is started."""
+        return self._is_running
+
+    @property
+    def has_leader(self) -> bool:
+        """Return whether this node leads a quorum, or hears from a node that does."""
+        return self._is_running and self.leader is not None and self.is_membership_current
+
+    def build_view(self) -> ClusterView:
+        """Return what a node with `peers.json` needs to know about this node's cluster."""
+        generation = self.core.configuration.fence.status.logged_generation
+        return ClusterView((self.has_leader and self.leader) or "", frozenset(self.members.voters), generation)
 
     async def start(self) -> None:
         """Start participating. Entries are applied once a leader reports them as committed. Idempotent."""
@@ -325,6 +342,10 @@ class RaftLog(NotifyingLog):
         """Report a peer's generations to the core."""
         self.core.on_peer_generation(peer, status, is_dialed=is_dialed)
 
+    def add_ages(self, status: GenerationStatus) -> GenerationStatus:
+        """Return this node's status with the current ages of its recovery and its quorum."""
+        return self.core.configuration.fence.add_ages(status)
+
     def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
         """Return why a quorum recovery rules out a connection, or ""."""
         return self.core.configuration.fence.find_rejection_reason(peer, status, is_dialed=is_dialed)
@@ -383,6 +404,9 @@ class RaftLog(NotifyingLog):
             if current_time >= self._next_disk_check_at:
                 self._next_disk_check_at = current_time + DISK_CHECK_INTERVAL_SECONDS
                 self._record_free_space()
+                self.core.configuration.record_durable_indexes()
+                if self.has_leader:
+                    self.core.configuration.fence.quorum_age.record_leader(self._wall_clock())
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
             self.core.check_disk_health()

@@ -32,13 +32,16 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import TRAILING_ENTRIES, LogDiverged, RaftJournal
 from strongroom_cluster.raft.disk.quorum_recovery import (
+    PendingRecovery,
     QuorumRecovery,
     QuorumRecoveryRejected,
+    accept_missing_entries,
     complete_quorum_recovery,
     load_fence,
     load_quorum_recovery,
+    load_unconfirmed_generation,
+    read_pending_recovery,
     save_fence,
-    start_quorum_recovery,
 )
 from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
 from strongroom_cluster.raft.disk.state_files import RaftStateFiles
@@ -51,6 +54,7 @@ from strongroom_cluster.raft.restore.installation import (
     finish_installation,
 )
 from strongroom_cluster.raft.restore.startup import apply_journal_entry, can_replay_entry, open_raft_files
+from strongroom_cluster.raft.startup.participation import Participation, create_identity_guard
 from strongroom_cluster.raft.state_machine import RaftStateMachine
 from strongroom_cluster.raft.stats import RaftStats
 from strongroom_cluster.raft.timeouts import RaftTimings
@@ -119,6 +123,7 @@ class RaftStore:
     def __init__(
         self, settings: RaftSettings, files: StoreFiles, components: StateComponents, log: RaftLog,
         transport: MTLSTransport, clock: Clock, handle_forwarded: ForwardHandler, state_files: RaftStateFiles,
+        pending_recovery: PendingRecovery | None,
     ) -> None:  # fmt: skip
         self.settings = settings
         self.backend = files.backend
@@ -128,9 +133,11 @@ class RaftStore:
         self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
         self.barrier = Barrier(files.backend, self.group_commit, clock, lambda required: required <= log.members.format)
         self._transport = transport
+        guard = create_identity_guard(log, transport, settings.timings)
         self.peer_connections = PeerConnections(
-            settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log
+            settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log, guard
         )
+        self.participation = Participation(log, transport, self.peer_connections, settings.timings, pending_recovery)
         log.on_heartbeat = self.peer_connections.report_heartbeat
         self.stages = components.stages  # restored snapshots that are staged to replace the store
         self.history = components.history
@@ -232,23 +239,19 @@ class RaftStore:
     async def start_raft(self, credentials: NodeCredentials | None) -> None:
         """Start participating in the cluster. Without credentials, the node runs alone until `connect`. Idempotent.
 
-        Raises OSError if the cluster address is in use.
+        The log stays stopped if there is a `participation.conflict`. Raises OSError if the cluster address is in use.
         """
         if credentials is not None:
             self.connect(credentials)
-        await self.log.start()
+        await self.participation.start()
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or replace its certificate. Raises OSError if the address is in use."""
-        if self.peer_connections.is_open:
-            self.peer_connections.apply_credentials(credentials)
-        else:
-            self.peer_connections.open(credentials)
-            self._transport.rejection_log = self.peer_connections.rejection_log
-            self._transport.start(self.log, credentials)
+        self.participation.connect(credentials)
 
     async def leave(self) -> None:
         """Transfer leadership, drain in-flight work and stop participating. Idempotent."""
+        await self.participation.stop()
         await self.log.transfer_leadership()
         await self.peer_connections.close()
         await self.log.stop()
@@ -389,16 +392,8 @@ def _open_store(
         raft_machine = RaftStateMachine(machine, snapshots, stages)
         state_files = RaftStateFiles(path, state_thread)
         cleanup.callback(state_files.watermark.close)
-        if journal.last_index < machine.applied_index and state_files.watermark.load()[0] > EMPTY_LOG_END:
-            journal.reset_to_applied_index(backend, machine.applied_index)
-        _replay_committed(raft_machine, journal, state_files.commit_index)
-        raft_journal = RaftJournal(
-            journal,
-            WatchedVoteStore(state_files.votes, state_thread),
-            (machine.applied_index, machine.applied_term),
-            watermark_storage=state_files.watermark,
-            trailing_entries=settings.trailing_entries,
-        )
+        raft_journal = _load_log(journal, backend, raft_machine, state_files, settings)
+        quorum_recovery, pending = _prepare_recovery(path, settings.node_id, machine, raft_journal, clock())
         context = RaftContext(
             name=settings.node_id,
             journal=raft_journal,
@@ -410,7 +405,10 @@ def _open_store(
             disk_health=disk_watch.health,
             quarantine=Quarantine(path),
             stats=stats,
-            quorum_recovery=_prepare_recovery(path, settings.node_id, machine, raft_journal, clock()),
+            wall_clock=clock,
+            quorum_recovery=quorum_recovery,
+            is_recovery_pending=pending is not None,
+            unconfirmed_generation=pending.unconfirmed_generation if pending else load_unconfirmed_generation(path),
             on_recovery_completed=lambda: complete_quorum_recovery(path),
             fenced_by_generation=load_fence(path, decode_stored_members(raft_machine.members())),
             save_fence=partial(_try_save_fence, state_thread, path),
@@ -424,7 +422,27 @@ def _open_store(
     log.after_apply(lambda index: None if context.quarantine.is_active else checkpointer.after_apply(index))
     files = StoreFiles(directory, backend, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
-    return RaftStore(settings, files, components, log, transport, clock, handler, state_files)
+    return RaftStore(settings, files, components, log, transport, clock, handler, state_files, pending)
+
+
+def _load_log(
+    journal: RaftFileJournal,
+    backend: LMDBBackend,
+    machine: RaftStateMachine,
+    state_files: RaftStateFiles,
+    settings: RaftSettings,
+) -> RaftJournal:
+    """Bring the journal and the store into agreement, and return the log over them."""
+    if journal.last_index < machine.applied_index and state_files.watermark.load()[0] > EMPTY_LOG_END:
+        journal.reset_to_applied_index(backend, machine.applied_index)
+    _replay_committed(machine, journal, state_files.commit_index)
+    return RaftJournal(
+        journal,
+        WatchedVoteStore(state_files.votes, state_files.thread),
+        (machine.applied_index, machine.applied_term),
+        watermark_storage=state_files.watermark,
+        trailing_entries=settings.trailing_entries,
+    )
 
 
 def _try_save_fence(state_thread: DiskThread, path: Path, generation: int) -> bool:
@@ -445,38 +463,42 @@ def _choose_reserve_bytes(path: Path, settings: RaftSettings) -> int:
 
 def _prepare_recovery(
     path: Path, node_id: str, machine: StateMachine, raft_journal: RaftJournal, now: float
-) -> QuorumRecovery | None:
-    """Begin or resume a recovery from `peers.json`, if there is one, and handle missing acknowledged entries."""
+) -> tuple[QuorumRecovery | None, PendingRecovery | None]:
+    """Return the recovery from `peers.json`, if any, and what it still has to write. Handle missing entries."""
     stored = decode_stored_members(machine.backend.get(MEMBERS_KEY))
     members = stored if raft_journal.latest_members is None else decode_stored_members(raft_journal.latest_members[1])
-    start_quorum_recovery(path, node_id, members, raft_journal.last_index, now)
+    pending = read_pending_recovery(path, node_id, members, now)
+    if pending is not None:
+        if len(members.addresses) > 1:  # another member may be leader, and only an unsealed node can find out
+            return pending.recovery, pending
+        pending.start(raft_journal.last_index)
     quorum_recovery = load_quorum_recovery(path, stored)
-    _handle_missing_entries(
-        raft_journal, is_sole_voter=set(members.voters) == {node_id}, is_recovering_quorum=quorum_recovery is not None
-    )
-    return quorum_recovery
+    if quorum_recovery is None:
+        _handle_missing_entries(raft_journal, is_sole_voter=set(members.voters) == {node_id})
+    else:
+        accept_missing_entries(raft_journal)
+    return quorum_recovery, None
 
 
-def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool, is_recovering_quorum: bool) -> None:
+def _handle_missing_entries(journal: RaftJournal, *, is_sole_voter: bool) -> None:
     """Handle a log that lacks acknowledged entries. Raises LogDiverged if no other node can supply them."""
     ack_watermark, end = journal.ack_watermark, journal.end
     if not ack_watermark.has_missing_entries:
         return
-    acknowledged_index = "unknown" if ack_watermark.is_index_unknown else ack_watermark.watermark.last_index
-    indexes = {"last_index": end.last_index, "acknowledged_index": acknowledged_index}
-    if is_recovering_quorum:
-        _log.warning("quorum recovery: continuing without the missing acknowledged entries", **indexes)
-        ack_watermark.accept_loss(end)
-    elif is_sole_voter and ack_watermark.is_index_unknown:
+    if is_sole_voter and ack_watermark.is_index_unknown:
         ack_watermark.accept_loss(end)  # no entry is known to be missing, and no other node could have one
-    elif is_sole_voter:
+        return
+    if is_sole_voter:
         raise LogDiverged(
             f"the journal ends at {end.last_index}, but {ack_watermark.watermark.last_index} was acknowledged, and"
             " no other node has the missing entries: restore the journal's files or a snapshot; to accept the loss,"
             " list this node in peers.json"
         )
-    else:
-        _log.warning("acknowledged entries are missing; this node does not vote until a leader resends them", **indexes)
+    _log.warning(
+        "acknowledged entries are missing; this node does not vote until a leader resends them",
+        last_index=end.last_index,
+        acknowledged_index="unknown" if ack_watermark.is_index_unknown else ack_watermark.watermark.last_index,
+    )
 
 
 def random_fraction() -> float:

@@ -8,11 +8,14 @@ logged with a rate limit.
 import asyncio
 import socket
 import ssl
+import time
 from contextlib import suppress
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
-from strongroom_cluster.raft.fence import accepts_at_hint
+from strongroom_cluster.network.identity import PeerState
+from strongroom_cluster.network.identity_guard import compute_fingerprint
+from strongroom_cluster.raft.fence import accepts_at_hint, refutes_recovery
 from strongroom_cluster.raft.messages import (
     FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
@@ -40,7 +43,7 @@ PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
 # that. After a quorum recovery, the sender's `GenerationStatus` follows in the same frame, if the peer reads it.
 GREETING: Final = b"strongroom-raft/1"
-_GREETING_BYTES_MAX: Final = 128  # a status has at most 21 bytes today
+_GREETING_BYTES_MAX: Final = 128  # a status has at most 40 bytes today
 _LENGTH_BYTES: Final = 4
 
 # Messages are dropped above this backlog. The leader's limits on in-flight data are lower, so a backlog of this size
@@ -85,6 +88,10 @@ class TransportReceiver(Protocol):
 
     def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
         """Handle a peer's generations, before its other messages. `is_dialed` means that this node connected to it."""
+        ...
+
+    def add_ages(self, status: GenerationStatus) -> GenerationStatus:
+        """Return this node's status with the current ages of its recovery and its quorum."""
         ...
 
     def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
@@ -201,9 +208,20 @@ class MTLSTransport:
             if link.is_hinted and not accepts_at_hint(status, link.peer_status):
                 link.abort()
             elif link.peer_format >= FIRST_FENCING_FORMAT:
-                link.send_message(status)
+                link.send_message(self.build_status())
         for link in list(self._links.values()):
             self._enforce_fence(link)
+
+    def build_status(self) -> GenerationStatus:
+        """Return the status to send to a peer now."""
+        return self.generation_status if self._receiver is None else self._receiver.add_ages(self.generation_status)
+
+    def describe_peer(self, peer: str) -> PeerState:
+        """Return the state of this node's connections to a peer."""
+        link = self._links.get(peer)
+        if link is None:
+            return PeerState(is_dialed=self._is_dialing(peer))
+        return PeerState(link.fingerprint, time.monotonic() - link.received_at, self._is_dialing(peer))
 
     # Connecting
 
@@ -231,7 +249,7 @@ class MTLSTransport:
                 last_connected_at = now()
                 await sleep_aligned(redial_seconds)  # half the delay on average
                 continue
-            if now() >= self._rejected_until.get(peer, 0.0):
+            if now() >= self._rejected_until.get(peer, 0.0) and not self._is_dialing(peer):
                 hint = None if hint else self.address_hints.get(peer)
                 try:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that arrives just as the call completes.
@@ -253,6 +271,13 @@ class MTLSTransport:
         link = self._links.get(peer)
         return link is not None and not (link.has_retired_ca and link.is_dialed)
 
+    def _is_dialing(self, peer: str) -> bool:
+        """Return whether a connection that this node opened waits for a greeting, while the peer verifies it."""
+        return any(
+            link.peer == peer and link.is_dialed and not (link.has_received_greeting or link.is_closed)
+            for link in self._open_links
+        )
+
     async def _dial(self, peer: str, hint: str | None) -> None:
         host, _, port = (hint or self._addresses[peer]).rpartition(":")
         link = _Link(self, dialed_member=(peer, self._addresses[peer]), is_hinted=hint is not None)
@@ -272,12 +297,14 @@ class MTLSTransport:
             link.abort()
             return
         if link.is_hinted:
-            if not accepts_at_hint(self.generation_status, link.peer_status):
+            if not accepts_at_hint(self.build_status(), link.peer_status):
                 self.rejection_log.report_rejection("a quorum recovery rules out the peer's new address", peer)
                 self.address_hints.pop(peer, None)
                 link.abort()
                 return
             link.send_greeting()
+        if link.peer_status is not None and refutes_recovery(link.peer_status, self.build_status()):
+            self._receiver.on_peer_generation(peer, link.peer_status, is_dialed=link.is_dialed)
         if self._is_non_member(peer):
             self._reject_non_member(link)
             return
@@ -286,7 +313,9 @@ class MTLSTransport:
             return
         previous_link = self._links.get(peer)
         if previous_link is not None:
-            if previous_link.is_dialed != link.is_dialed and previous_link.is_dialed == (self.name > peer):
+            is_preferred = previous_link.is_dialed != link.is_dialed and previous_link.is_dialed == (self.name > peer)
+            # With another certificate, the previous link leads to a copy, or was left half open by a power failure.
+            if is_preferred and previous_link.fingerprint == link.fingerprint:
                 link.abort()
                 return
             del self._links[peer]
@@ -301,7 +330,7 @@ class MTLSTransport:
         self._open_links.add(link)
         if link.is_dialed and link.dialed_member != (link.peer, self._addresses.get(link.peer)):
             link.abort()  # a greeting would tell the wrong node that it is a member
-        elif self._is_non_member(link.peer):
+        elif self._is_non_member(link.peer) and not self.generation_status.is_unconfirmed:  # its greeting may refute it
             link.send_greeting()
             self._reject_non_member(link)
         elif sum(other.peer == link.peer for other in self._open_links) > LINKS_PER_PEER_MAX:
@@ -387,12 +416,14 @@ class _Link(asyncio.Protocol):
         self.is_dialed = dialed_member is not None  # whether this node opened the connection
         self.has_retired_ca = False  # whether the peer's CA is no longer trusted
         self.peer = ""
+        self.fingerprint = ""  # of the peer's certificate
+        self.received_at = time.monotonic()
         self.peer_format = OLDEST_FORMAT  # the latest format version that the peer supports
         self.peer_status: GenerationStatus | None = None  # None if the peer's version reports none
         self.traffic = PeerTraffic()
         self._transport: asyncio.Transport | None = None
         self._buffer = bytearray()
-        self._has_received_greeting = False
+        self.has_received_greeting = False
         self.is_closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -404,6 +435,7 @@ class _Link(asyncio.Protocol):
             self._owner.rejection_log.report_rejection(str(error), str(transport.get_extra_info("peername")))
             self.abort()
             return
+        self.fingerprint = compute_fingerprint(transport.get_extra_info("ssl_object"))
         _set_socket_options(self._transport)
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
         if not self._owner.admit_link(self):
@@ -414,7 +446,7 @@ class _Link(asyncio.Protocol):
 
     def send_greeting(self) -> None:
         """Send the first frame."""
-        status = self._owner.generation_status
+        status = self._owner.build_status()
         has_status = self.peer_format >= FIRST_FENCING_FORMAT and status != GenerationStatus()
         self.send(GREETING + encode(status) if has_status else GREETING)
 
@@ -458,6 +490,7 @@ class _Link(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Split the stream into frames and handle each."""
+        self.received_at = time.monotonic()
         buffer = self._buffer
         buffer += data
         offset = 0
@@ -475,20 +508,20 @@ class _Link(asyncio.Protocol):
             buffer.clear()
             return
         del buffer[:offset]
-        if buffer and self._has_received_greeting and not self.is_closed:
+        if buffer and self.has_received_greeting and not self.is_closed:
             self._owner.on_partial_frame(self.peer, bytes(buffer[_LENGTH_BYTES : _LENGTH_BYTES + HEAD_BYTES]))
 
     def _check_frame_size(self, size: int) -> None:
-        if size > (FRAME_BYTES_MAX if self._has_received_greeting else _GREETING_BYTES_MAX):
+        if size > (FRAME_BYTES_MAX if self.has_received_greeting else _GREETING_BYTES_MAX):
             raise MessageInvalid("a frame is too large")
 
     def _require_greeting(self) -> None:
-        if not self._has_received_greeting and not self.is_closed:
+        if not self.has_received_greeting and not self.is_closed and self._transport is not None:
             self._owner.rejection_log.report_rejection("timed out waiting for the peer's greeting", self.peer)
             self.abort()
 
     def _handle_frame(self, body: bytes) -> None:
-        if self._has_received_greeting:
+        if self.has_received_greeting:
             traffic = self.traffic
             traffic.messages_received += 1
             traffic.bytes_received += _LENGTH_BYTES + len(body)
@@ -506,7 +539,7 @@ class _Link(asyncio.Protocol):
             if type(status) is not GenerationStatus:
                 raise MessageInvalid("the peer's greeting is malformed")
             self.peer_status = status if self.peer_format >= FIRST_FENCING_FORMAT else None
-            self._has_received_greeting = True
+            self.has_received_greeting = True
             self._owner.register_link(self)
         else:
             raise MessageInvalid("the peer uses an unsupported protocol or version")

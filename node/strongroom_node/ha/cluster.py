@@ -143,7 +143,7 @@ class RaftCluster(ClusterComponents):
 
     async def _wait_if_sole_voter(self) -> None:
         """Wait for a sole voter to become active, so that it is active by the time unsealing completes."""
-        if set(self.log.members.voters) != {self.node_info.node_id}:
+        if set(self.log.members.voters) != {self.node_info.node_id} or not self.log.is_running:
             return
         deadline = asyncio.get_running_loop().time() + SOLE_VOTER_TIMEOUT_SECONDS
         while not self.log.is_active and asyncio.get_running_loop().time() < deadline:

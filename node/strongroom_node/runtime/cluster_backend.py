@@ -89,6 +89,11 @@ class ClusterBackend(Protocol):
         """Return whether this node is unable to confirm that its state is current."""
         ...
 
+    @property
+    def conflict(self) -> str:
+        """Return why this node stays out of its cluster, or ""."""
+        ...
+
     def evict_old_entries(self) -> None:
         """Evict from memory the log entries that were applied before the previous call, and that no node needs."""
         ...
@@ -171,6 +176,7 @@ class StandaloneBackend:
     member_locator = None
     is_removed = are_reads_failing = False
     is_single_node = True
+    conflict = ""
 
     def __init__(self, _core: object, _hooks: ForwarderHooks | None = None) -> None:
         """Ignore the arguments, which a node without a forwarder does not need."""

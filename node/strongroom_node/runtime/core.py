@@ -482,6 +482,7 @@ class Core:
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,
             is_quarantined=checks is not None and checks.replica.quarantine.is_active,
+            cluster_conflict=self.cluster.conflict,
         )
 
     def build_leader_status(self) -> dict[str, Any]:

@@ -48,6 +48,7 @@ def build_health_status(
     is_active: bool,
     are_reads_failing: bool,
     is_quarantined: bool,
+    cluster_conflict: str,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`. `site_gate` supplies the fields that depend on the replication role."""
     info = get_node_info(components)
@@ -72,12 +73,13 @@ def build_health_status(
         state["on_hold"] = True
     if disk_health.is_hung:
         state |= {"disk_hung": True, "disk_hung_operation": disk_health.hung_operation}
-    if is_quarantined:
-        state["quarantined"] = True
-    if audit_manager.writer.is_failing:
-        state["audit_failing"] = True
-    if are_reads_failing and not is_sealed:
-        state["reads_failing"] = True
+    conditions = {
+        "quarantined": is_quarantined,
+        "cluster_conflict": cluster_conflict,
+        "audit_failing": audit_manager.writer.is_failing,
+        "reads_failing": are_reads_failing and not is_sealed,
+    }
+    state |= {name: value for name, value in conditions.items() if value}
     if lagging_count := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
         state["lagging_audit_devices"] = lagging_count
     if not is_sealed and (missing_count := len(audit_manager.declared.list_missing())):

@@ -24,7 +24,11 @@ def _open(context: StorageContext) -> OpenedStorage:
         handle_forwarded=context.handle_forwarded,
         clock=context.now,
     )
-    record_data_owner(context.directory, settings.node_id)
+    record_owner = partial(record_data_owner, context.directory, settings.node_id)
+    if store.participation.pending_recovery is None:
+        record_owner()
+    else:  # `peers.json` may rename the node, but a recovery that does not start must change nothing
+        store.participation.before_recovery.append(record_owner)
     return OpenedStorage(store, partial(RaftBackend, store))
 
 

@@ -34,6 +34,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
         "raft.rpc.installSnapshot": stats.snapshot_receive_seconds,
     }
     counts = {
+        "ha.duplicate_node": lambda: store.peer_connections.identity_guard.duplicate_count,
         "ha.rpc.client.forward.errors": lambda: stats.forwards_failed,
         "ha.rpc.client.forward.unknown": lambda: cluster.forwarder.unknown_outcomes,
         "raft.apply": lambda: stats.proposed,

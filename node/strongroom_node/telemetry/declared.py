@@ -193,6 +193,7 @@ DECLARED: Final = (
         "expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"
     ),
     MetricDeclaration("expire.num_leases", "gauge", "Leases"),
+    MetricDeclaration("ha.duplicate_node", "counter", "Rejected attempts of a member's copy to join this node"),
     MetricDeclaration(
         "ha.rpc.client.forward", "summary", "Milliseconds to forward a request to the active node and get its response"
     ),

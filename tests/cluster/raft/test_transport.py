@@ -53,6 +53,9 @@ class EventRecorder:
     def on_peer_generation(self, peer: str, status: wire.GenerationStatus, *, is_dialed: bool) -> None:
         self.statuses[peer] = status
 
+    def add_ages(self, status: wire.GenerationStatus) -> wire.GenerationStatus:
+        return status
+
     def find_rejection_reason(self, peer: str, status: wire.GenerationStatus | None, *, is_dialed: bool) -> str:
         return ""
 
@@ -491,6 +494,45 @@ async def test_handshake_timeout_and_connection_limit_per_peer_are_enforced(serv
     assert await send_raw(server_transport, create_client_context(), b"") == b""
     for _, writer in connections:
         writer.transport.abort()
+
+
+async def test_dialer_waits_for_a_held_connection_and_does_not_report_its_rejection(server, monkeypatch) -> None:
+    monkeypatch.setattr(transport, "GREETING_TIMEOUT_SECONDS", 600)
+    server_transport, _ = server
+    verdicts: list[asyncio.Future[bool]] = []
+    server_transport.listener.admit = lambda *_: verdicts.append(asyncio.Future()) or verdicts[-1]
+    node = create_transport("n2", n1=f"127.0.0.1:{server_transport.port}")
+    node._timings = RaftTimings(connect_timeout_seconds=60, reconnect_delay_seconds=0.001)
+    node.listen(EventRecorder())
+    await wait_until(lambda: verdicts and node.describe_peer("n1").is_dialed)
+    await asyncio.sleep(0.05)  # many times the redial delay
+    (link,) = node._open_links
+    verdicts[0].set_result(False)
+    await wait_until(lambda: link not in node._open_links)
+    link._require_greeting()
+    assert node.rejection_log.count == 0
+    await node.shut_down()
+
+
+async def test_new_process_of_a_peer_replaces_the_preferred_connection(server) -> None:
+    """After a power failure, an idle connection that this node dialed stays open until a keepalive fails."""
+    server_transport, recorder = server
+    previous = create_transport("n0")
+    previous_recorder = EventRecorder()
+    previous_recorder.is_membership_current = False
+    previous.listen(previous_recorder)
+    server_transport.set_peers({"n0": f"127.0.0.1:{previous.port}"})
+    await until(recorder, lambda: recorder.events)
+    reader, writer = await asyncio.open_connection(
+        "127.0.0.1", server_transport.port, ssl=create_client_context("n0"), server_hostname="x"
+    )
+    writer.write(build_frame(GREETING) + VOTE)
+    closed = asyncio.ensure_future(reader.read())
+    await wait_until(lambda: recorder.messages or closed.done())
+    assert recorder.messages == [("n0", wire.Vote(1 << 40))]
+    closed.cancel()
+    writer.transport.abort()
+    await previous.shut_down()
 
 
 async def test_server_with_another_node_id_is_rejected() -> None:

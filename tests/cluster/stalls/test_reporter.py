@@ -15,6 +15,7 @@ from support.harness.polling import wait_until
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
 from strongroom_cluster.forwarding.outcome import reject_request
+from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.stalls import supervisor
@@ -38,7 +39,8 @@ class Node:
         self.term_for_stall_notices = 7
         self.peer_addresses = []
         self.notices = []
-        self.connections = PeerConnections("127.0.0.1", 0, None, reject_request, lambda _node: True, self)
+        guard = IdentityGuard(name, dict)
+        self.connections = PeerConnections("127.0.0.1", 0, None, reject_request, lambda _node: True, self, guard)
         self.connections.open(issue(name))
         self.address = f"127.0.0.1:{self.connections.port}"
 

@@ -1,16 +1,24 @@
 """A member that reports an address other than the one in the cluster's membership."""
 
+import asyncio
+import base64
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_cluster.network.address_query import encrypt_queries
+from strongroom_cluster.raft.startup.participation import ClusterConflict
 from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.address_change import find_address_conflicts
 from strongroom_node.ha.cluster import RaftCluster
 from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
 from strongroom_node.ha.forwarder import ForwarderHooks
+from strongroom_node.ha.join import member_locator
+from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.node_records import build_own_record
+from strongroom_node.sdk.errors import BadRequest
 
 pytestmark = pytest.mark.integration
 
@@ -103,3 +111,20 @@ async def test_member_cannot_take_the_address_at_which_another_member_responds(c
     await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:3", "n2": "127.0.0.1:6"}
+
+
+async def test_copy_neither_searches_for_members_nor_responds_to_their_search(cluster, monkeypatch) -> None:
+    ca_keys = [b"key"]
+    locator = MemberLocator(cluster.store, SimpleNamespace(all=[SimpleNamespace(key=ca_keys[0])]), ())
+    body = {"queries": [base64.b64encode(query).decode() for query in encrypt_queries(ca_keys, "n1")]}
+    assert locator.handle_query(body)
+    await cluster.store.leave()
+    cluster.store.participation._conflict = ClusterConflict.DUPLICATE_NODE
+    with pytest.raises(BadRequest):
+        locator.handle_query(body)
+
+    sleeps = iter([asyncio.sleep])
+    monkeypatch.setattr(member_locator, "sleep_aligned", lambda _seconds: next(sleeps)(0))
+    monkeypatch.setattr(locator, "_search", lambda: pytest.fail("a copy searched"))
+    with pytest.raises(RuntimeError, match="StopIteration"):  # after one round
+        await locator.run()

@@ -6,6 +6,7 @@ import pytest
 from support.servers.server import free_port
 
 from strongroom_cluster.forwarding.outcome import reject_request
+from strongroom_cluster.membership import Members
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.server.plan import load_server_plan
@@ -52,3 +53,16 @@ async def test_data_directory_is_not_opened_with_another_node_id(tmp_path):
     await open_node_store(tmp_path, "two").close()
     with pytest.raises(ConfigInvalid, match='set node_id = "two"'):
         open_node_store(tmp_path, "one")
+
+
+@pytest.mark.integration
+async def test_peers_file_renames_a_member_of_a_cluster_only_when_its_recovery_starts(tmp_path):
+    store = open_node_store(tmp_path, "one")
+    store.log.core.bootstrap(Members({"one": "127.0.0.1:1", "other": "127.0.0.1:2"}))
+    await store.close()
+    (tmp_path / "data/peers.json").write_text(json.dumps([{"id": "two", "address": "127.0.0.1:1"}]))
+    store = open_node_store(tmp_path, "two")
+    assert (tmp_path / "data" / DATA_OWNER_FILE).read_text() == "one"
+    await store.start_raft(None)
+    await store.close()
+    assert (tmp_path / "data" / DATA_OWNER_FILE).read_text() == "two"

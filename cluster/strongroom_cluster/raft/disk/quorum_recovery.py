@@ -4,7 +4,7 @@ The file is in the storage directory and has Vault's format: `[{"id": "...", "ad
 false}]`. At the next start it replaces the configuration and leaves the log unchanged. A normal election among the new
 members follows: the most up-to-date log wins and is committed in full. No acknowledged entry that any survivor holds is
 lost, however much their log tails differ. (Treating each local log as committed would make survivors diverge
-permanently.)
+permanently.) The file changes nothing on disk until `raft/startup/` has looked for a leader.
 
 Each recovery increases the configuration's generation. The new configuration is saved in `RECOVERY_FILE`, and the first
 leader appends it to the log. `RECOVERY_FILE` overrides the log's configuration until the log holds a configuration
@@ -28,6 +28,7 @@ from strongroom_cluster.membership import (
     encode_members,
 )
 from strongroom_cluster.network.join import JoinRejected, validate_address
+from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_storage import codec
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import replace_file, sync_directory
@@ -41,12 +42,14 @@ _PEERS_FILE_LOCATIONS: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
 RECOVERY_FILE: Final = "rescue"
 FENCE_FILE: Final = "fenced"
 """Holds the generation of a recovery that this node has learned of, but not applied (see `raft/fence.py`)."""
+UNCONFIRMED_FILE: Final = "unconfirmed"
+"""Holds the generation of a recovery that listed only this node, without `force`."""
 
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
 _CRC_BYTES: Final = 4
 _GENERATION_DIGITS_MAX: Final = 18  # fits a message's 63 bits
-_PEER_KEYS: Final = frozenset({"id", "address", "non_voter"})
+_PEER_KEYS: Final = frozenset({"id", "address", "non_voter", "force"})
 
 
 class QuorumRecoveryRejected(ClusterError):
@@ -65,6 +68,45 @@ class QuorumRecovery:
         return members.generation > self.replaced_generation
 
 
+@dataclass(frozen=True, slots=True)
+class PendingRecovery:
+    """A valid `peers.json` that has changed no file yet. `members` are to replace `current_members`."""
+
+    directory: Path
+    peers_file: Path
+    members: Members
+    current_members: Members
+    is_forced: bool
+
+    @property
+    def recovery(self) -> QuorumRecovery:
+        """Return the configuration that overrides the log's."""
+        return QuorumRecovery(self.members, self.current_members.generation)
+
+    @property
+    def unconfirmed_generation(self) -> int:
+        """Return the generation if this node alone, without `force`, declares the other members lost; otherwise 0."""
+        is_unconfirmed = len(self.members.addresses) == 1 < len(self.current_members.addresses) and not self.is_forced
+        return self.members.generation if is_unconfirmed else 0
+
+    def start(self, last_index: int) -> None:
+        """Persist the configuration next to the log, and rename the file. Repeating this after a crash is safe."""
+        members = self.members
+        _save_generation(self.directory / UNCONFIRMED_FILE, self.unconfirmed_generation)
+        body = codec.pack([_FORMAT, encode_members(members), self.current_members.generation])
+        replace_file(self.directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
+        self.peers_file.replace(self.peers_file.with_name(APPLIED_PEERS_FILE))
+        sync_directory(self.peers_file.parent)
+        _log.warning(
+            "quorum recovery: members replaced from the peers file",
+            file=str(self.peers_file),
+            old_voters=",".join(sorted(self.current_members.voters)),
+            voters=",".join(sorted(members.voters)),
+            learners=",".join(sorted(members.learners)),
+            last_index=last_index,
+        )
+
+
 def find_peers_file(directory: Path) -> Path | None:
     """Return the path of `peers.json`, or None if there is none. Raises QuorumRecoveryRejected if there are two."""
     existing_files = [directory / location for location in _PEERS_FILE_LOCATIONS if (directory / location).exists()]
@@ -73,8 +115,11 @@ def find_peers_file(directory: Path) -> Path | None:
     return existing_files[0] if existing_files else None
 
 
-def parse_peers_file(path: Path, node_id: str) -> Members:
-    """Parse `peers.json`. Raises QuorumRecoveryRejected unless it is valid and includes this node."""
+def parse_peers_file(path: Path, node_id: str) -> tuple[Members, bool]:
+    """Return the members in `peers.json`, and whether an entry sets `force`.
+
+    Raises QuorumRecoveryRejected unless the file is valid and includes this node.
+    """
     if path.stat().st_size > PEERS_BYTES_MAX:
         raise QuorumRecoveryRejected(f"{path} is larger than {PEERS_BYTES_MAX} bytes")
     try:
@@ -97,7 +142,7 @@ def parse_peers_file(path: Path, node_id: str) -> Members:
     if not voters:
         raise QuorumRecoveryRejected(f"{path}: at least one node must be a voter")
     try:
-        return Members(voters, learners)
+        return Members(voters, learners), any(peer.get("force") for peer in peers)
     except MembersInvalid as error:
         raise QuorumRecoveryRejected(f"{path}: {error}") from error
 
@@ -108,51 +153,55 @@ def _parse_peer(path: Path, number: int, peer: Any) -> tuple[str, str, bool]:
         case dict() if unknown := sorted(peer.keys() - _PEER_KEYS):
             raise QuorumRecoveryRejected(
                 f"{path}: entry {number} has the unknown key {json.dumps(unknown[0][:64])};"
-                ' the keys are "id", "address" and "non_voter"'
+                ' the keys are "id", "address", "non_voter" and "force"'
             )
         case {"id": str(name), "address": str(address)} if name:
-            is_non_voter = peer.get("non_voter", False)
+            pass
         case _:
             raise QuorumRecoveryRejected(
                 f'{path}: entry {number} needs the strings "id" and "address"; "non_voter" is optional'
             )
-    if not isinstance(is_non_voter, bool):
-        raise QuorumRecoveryRejected(f'{path}: "non_voter" of entry {number} must be true or false')
+    for key in ("non_voter", "force"):
+        if not isinstance(peer.get(key, False), bool):
+            raise QuorumRecoveryRejected(f'{path}: "{key}" of entry {number} must be true or false')
     try:
         validate_address(address)
     except JoinRejected as error:
         raise QuorumRecoveryRejected(f"{path}: the address of entry {number}: {error}") from error
-    return name, address, not is_non_voter
+    return name, address, not peer.get("non_voter")
 
 
-def start_quorum_recovery(directory: Path, node_id: str, current_members: Members, last_index: int, now: float) -> None:
-    """Persist the configuration from `peers.json`, if present, next to the log and rename the file. Call at startup.
+def read_pending_recovery(
+    directory: Path, node_id: str, current_members: Members, now: float
+) -> PendingRecovery | None:
+    """Return the recovery that `peers.json` requests, or None if there is no such file. Call at startup.
 
-    `current_members` is the configuration in the log or the store, and `now` is in Unix seconds. Repeating the call
-    after a crash is safe. Raises QuorumRecoveryRejected.
+    `current_members` is the configuration in the log or the store, and `now` is in Unix seconds. Raises
+    QuorumRecoveryRejected.
     """
     path = find_peers_file(directory)
     if path is None:
-        return
-    members = parse_peers_file(path, node_id)
+        return None
+    members, is_forced = parse_peers_file(path, node_id)
     if not current_members.voters:
         raise QuorumRecoveryRejected(f"{path}: this node has no cluster state to recover; remove the file")
     # The timestamp makes this generation newer than that of an earlier recovery on another survivor, whose log this
     # node may not have.
     generation = max(current_members.generation + 1, load_fence(directory, current_members) + 1, int(now))
     members = Members(members.voters, members.learners, generation, current_members.format)
-    body = codec.pack([_FORMAT, encode_members(members), current_members.generation])
-    replace_file(directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
-    path.replace(path.with_name(APPLIED_PEERS_FILE))
-    sync_directory(path.parent)
-    _log.warning(
-        "quorum recovery: members replaced from the peers file",
-        file=str(path),
-        old_voters=",".join(sorted(current_members.voters)),
-        voters=",".join(sorted(members.voters)),
-        learners=",".join(sorted(members.learners)),
-        last_index=last_index,
-    )
+    return PendingRecovery(directory, path, members, current_members, is_forced)
+
+
+def accept_missing_entries(journal: RaftJournal) -> None:
+    """Continue without the acknowledged entries that the log lacks, as a recovery must."""
+    ack_watermark = journal.ack_watermark
+    if ack_watermark.has_missing_entries:
+        _log.warning(
+            "quorum recovery: continuing without the missing acknowledged entries",
+            last_index=journal.end.last_index,
+            acknowledged_index="unknown" if ack_watermark.is_index_unknown else ack_watermark.watermark.last_index,
+        )
+        ack_watermark.accept_loss(journal.end)
 
 
 def load_quorum_recovery(directory: Path, stored_members: Members) -> QuorumRecovery | None:
@@ -193,18 +242,31 @@ def complete_quorum_recovery(directory: Path) -> None:
 
 def load_fence(directory: Path, members: Members) -> int:
     """Return the generation that fences a node with the configuration `members`, or 0."""
-    try:
-        content = (directory / FENCE_FILE).read_bytes()
-    except FileNotFoundError:
-        return 0
     # A corrupt file still shows that there is a later generation.
-    return int(content) if content.isdigit() and len(content) <= _GENERATION_DIGITS_MAX else members.generation + 1
+    return _load_generation(directory / FENCE_FILE, members.generation + 1)
 
 
 def save_fence(directory: Path, generation: int) -> None:
     """Persist the generation that fences this node. 0 lifts the fence."""
+    _save_generation(directory / FENCE_FILE, generation)
+
+
+def load_unconfirmed_generation(directory: Path) -> int:
+    """Return the generation of the latest recovery if this node ran it alone and without `force`, or 0."""
+    return _load_generation(directory / UNCONFIRMED_FILE, 0)
+
+
+def _load_generation(path: Path, value_if_corrupt: int) -> int:
+    try:
+        content = path.read_bytes()
+    except FileNotFoundError:
+        return 0
+    return int(content) if content.isdigit() and len(content) <= _GENERATION_DIGITS_MAX else value_if_corrupt
+
+
+def _save_generation(path: Path, generation: int) -> None:
     if generation:
-        replace_file(directory / FENCE_FILE, str(generation).encode())
+        replace_file(path, str(generation).encode())
     else:
-        (directory / FENCE_FILE).unlink(missing_ok=True)
-        sync_directory(directory)
+        path.unlink(missing_ok=True)
+        sync_directory(path.parent)

@@ -19,6 +19,7 @@ from strongroom_cluster.network.address_query import (
     respond_to_queries,
     select_hints,
 )
+from strongroom_cluster.network.identity import DUPLICATE_EVENT
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.join.client import JoinUnavailable, request_address_report
@@ -65,7 +66,7 @@ class MemberLocator:
         while True:
             await sleep_aligned(SEARCH_INTERVAL_SECONDS)
             intervals += 1
-            if not self._list_unreachable_members():
+            if not self._list_unreachable_members() or self._store.participation.conflict:
                 intervals = 0
                 self._store.set_address_hints({})
             elif not log.is_membership_current or (log.is_active and intervals >= LEADER_SEARCH_INTERVALS):
@@ -76,12 +77,7 @@ class MemberLocator:
         reports_by_target = await asyncio.gather(*map(self._query_target, range(len(self._targets))))
         reports = [report for target_reports in reports_by_target for report in target_reports]
         for node_id, addresses in find_duplicates([self._own_report, *reports]).items():
-            self._log_limiter.log(
-                _log.error,
-                "several nodes have the same ID; stop the copy",
-                node_id=node_id,
-                addresses=",".join(addresses),
-            )
+            self._log_limiter.log(_log.error, DUPLICATE_EVENT, node_id=node_id, addresses=",".join(addresses))
         stored_addresses = self._list_unreachable_members()
         hints = {
             node_id: address
@@ -120,6 +116,8 @@ class MemberLocator:
         self._log_limiter.log(_log.info, "no member found at a retry_join target", target=target, reason=reason)
 
     def _build_report(self, requester_id: str) -> AddressReport:
+        if self._store.participation.conflict:
+            raise AddressMessageInvalid("no member may dial this node")
         is_connected = requester_id in self._store.log.core.configuration.connected
         return msgspec.structs.replace(self._own_report, is_connected=is_connected)
 

@@ -71,6 +71,7 @@ class DatabaseBackend(ClusterComponents):
     joiner = None
     member_locator = None
     is_removed = is_single_node = False
+    conflict = ""
 
     def __init__(
         self, store: DatabaseStore, core: "Core", hooks: ForwarderHooks, lock: ConsulLock | None = None
@@ -133,7 +134,7 @@ class DatabaseBackend(ClusterComponents):
         """Enter the cluster after an unseal, and wait for a leader, which exists if the database is reachable."""
         if self._bootstrap_timer is not None:
             self._bootstrap_timer.cancel()
-        self.log.addresses = self._list_addresses()  # whom to request the root key from, if a rekey follows at once
+        self._update_addresses()  # whom to request the root key from, if a rekey follows at once
         self._certificate.invalidate()
         try:
             self._certificate.renew()
@@ -246,7 +247,7 @@ class DatabaseBackend(ClusterComponents):
                 # sends the root key only to nodes with a recent one.
                 if not self.store.barrier.keys.is_root_key_stale:
                     self._certificate.renew()
-                    self.log.addresses = self._list_addresses()
+                    self._update_addresses()
                     self.log.peer_addresses = self.list_standbys().addresses.values()
                     echo = self.ca_store.add_ca_fingerprints(self._own_record)
                 if self.log.is_active:
@@ -274,14 +275,16 @@ class DatabaseBackend(ClusterComponents):
     def _list_node_records(self) -> list[NodeRecord]:
         return list(self.node_records.all().values())
 
-    def _list_addresses(self) -> dict[str, str]:
-        """Return each node's cluster address. The active node omits nodes without a recent echo."""
+    def _update_addresses(self) -> None:
+        """Publish each node's cluster address. The active node's members omit nodes without a recent echo."""
         records = self.node_records.all()
-        if self.log.is_active:
-            records = {
-                node: record for node, record in records.items() if node == self.node_id or self._has_recent_echo(node)
-            }
-        return {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
+        addresses = {node: record.cluster_address.removeprefix("https://") for node, record in records.items()}
+        self.store.stored_addresses = addresses
+        self.log.addresses = {
+            node: address
+            for node, address in addresses.items()
+            if not self.log.is_active or node == self.node_id or self._has_recent_echo(node)
+        }
 
     def _has_recent_echo(self, node_id: str) -> bool:
         echo_age_seconds = self.node_records.measure_echo_age(node_id)
@@ -401,6 +404,7 @@ class DatabaseBackend(ClusterComponents):
     def register_metrics(self, metrics: Metrics) -> None:
         """Register the cluster's metrics, under the same names as with Raft."""
         metrics.component_series += [
+            ("ha.duplicate_node", CallbackCounter(lambda: self.store.peer_connections.identity_guard.duplicate_count)),
             ("raft.commitTime", DelegatingSummary(self.log.append_latency_seconds, 1000.0)),
             ("raft.apply.writes", DelegatingSummary(self.store.group_commit.batch_sizes)),
             ("raft.read.refused", CallbackCounter(lambda: self.log.reads_rejected)),

@@ -60,9 +60,14 @@ class RaftBackend(RaftCluster):
     @property
     def are_reads_failing(self) -> bool:
         """Return whether this node is unable to confirm that its state is current."""
-        return (
-            self._readiness.is_failing or self.store.disk_watch.should_leave_service or self.store.quarantine.is_active
-        )
+        store = self.store
+        is_out_of_service = store.disk_watch.should_leave_service or store.quarantine.is_active
+        return self._readiness.is_failing or is_out_of_service or bool(self.conflict)
+
+    @property
+    def conflict(self) -> str:
+        """Return why this node stays out of its cluster, or ""."""
+        return self.store.participation.conflict or ""
 
     def _read_status(self) -> NodeStatus:
         return replace(super()._read_status(), are_reads_failing=self.are_reads_failing)
@@ -78,7 +83,8 @@ class RaftBackend(RaftCluster):
         """
         status = super().get_leader_status(active_since)
         voters = self.log.members.voters.keys()
-        if voters and not self.is_removed and (self.are_reads_failing or not self.log.leader):
+        is_member = voters and not self.is_removed and not self.conflict
+        if is_member and (self.are_reads_failing or not self.log.leader):
             reachable = voters & {self.node_id, *self.log.core.configuration.connected}
             status |= {"raft_voters": len(voters), "raft_reachable_voters": len(reachable)}
         return status

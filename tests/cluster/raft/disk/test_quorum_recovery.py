@@ -26,7 +26,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     complete_quorum_recovery,
     load_quorum_recovery,
     parse_peers_file,
-    start_quorum_recovery,
+    read_pending_recovery,
 )
 from strongroom_storage.errors import StoreCorrupt
 
@@ -41,6 +41,11 @@ def build_peer(name: str, address: str = "10.0.0.1:8201", **fields: object) -> d
     return {"id": name, "address": address, **fields}
 
 
+def start_quorum_recovery(directory: Path, node_id: str, members: Members, last_index: int, now: float) -> None:
+    if (pending := read_pending_recovery(directory, node_id, members, now)) is not None:
+        pending.start(last_index)
+
+
 # Parsing and applying `peers.json`
 
 
@@ -53,10 +58,27 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
             build_peer("n2", "node.example:1", non_voter=True),
         )
     )
-    assert parse_peers_file(path, "n0") == Members(
-        {"n0": "10.0.0.1:8201", "n1": "[::1]:8201"}, {"n2": "node.example:1"}
-    )
-    assert parse_peers_file(path, "n2").learners
+    members = Members({"n0": "10.0.0.1:8201", "n1": "[::1]:8201"}, {"n2": "node.example:1"})
+    assert parse_peers_file(path, "n0") == parse_peers_file(path, "n2") == (members, False)
+
+
+@pytest.mark.parametrize(
+    ("entries", "current_members", "generation"),
+    [
+        pytest.param([build_peer("n0")], OLD, 1000, id="alone"),
+        pytest.param([build_peer("n0", force=False)], OLD, 1000, id="not forced"),
+        pytest.param([build_peer("n0", force=True)], OLD, 0, id="forced"),
+        pytest.param([build_peer("n0"), build_peer("n1", "h:2")], OLD, 0, id="two survivors"),
+        pytest.param([build_peer("n0")], Members({"n0": "h:1"}), 0, id="single node"),
+    ],
+)
+def test_recovery_is_unconfirmed_only_if_one_node_leaves_out_others_without_force(
+    tmp_path: Path, entries: list[object], current_members: Members, generation: int
+) -> None:
+    (tmp_path / "unconfirmed").write_text("7")
+    (tmp_path / "peers.json").write_text(encode_peers(*entries))
+    start_quorum_recovery(tmp_path, "n0", current_members, 9, 1000.0)
+    assert quorum_recovery.load_unconfirmed_generation(tmp_path) == generation
 
 
 @pytest.mark.parametrize(
@@ -76,6 +98,7 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
         (encode_peers(build_peer("n0", nonvoter=True)), 'entry 1 has the unknown key "nonvoter"'),
         (encode_peers({"id": "n0", "addr": "h:1"}), 'entry 1 has the unknown key "addr"'),
         (encode_peers(build_peer("n0", non_voter="false")), "true or false"),
+        (encode_peers(build_peer("n0", force="false")), '"force" of entry 1 must be true or false'),
         (encode_peers(build_peer("n0", non_voter=None)), "true or false"),
         (encode_peers(build_peer("n0", "10.0.0.1")), "address of entry 1"),
         (
@@ -291,8 +314,8 @@ def remove_lost_nodes(world: World, survivor_names: set[str]) -> None:
 # Real nodes
 
 
-def write_peers_files(cluster, *names: str, **non_voters: bool) -> None:
-    entries = [build_peer(name, cluster.addresses[name]) for name in names]
+def write_peers_files(cluster, *names: str, **fields: bool) -> None:
+    entries = [build_peer(name, cluster.addresses[name], **fields) for name in names]
     for name in names:
         (cluster.folder / name / "peers.json").write_text(json.dumps(entries))
 

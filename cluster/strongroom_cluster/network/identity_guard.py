@@ -1,0 +1,260 @@
+"""Keep copies of a member's machine off the cluster port, and exchange the messages of `identity.py` (ADR 0123)."""
+
+import asyncio
+import hashlib
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Any, Final, TypeVar
+
+import msgspec
+import structlog
+
+from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
+from strongroom_cluster.network.identity import (
+    DUPLICATE_EVENT,
+    PROTOCOL,
+    REASONS,
+    ClusterView,
+    IdentityQuery,
+    IdentityReport,
+    PeerState,
+    Verdict,
+    judge_process,
+)
+from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer
+from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_storage.crypto.entropy import random_bytes
+
+_log = structlog.get_logger("strongroom.transport")
+_Result = TypeVar("_Result")
+
+QUERY_TIMEOUT_SECONDS: Final = 1.0
+"""Below the time for which a dialer waits for a greeting, because its connection is held during the query."""
+
+REPORT_CACHE_SECONDS: Final = 1.0
+"""A rejected copy may dial ten times a second, and each query costs the member a handshake."""
+
+LOG_INTERVAL_SECONDS: Final = 60.0
+_RETRY_DELAY_SECONDS: Final = 0.05
+_NONCE_BYTES: Final = 16
+# Every release accepts the forwarding protocol, so an older node shows its certificate and logs no rejection.
+_OFFERED_PROTOCOLS: Final = {PROTOCOL: 1, **FORWARDING}
+
+
+def compute_fingerprint(tls: ssl.SSLObject) -> str:
+    """Return the fingerprint of the peer's certificate."""
+    return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
+
+
+class IdentityGuard:
+    """Decides whether a connection comes from a member or its copy, and responds to the queries of other nodes.
+
+    `get_addresses` returns the stored addresses by node ID. With Raft, `get_view` and `get_peer_state` supply the rest.
+    """
+
+    def __init__(
+        self,
+        node_id: str,
+        get_addresses: Callable[[], Mapping[str, str]],
+        *,
+        get_view: Callable[[], ClusterView] = ClusterView,
+        get_peer_state: Callable[[str], PeerState] = lambda _peer: PeerState(),
+        timeout_seconds: float = QUERY_TIMEOUT_SECONDS,
+    ) -> None:
+        self.duplicate_count = 0
+        """How many times a copy has contacted this node."""
+        self.timeout_seconds = timeout_seconds
+        self._node_id = node_id
+        self._get_addresses = get_addresses
+        self._get_view = get_view
+        self._get_peer_state = get_peer_state
+        self._context: ssl.SSLContext | None = None
+        self._fingerprint = ""
+        self._own_fingerprints: set[str] = set()  # one for each unseal and change of the CAs
+        self._own_nonces: set[str] = set()  # of the queries in flight
+        self._accepted: dict[str, str] = {}  # the latest accepted fingerprint of each member
+        self._connections: dict[asyncio.Transport, tuple[str, str]] = {}  # accepted, with ID and fingerprint
+        self._reports: dict[tuple[str, str, bool], asyncio.Future[IdentityReport | None]] = {}
+        self._logged_at: dict[str, float] = {}
+        self._tasks: set[asyncio.Future[Any]] = set()
+
+    def apply_credentials(self, credentials: NodeCredentials) -> None:
+        """Use a new certificate and CAs. Earlier ones remain this node's own, because connections outlive them."""
+        self._context = create_tls_context(credentials, is_server=False, protocols=tuple(_OFFERED_PROTOCOLS))
+        certificate = ssl.PEM_cert_to_DER_cert(credentials.certificate.decode("ascii"))
+        self._fingerprint = hashlib.sha256(certificate).hexdigest()
+        self._own_fingerprints.add(self._fingerprint)
+
+    async def close(self) -> None:
+        """Cancel the queries and responses in progress, and forget the peers."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        for cache in (self._accepted, self._connections, self._reports):
+            cache.clear()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _start_task(self, awaitable: Awaitable[_Result]) -> asyncio.Future[_Result]:
+        task = asyncio.ensure_future(awaitable)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    # Admitting connections
+
+    def admit(self, transport: asyncio.Transport, *, is_raft_link: bool) -> bool | Awaitable[bool]:
+        """Return whether to accept an authenticated connection, or an awaitable if that needs a query."""
+        tls = transport.get_extra_info("ssl_object")
+        try:
+            peer, _ = identify_peer(tls, {tls.selected_alpn_protocol(): 1})
+        except CertificateInvalid:
+            return True  # each protocol rejects and logs this
+        fingerprint = compute_fingerprint(tls)
+        if peer not in self._get_addresses():
+            return True  # each protocol has its own rule for non-members
+        if not is_raft_link and self._accepted.get(peer) == fingerprint:
+            self._track_connection(transport, peer, fingerprint)
+            return True
+        return self._verify_connection(transport, peer, fingerprint, is_raft_link=is_raft_link)
+
+    async def _verify_connection(
+        self, transport: asyncio.Transport, peer: str, fingerprint: str, *, is_raft_link: bool
+    ) -> bool:
+        remote_address = transport.get_extra_info("peername")
+        verdict = await self._judge(peer, fingerprint, is_raft_link=is_raft_link)
+        if transport.is_closing():
+            return False
+        if verdict.is_accepted:
+            self._accepted[peer] = fingerprint
+            self._track_connection(transport, peer, fingerprint)
+        elif verdict.is_copy:
+            self._report_duplicate(peer, verdict, remote_address)
+        return verdict.is_accepted
+
+    def _track_connection(self, transport: asyncio.Transport, peer: str, fingerprint: str) -> None:
+        self._connections = {other: owner for other, owner in self._connections.items() if not other.is_closing()}
+        self._connections[transport] = (peer, fingerprint)
+
+    async def _judge(
+        self, peer: str, fingerprint: str, *, is_raft_link: bool = False, last_index: int | None = None
+    ) -> Verdict:
+        if peer == self._node_id:  # after a swap of addresses, a node may dial itself
+            return Verdict.CONFIRMED if fingerprint in self._own_fingerprints else Verdict.DUPLICATE
+        key = (peer, fingerprint, is_raft_link)
+        if key not in self._reports:
+            self._reports[key] = self._start_task(self._query_member(key))
+        report = await asyncio.shield(self._reports[key])
+        state = self._get_peer_state(peer)
+        return judge_process(fingerprint, report, state, is_raft_link=is_raft_link, last_index=last_index)
+
+    async def _query_member(self, key: tuple[str, str, bool]) -> IdentityReport | None:
+        """Query a member's stored address, and close the connections of any other process with its ID."""
+        peer, fingerprint, _ = key
+        connections = {transport: owner[1] for transport, owner in self._connections.items() if owner[0] == peer}
+        address = self._get_addresses().get(peer, "")
+        report = await self.query(peer, address, fingerprints=tuple({fingerprint, *connections.values()}))
+        if report is not None and report.view is not None:
+            for transport, other_fingerprint in connections.items():
+                if other_fingerprint not in report.fingerprints and not transport.is_closing():
+                    transport.abort()
+        if report is not None and report.is_dialing:  # that says nothing about a later connection
+            self._reports.pop(key, None)
+        else:
+            asyncio.get_running_loop().call_later(REPORT_CACHE_SECONDS, self._reports.pop, key, None)
+        return report
+
+    def _report_duplicate(self, peer: str, verdict: Verdict, remote_address: tuple[str, int] | None) -> None:
+        self.duplicate_count += 1
+        now = asyncio.get_running_loop().time()
+        if peer not in self._logged_at or now - self._logged_at[peer] >= LOG_INTERVAL_SECONDS:
+            self._logged_at[peer] = now
+            _log.error(
+                DUPLICATE_EVENT,
+                node_id=peer,
+                member_address=self._get_addresses().get(peer, ""),
+                rejected_host=remote_address[0] if remote_address else "",
+                reason=REASONS[verdict],
+            )
+
+    # Queries
+
+    async def query(
+        self, peer: str, address: str, *, fingerprints: tuple[str, ...] = (), last_index: int | None = None
+    ) -> IdentityReport | None:
+        """Query the node at `address`. Return None unless a node with the ID `peer` responds in time."""
+        if peer == self._node_id:
+            fingerprints = (self._fingerprint,)
+        query = IdentityQuery(random_bytes(_NONCE_BYTES).hex(), fingerprints, last_index)
+        needs_second_query = last_index is not None and peer != self._node_id
+        self._own_nonces.add(query.nonce)
+        try:
+            async with asyncio.timeout(self.timeout_seconds * (2 if needs_second_query else 1)):
+                while True:
+                    with suppress(ConnectionResetError):  # a listener limits its handshakes
+                        return await self._exchange(peer, address, query)
+                    await asyncio.sleep(_RETRY_DELAY_SECONDS)
+        except (OSError, ValueError, msgspec.DecodeError, CertificateInvalid):
+            return None
+        finally:
+            self._own_nonces.discard(query.nonce)
+
+    async def _exchange(self, peer: str, address: str, query: IdentityQuery) -> IdentityReport | None:
+        host, _, port = address.rpartition(":")
+        reader, writer = await asyncio.open_connection(
+            host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
+        )
+        try:
+            tls = writer.get_extra_info("ssl_object")
+            if tls is None or identify_peer(tls, _OFFERED_PROTOCOLS)[0] != peer:
+                return None
+            if tls.selected_alpn_protocol() != PROTOCOL:
+                return IdentityReport(fingerprints=frozenset({compute_fingerprint(tls)}))
+            writer.write(msgspec.json.encode(query) + b"\n")
+            return msgspec.json.decode(await reader.readline(), type=IdentityReport)
+        finally:
+            _abort(writer)
+
+    # Responses
+
+    def create_link(self) -> asyncio.Protocol:
+        """Create the responding end of a connection that the cluster listener has authenticated."""
+
+        def start_responding(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            # Abort in a callback, because the task may be canceled before it starts.
+            self._start_task(self._respond(reader, writer)).add_done_callback(lambda _task: _abort(writer))
+
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), start_responding)
+
+    async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if writer.is_closing():
+            return
+        tls, remote_address = writer.get_extra_info("ssl_object"), writer.get_extra_info("peername")
+        with suppress(OSError, ValueError, msgspec.DecodeError, CertificateInvalid):
+            peer, _ = identify_peer(tls, {PROTOCOL: 1})
+            fingerprint = compute_fingerprint(tls)
+            async with asyncio.timeout(3 * self.timeout_seconds):
+                query = msgspec.json.decode(await reader.readline(), type=IdentityQuery)
+                report = await self._build_report(peer, fingerprint, query)
+                if report.verdict.is_copy:
+                    self._report_duplicate(peer, report.verdict, remote_address)
+                if not writer.is_closing():
+                    writer.write(msgspec.json.encode(report) + b"\n")
+                    await reader.read(1)  # until the sender has read the report, and closes
+
+    async def _build_report(self, peer: str, fingerprint: str, query: IdentityQuery) -> IdentityReport:
+        is_own_query = query.nonce in self._own_nonces
+        if query.last_index is None or peer not in self._get_addresses():
+            verdict = Verdict.UNCONTESTED
+        elif peer == self._node_id:
+            verdict = Verdict.CONFIRMED if is_own_query else Verdict.DUPLICATE
+        else:
+            verdict = await self._judge(peer, fingerprint, last_index=query.last_index)
+        fingerprints = frozenset(self._own_fingerprints.intersection(query.fingerprints))
+        is_dialing = self._get_peer_state(peer).is_dialed
+        return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view())
+
+
+def _abort(writer: asyncio.StreamWriter) -> None:
+    with suppress(AttributeError):  # asyncio cannot abort a TLS transport that is already closed
+        writer.transport.abort()

@@ -1,0 +1,1 @@
+"""The checks that a node passes before its log starts."""

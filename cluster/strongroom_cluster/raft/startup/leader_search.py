@@ -1,0 +1,48 @@
+"""Look for a leader among the members that `peers.json` would replace (ADR 0101)."""
+
+import asyncio
+from typing import Final
+
+from strongroom_cluster.network.identity import ClusterView
+from strongroom_cluster.network.peer_connections import PeerConnections
+from strongroom_cluster.raft.disk.quorum_recovery import PendingRecovery
+from strongroom_cluster.raft.fence import find_serving_leader
+from strongroom_cluster.raft.timeouts import RaftTimings
+
+ELECTION_TIMEOUTS: Final = 5
+"""How many election timeouts the running members get to elect a leader before a recovery leaves them out."""
+
+
+async def search_for_leader(
+    connections: PeerConnections, node_id: str, recovery: PendingRecovery, timings: RaftTimings
+) -> str:
+    """Return the ID of a leader whose cluster the recovery would split, or ""."""
+    addresses = recovery.current_members.addresses
+    if node_id in addresses:
+        report = await connections.identity_guard.query(node_id, addresses.pop(node_id))
+        if report is not None and not report.is_own_query:
+            return ""  # a rehearsal on a copy: the cluster keeps its member, and never dials this node
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + ELECTION_TIMEOUTS * timings.election_timeout_seconds_max
+    while True:
+        results = await asyncio.gather(*(_query_view(connections, recovery, *member) for member in addresses.items()))
+        views = {peer: view for peer, view in zip(addresses, results, strict=True) if view is not None}
+        leader = find_serving_leader(views, recovery.members, recovery.current_members.generation)
+        if leader or all(peer in recovery.members for peer in views) or loop.time() >= deadline:
+            return leader
+        await asyncio.sleep(timings.election_timeout_seconds_min)
+
+
+async def _query_view(
+    connections: PeerConnections, recovery: PendingRecovery, peer: str, address: str
+) -> ClusterView | None:
+    guard = connections.identity_guard
+    report = await guard.query(peer, address)
+    if report is None:
+        return None
+    if report.view is not None:
+        return report.view
+    # In an older release, only the active node responds to a forwarded message of an unknown kind.
+    is_omitted = peer not in recovery.members.voters
+    is_leader = is_omitted and await connections.probe(peer, address, {}, guard.timeout_seconds)
+    return ClusterView(peer if is_leader else "", generation=recovery.current_members.generation)

@@ -1,0 +1,202 @@
+"""The cluster port accepts a member on every protocol, and its copy on none."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from structlog.testing import capture_logs
+from support.harness.polling import wait_until
+from support.servers.server import free_port
+
+from strongroom_cluster.forwarding.outcome import reject_request
+from strongroom_cluster.network import listener
+from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerState
+from strongroom_cluster.network.identity_guard import IdentityGuard
+from strongroom_cluster.network.listener import ClusterListener
+from strongroom_cluster.network.peer_connections import PeerConnections
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_cluster.tls.credentials import create_tls_context
+from strongroom_cluster.tls.rejections import RejectionLog
+
+CA = generate_ca()
+RAFT = "strongroom-raft/6"
+FORWARDING = "strongroom-forward/6"
+STALLS = "strongroom-stalls/1"
+
+
+class Echo(asyncio.Protocol):
+    def connection_made(self, transport):
+        self.transport = transport
+
+    def data_received(self, data):
+        self.transport.write(data)
+
+
+class Node:
+    """A cluster port without a log. Its consensus protocol echoes."""
+
+    term_for_stall_notices = 0
+    peer_addresses = ()
+    protocols = (RAFT,)
+    create_link = Echo
+
+    def __init__(self, name, addresses):
+        self.peer_state = PeerState()
+        self.credentials = issue_node_certificate(CA, name)
+        self.guard = IdentityGuard(
+            name, lambda: addresses, get_peer_state=lambda _peer: self.peer_state, timeout_seconds=60
+        )
+        self.notices = []
+        port = int(addresses[name].rpartition(":")[2])
+        self.connections = PeerConnections("127.0.0.1", port, self, reject_request, bool, self, self.guard)
+
+    def on_peer_stalled(self, peer, term):
+        self.notices.append(term)
+
+    def apply_credentials(self, credentials):
+        pass
+
+    async def close(self):
+        pass
+
+
+class Network:
+    """The running node n0, and the stopped node n1."""
+
+    def __init__(self):
+        self.addresses = {name: f"127.0.0.1:{free_port()}" for name in ("n0", "n1")}
+        self.server, self.member = (Node(name, self.addresses) for name in self.addresses)
+        self.server.connections.open(self.server.credentials)
+        self.writers = []
+
+    def start_member(self):
+        self.member.connections.open(self.member.credentials)
+
+    async def dial(self, credentials, protocol, data=b""):
+        context = create_tls_context(credentials, is_server=False, protocols=[protocol])
+        port = self.server.connections.port
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="x")
+        self.writers.append(writer)
+        writer.write(data)
+        return reader
+
+    async def is_accepted(self, credentials, protocol):
+        count = len(self.server.notices)
+        reader = await self.dial(credentials, protocol, b"" if protocol == FORWARDING else bytes(8))
+        first_byte = asyncio.ensure_future(read_byte(reader))
+        await wait_until(lambda: first_byte.done() or len(self.server.notices) > count)
+        return first_byte.cancel() or bool(first_byte.result())
+
+
+async def read_byte(reader):
+    with suppress(OSError):
+        async with asyncio.timeout(60):
+            return await reader.read(1)
+    return b"" if reader.exception() else None
+
+
+@pytest.fixture
+async def network():
+    network = Network()
+    yield network
+    for writer in network.writers:
+        writer.transport.abort()
+    for node in (network.server, network.member):
+        await node.connections.close()
+    await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("protocol", [RAFT, FORWARDING, STALLS])
+@pytest.mark.parametrize("name", ["n0", "n1"])
+async def test_copy_is_rejected_and_reported_while_the_member_is_accepted(network, protocol, name):
+    network.start_member()
+    copy = issue_node_certificate(CA, name)
+    with capture_logs() as logs:
+        assert await network.is_accepted(network.member.credentials, protocol)
+        assert [await network.is_accepted(copy, protocol) for _ in range(2)] == [False, False]
+    assert [(entry["event"], entry["node_id"]) for entry in logs] == [(DUPLICATE_EVENT, name)]
+    assert network.server.guard.duplicate_count == 2
+
+
+@pytest.mark.parametrize("old_address", ["closed", "another member", "another cluster"])
+async def test_moved_member_is_accepted(network, old_address):
+    if old_address != "closed":
+        name, ca = ("n2", CA) if old_address == "another member" else ("n1", generate_ca())
+        network.member.connections.open(issue_node_certificate(ca, name))
+    assert await network.is_accepted(network.member.credentials, RAFT)
+
+
+async def test_member_keeps_its_earlier_certificate(network):
+    network.start_member()
+    network.member.connections.apply_credentials(issue_node_certificate(CA, "n1"))
+    assert await network.is_accepted(network.member.credentials, FORWARDING)
+
+
+@pytest.mark.parametrize("is_dialing", [False, True])
+async def test_connected_members_certificate_opens_a_raft_link_only_if_the_member_dialed(network, is_dialing):
+    network.start_member()
+    assert await network.is_accepted(network.member.credentials, FORWARDING)
+    network.server.peer_state = PeerState(link_fingerprint="any")
+    network.member.peer_state = PeerState(is_dialed=is_dialing)
+    assert await network.is_accepted(network.member.credentials, RAFT) is is_dialing
+
+
+async def test_returning_member_evicts_the_connections_of_its_copy(network):
+    copy_reader = await network.dial(issue_node_certificate(CA, "n1"), RAFT, b"x")
+    assert await read_byte(copy_reader) == b"x"
+    network.start_member()
+    assert await network.is_accepted(network.member.credentials, STALLS)
+    assert await read_byte(copy_reader) == b""
+
+
+async def test_member_of_an_older_release_is_recognized_by_its_handshake(network):
+    older = ClusterListener(
+        "127.0.0.1", network.member.connections.port, {FORWARDING: Echo}, network.member.credentials, RejectionLog()
+    )
+    older.start()
+    assert await network.is_accepted(network.member.credentials, RAFT)
+    assert not await network.is_accepted(issue_node_certificate(CA, "n1"), RAFT)
+    assert older.rejection_log.count == 0
+    await older.close()
+
+
+async def test_query_is_repeated_while_the_member_limits_its_handshakes(network):
+    network.start_member()
+    handshakes = network.member.connections._listener._handshakes
+    handshakes["127.0.0.1"] += listener.HANDSHAKES_PER_ADDRESS_MAX
+    is_accepted = asyncio.ensure_future(network.is_accepted(issue_node_certificate(CA, "n1"), RAFT))
+    await wait_until(lambda: network.member.connections.rejection_log.count)
+    handshakes.clear()
+    assert not await is_accepted
+
+
+async def test_node_that_only_listens_responds_to_queries_and_accepts_nothing_else(network):
+    await network.server.connections.close()
+    network.server.connections.listen(network.server.credentials)
+    network.start_member()
+    assert await network.member.guard.query("n0", network.addresses["n0"]) is not None
+    assert not await network.is_accepted(network.member.credentials, FORWARDING)
+
+
+@pytest.mark.parametrize("data", [b"\xff\n", b'{"last_index": "x"}\n', bytes(1 << 17)], ids=["bytes", "type", "long"])
+async def test_malformed_query_gets_no_report(network, data):
+    assert await read_byte(await network.dial(network.member.credentials, PROTOCOL, data)) == b""
+
+
+@pytest.mark.parametrize("event", ["retired CA", "too much data", "shutdown"])
+async def test_held_connection_is_closed(network, event):
+    queries = []
+    paused_member = await asyncio.start_server(
+        lambda _reader, writer: queries.append(writer), "127.0.0.1", network.member.connections.port
+    )
+    reader = await network.dial(network.member.credentials, RAFT, b"x")
+    await wait_until(lambda: queries)
+    if event == "retired CA":
+        network.server.connections.apply_credentials(issue_node_certificate(generate_ca(), "n0"))
+    elif event == "too much data":
+        network.writers[0].write(bytes(listener.HELD_BYTES_MAX))
+    else:
+        await network.server.connections.close()
+    assert await read_byte(reader) == b""
+    network.writers += queries
+    paused_member.close()

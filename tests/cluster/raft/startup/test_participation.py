@@ -1,0 +1,308 @@
+"""Copies of a member, and a node whose `peers.json` would split a working cluster, stay out. Real members get in."""
+
+import asyncio
+import json
+import shutil
+import time
+from dataclasses import replace
+
+import pytest
+from cluster.raft.conftest import Cluster
+from cluster.raft.disk.test_quorum_recovery import write_peers_files
+from cluster.raft.test_fence import kill, write_everywhere
+from cluster.raft.test_store import read
+from structlog.testing import capture_logs
+from support.harness.polling import wait_until
+from support.servers.server import free_port
+
+from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.membership import Members
+from strongroom_cluster.network.identity import Verdict
+from strongroom_cluster.raft import fence
+from strongroom_cluster.raft.disk.quorum_recovery import save_fence
+from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
+from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE, FileWatermark, LogEnd
+from strongroom_cluster.raft.startup import leader_search, participation
+from strongroom_cluster.raft.store import open_raft_store
+from strongroom_cluster.stalls.supervisor import ReporterSupervisor
+from strongroom_storage.errors import StorageError
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture(autouse=True)
+def _save_time(monkeypatch):
+    monkeypatch.setattr(participation, "CHECK_INTERVAL_SECONDS", 0.25)
+    monkeypatch.setattr(ReporterSupervisor, "start", lambda _self: None)
+
+
+async def start_production(cluster, count):
+    """Start one voter, n0, with learners, so that the leader is known and no election is needed."""
+    voters = dict(list(cluster.addresses.items())[:1])
+    learners = dict(list(cluster.addresses.items())[1:count])
+    cluster.initial_members = Members(voters, learners)
+    for name in (*voters, *learners):
+        await cluster.start(name)
+    await wait_until(lambda: cluster.stores["n0"].log.members.format == LATEST_FORMAT)
+    return await write_everywhere(cluster, list(cluster.stores), 0)
+
+
+@pytest.fixture
+async def copies(cluster, tmp_path):
+    copies = Cluster(tmp_path / "copies")
+    copies.ca = cluster.ca
+    yield copies
+    await copies.close()
+
+
+def copy_directory(cluster, copies, name):
+    shutil.copytree(cluster.folder / name, copies.folder / name)
+
+
+def count_duplicates(store):
+    return store.peer_connections.identity_guard.duplicate_count
+
+
+async def assert_stays_out(store, conflict="duplicate_node"):
+    assert store.participation.conflict == conflict
+    assert not store.log.core.configuration.connected
+    with pytest.raises(ProposalRejected):
+        await store.log.read_index()
+
+
+# Copies
+
+
+@pytest.mark.parametrize("name", ["n0", "n1"], ids=["leader", "standby"])
+async def test_copy_stays_out_and_keeps_reporting_even_after_its_original_stops(cluster, copies, name):
+    await start_production(cluster, 2)
+    copy_directory(cluster, copies, name)
+    copy = await copies.start(name)
+    await assert_stays_out(copy)
+    await wait_until(lambda: all(count_duplicates(store) > 1 for store in cluster.stores.values()))
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    await kill(cluster, "n0", "n1")
+    queries = []
+    copy.peer_connections.identity_guard.query = lambda *_args, **_fields: asyncio.sleep(0, queries.append(0))
+    await wait_until(lambda: len(queries) > 4)
+    copy.connect(copies.credentials(name))
+    await assert_stays_out(copy)
+    assert not copy.peer_connections.is_open
+
+
+async def test_running_copy_of_a_nodes_memory_gets_no_link_and_withdraws(cluster, copies):
+    leader = await start_production(cluster, 2)
+    original = cluster.stores["n1"]
+    copy_directory(cluster, copies, "n1")
+    copy = open_raft_store(copies.folder / "n1", replace(original.settings, port=free_port()))
+    copies.stores["n1"] = copy
+    await copy.log.start()
+    await copy.start_raft(original.participation._credentials)
+    await assert_stays_out(copy)
+    await wait_until(lambda: count_duplicates(original))
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    assert not copy.log.is_running
+    assert not read(copy, 1)
+    assert leader.log.is_active
+
+
+@pytest.mark.parametrize("name", ["n0", "n1"], ids=["leader", "standby"])
+async def test_earlier_copy_of_a_sealed_node_stays_out_and_the_node_returns(cluster, copies, name):
+    await start_production(cluster, 2)
+    copy_directory(cluster, copies, name)
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    await cluster.stores[name].leave()
+    await assert_stays_out(await copies.start(name))
+    await cluster.stores[name].start_raft(cluster.credentials(name))
+    await write_everywhere(cluster, ["n0", "n1"], 2)
+
+
+async def test_moved_node_joins_although_its_journal_lost_its_tail(cluster):
+    leader = await start_production(cluster, 2)
+    await kill(cluster, "n1")
+    watermark = FileWatermark(cluster.folder / "n1" / WATERMARK_FILE)
+    watermark.save_end(LogEnd(leader.log.core.raft.term, leader.log.last_index + 1))
+    watermark.close()
+    leader.log.core.configuration.durable_indexes["n1"] = leader.log.last_index + 1
+    cluster.addresses["n1"] = f"127.0.0.1:{free_port()}"
+    await cluster.start("n1")
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+
+
+async def test_node_at_a_new_address_waits_until_its_previous_process_disconnects(cluster, copies):
+    await start_production(cluster, 2)
+    original = cluster.stores["n1"]
+    await original.peer_connections._listener.close()  # like a paused node, it is connected but responds to no query
+    copy_directory(cluster, copies, "n1")
+    successor = await copies.start("n1")
+    await assert_stays_out(successor)
+    await kill(cluster, "n1")
+    await wait_until(lambda: successor.log.has_leader)
+    assert successor.participation.conflict is None
+
+
+async def test_original_replaces_a_copy_that_joined_while_it_was_down(cluster, copies):
+    await start_production(cluster, 2)
+    await kill(cluster, "n1")
+    copy_directory(cluster, copies, "n1")
+    copy = await copies.start("n1")
+    await wait_until(lambda: copy.log.has_leader)
+    await cluster.start("n1")
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    await wait_until(lambda: not copy.log.is_running)
+    await assert_stays_out(copy)
+
+
+async def test_original_whose_copy_became_the_member_says_why_and_returns_when_the_copy_stops(cluster, copies):
+    await start_production(cluster, 2)
+    await kill(cluster, "n1")
+    copy_directory(cluster, copies, "n1")
+    copy = await copies.start("n1")
+    await cluster.change_members(lambda members: members.with_learner("n1", copies.addresses["n1"]))
+    await wait_until(lambda: copy.log.members.addresses["n1"] == copies.addresses["n1"])
+    original = await cluster.start("n1")
+    await wait_until(lambda: original.participation.conflict)
+    assert not original.log.core.configuration.connected
+    await kill(copies, "n1")
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    assert original.participation.conflict is None
+
+
+async def test_verdict_is_ignored_if_the_log_has_grown_during_the_query(cluster):
+    await start_production(cluster, 2)
+    standby = cluster.stores["n1"]
+
+    async def query_identity():
+        if not standby.log.has_leader:
+            return Verdict.UNCONTESTED, False
+        await write_everywhere(cluster, ["n0", "n1"], 1)
+        await kill(cluster, "n0")
+        await wait_until(lambda: not standby.log.has_leader)
+        return Verdict.OUTDATED, False
+
+    standby.participation._query_identity = query_identity
+    await standby.participation._check()
+    assert standby.log.is_running
+
+
+async def test_member_that_joins_again_is_not_compared_with_its_former_log(cluster):
+    leader = await start_production(cluster, 2)
+    await kill(cluster, "n1")
+    durable_indexes = leader.log.core.configuration.durable_indexes
+    await wait_until(lambda: durable_indexes.get("n1"))
+    await cluster.change_members(lambda members: members.without("n1"))
+    await cluster.change_members(lambda members: members.with_learner("n1", cluster.addresses["n1"]))
+    assert not durable_indexes.get("n1")
+
+
+async def test_copy_with_peers_file_that_lists_a_production_node_is_rejected(cluster, copies):
+    await start_production(cluster, 2)
+    copy_directory(cluster, copies, "n0")
+    entries = [
+        {"id": "n0", "address": copies.addresses["n0"], "force": True},
+        {"id": "n1", "address": cluster.addresses["n1"], "non_voter": True},
+    ]
+    (copies.folder / "n0" / "peers.json").write_text(json.dumps(entries))
+    await copies.start("n0")
+    await wait_until(lambda: count_duplicates(cluster.stores["n1"]))
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    assert not cluster.stores["n1"].log.core.configuration.fence.status.committed_generation
+
+
+# `peers.json`
+
+
+def read_raft_files(directory):
+    names = ("peers.json", "rescue", "fenced", "unconfirmed", VOTE_FILE, WATERMARK_FILE)
+    return {name: (directory / name).read_bytes() for name in names if (directory / name).exists()}
+
+
+async def test_peers_file_beside_a_leader_changes_nothing_and_its_removal_lets_the_node_rejoin(cluster):
+    await start_production(cluster, 2)
+    await kill(cluster, "n1")
+    await write_everywhere(cluster, ["n0"], 1)
+    write_peers_files(cluster, "n1")
+    directory = cluster.folder / "n1"
+    save_fence(directory, 7)
+    files = read_raft_files(directory)
+    with capture_logs() as logs:
+        stale = await cluster.start("n1")
+    await assert_stays_out(stale, "quorum_not_lost")
+    assert [entry["leader"] for entry in logs if entry["event"] == "quorum recovery not started"] == ["n0"]
+    assert read_raft_files(directory) == files
+    assert stale.log.core.raft.term < 1000
+
+    (directory / "peers.json").unlink()
+    await kill(cluster, "n0")
+    await stale.leave()
+    await stale.start_raft(cluster.credentials("n1"))  # the members from the file are still in memory
+    await assert_stays_out(stale, "quorum_not_lost")
+    await kill(cluster, "n1")
+    save_fence(directory, 0)
+    for name in ("n0", "n1"):
+        await cluster.start(name)
+    await write_everywhere(cluster, ["n0", "n1"], 2)
+
+
+async def test_recovery_waits_for_the_election_of_the_running_members(cluster, monkeypatch):
+    monkeypatch.setattr(leader_search, "ELECTION_TIMEOUTS", 100)
+    await cluster.start("n0")
+    await kill(cluster, "n0")
+    write_peers_files(cluster, "n0")
+    member = await cluster.start("n1")
+    guard = member.peer_connections.identity_guard
+    views, get_view = [], guard._get_view
+    guard._get_view = lambda: views.append(0) or get_view()
+    starting = asyncio.ensure_future(cluster.start("n0"))
+    await wait_until(lambda: len(views) > 2 or starting.done())
+    await cluster.start("n2")
+    await assert_stays_out(await starting, "quorum_not_lost")
+
+
+async def test_recovery_starts_although_an_omitted_member_runs_without_a_leader(cluster, monkeypatch):
+    monkeypatch.setattr(leader_search, "ELECTION_TIMEOUTS", 0)
+    await start_production(cluster, 3)
+    await kill(cluster, "n0", "n1")
+    omitted = cluster.stores["n2"]
+    await wait_until(lambda: not omitted.log.has_leader)
+    write_peers_files(cluster, "n1")
+    await cluster.start("n1")
+    await write_everywhere(cluster, ["n1"], 1)
+
+
+async def test_recovery_that_cannot_be_saved_fails_the_start(cluster):
+    await cluster.start("n0")
+    await kill(cluster, "n0")
+    write_peers_files(cluster, "n0")
+    (cluster.folder / "n0" / "peers.json.applied").mkdir()
+    with pytest.raises(StorageError, match="cannot be applied"):
+        await cluster.start("n0")
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+async def test_node_that_recovered_while_cut_off_fences_a_serving_leader_only_with_force(
+    cluster, monkeypatch, is_forced
+):
+    monkeypatch.setattr(fence, "OUTAGE_SECONDS_MIN", 600)
+    leader = await start_production(cluster, 2)
+    quorum_age = leader.log.core.configuration.fence.quorum_age
+    await wait_until(lambda: quorum_age.measure_seconds(time.time()) > 1)  # a generation has whole seconds
+    await kill(cluster, "n1")
+    await write_everywhere(cluster, ["n0"], 1)
+    write_peers_files(cluster, "n1", force=is_forced)
+    address, cluster.addresses["n1"] = cluster.addresses["n1"], f"127.0.0.1:{free_port()}"
+    await leader.peer_connections._listener.close()
+    await cluster.start("n1")
+    await write_everywhere(cluster, ["n1"], 2)
+    await kill(cluster, "n1")
+
+    cluster.addresses["n1"] = address
+    recovered = await cluster.start("n1")
+    winner, loser = (recovered, leader) if is_forced else (leader, recovered)
+    await wait_until(lambda: leader.log.is_excluded or recovered.log.is_excluded)
+    assert loser.log.is_excluded
+    assert (loser.directory / "fenced").exists()
+    await write_everywhere(cluster, [winner.settings.node_id], 3)
+    assert read(leader, 1)
+    assert read(recovered, 2)
