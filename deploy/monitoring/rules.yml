@@ -201,6 +201,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the secondary site is {{ $value | humanizeDuration }} behind its primary", runbook: runbooks/StrongroomReplicationLag.md}
+      - alert: StrongroomDuplicateNode
+        expr: increase(vault_ha_duplicate_node[5m]) > 5
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} is rejecting a copy of a member", runbook: runbooks/StrongroomDuplicateNode.md}
       - alert: StrongroomStrangers
         expr: rate(vault_raft_connections_refused[10m]) > 0.1
         for: 10m

@@ -371,6 +371,16 @@ tests:
             exp_annotations: {summary: "one:8200 cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_ha_duplicate_node{job="strongroom", instance="one:8200"}', values: '0+30x10'}
+      - {series: 'vault_ha_duplicate_node{job="strongroom", instance="two:8200"}', values: '0 0 1x8'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: StrongroomDuplicateNode
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", severity: critical}
+            exp_annotations: {summary: "one:8200 is rejecting a copy of a member", runbook: runbooks/StrongroomDuplicateNode.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_raft_connections_refused{job="strongroom", instance="one:8200"}', values: '0+60x60'}
     alert_rule_test:
       - eval_time: 30m
@@ -428,3 +438,4 @@ tests:
       - {eval_time: 20m, alertname: StrongroomSecretsNotRevoked, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomConnectionDown, exp_alerts: []}
       - {eval_time: 20m, alertname: StrongroomStrangers, exp_alerts: []}
+      - {eval_time: 20m, alertname: StrongroomDuplicateNode, exp_alerts: []}
