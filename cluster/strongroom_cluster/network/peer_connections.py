@@ -199,6 +199,11 @@ class PeerConnections:
         if peer:
             self._outgoing.preconnect(peer, address)
 
+    def abandon_leader(self) -> None:
+        """Fail the requests that wait for an unreachable active node. Later requests dial it again."""
+        if self._outgoing is not None:
+            self._outgoing.abandon_peer(self._active_peer)
+
     def _abandon_peer(self, peer: str) -> None:
         if peer != self._active_peer and self._outgoing is not None:
             self._outgoing.abandon_peer(peer)

@@ -16,6 +16,7 @@ from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.node_status import NodeStatus
 from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
+from strongroom_node.runtime.cluster.leader_contact import watch_leader_contact
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.consensus import register_raft_metrics
@@ -107,6 +108,9 @@ class RaftBackend(RaftCluster):
             "cluster": self.run_maintenance,
             "member search": self.member_locator.run,
             "readiness": self._readiness.run,
+            "leader contact": lambda: watch_leader_contact(
+                has_contact=lambda: self.log.is_membership_current, on_lost=self.store.peer_connections.abandon_leader
+            ),
             "replica": self.replica_checks.run_member,
             "disk probe": self._disk_probe.run,
             "log retention": self.log_archives.retain_log,
