@@ -18,10 +18,12 @@ class Network:
     def __init__(self, cluster: Cluster) -> None:
         self._tag = f"srd{os.getpid() % 10_000}"
         self._net = f"10.77.{os.getpid() % 250}"
+        self.client_host = f"{self._net}.254"
+        """The address from which the nodes see the processes outside their namespaces."""
         self._cuts: list[tuple[Node, str]] = []
         self._namespaces: dict[str, str] = {}
         self._run("link", "add", self._tag, "type", "bridge")
-        self._run("addr", "add", f"{self._net}.254/24", "dev", self._tag)
+        self._run("addr", "add", f"{self.client_host}/24", "dev", self._tag)
         self._run("link", "set", self._tag, "up")
         for number, node in enumerate(cluster, 1):
             self._attach(node, number)
@@ -40,6 +42,11 @@ class Network:
         """Drop all traffic from `source` to `target`."""
         self._run_in_namespace(source, "route", "add", "blackhole", f"{target.host}/32")
         self._cuts.append((source, target.host))
+
+    def set_plugged_in(self, node: Node, *, is_plugged_in: bool) -> None:
+        """Connect a node to the bridge, or drop all its traffic, including that of clients."""
+        outside = f"{self._tag}o{node.host.rpartition('.')[2]}"
+        self._run("link", "set", outside, "up" if is_plugged_in else "down")
 
     def route_through(self, device: str, source: Node, targets: list[Node]) -> None:
         """Move a device into the namespace of `source`, and send the traffic for `targets` through it."""
