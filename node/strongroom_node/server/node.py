@@ -166,6 +166,7 @@ class ServerNode:
         self._register_metrics()
 
     def _create_worker_pool(self, backend: LMDBBackend, shared_memory: NodeSharedMemory) -> WorkerPool:
+        self._clock.share_offset(shared_memory.clock_offset)
         handlers = WorkerHandlers(
             self.core, self.listeners, self._log, str(backend.file.parent), lambda: self.is_memory_locked, shared_memory
         )
@@ -289,7 +290,7 @@ class ServerNode:
                 watchers.append(
                     CertificateFileWatcher(partial(self._get_listener_config, number), self._reload_listeners)
                 )
-            listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)))
+            listener = Listener(CoreResponder(self.core, self._build_listener_settings(config)), self._clock.now)
             await listener.start(None if self.workers is None else partial(self.workers.assign_connection, number))
             self.listeners.append(listener)
         for number, watcher in enumerate(watchers):

@@ -147,6 +147,7 @@ def build_pipeline(
     metrics: WorkerMetrics,
     buckets: RateLimitBuckets,
     audit_writer: RecordWriter,
+    now: Callable[[], float],
 ) -> WorkerPipeline:
     """Build a worker's pipeline. It reads the mapped store, and forwards what it cannot handle through `sender`."""
     settings = ClusterSettings(read_only_store.barrier)
@@ -154,9 +155,10 @@ def build_pipeline(
         DeviceTable(read_only_store.barrier),
         audit_writer,
         partial(settings.read, "audited-headers"),
+        now=now,
     )
     namespaces = NamespaceTree(
-        NodeServices(read_only_store.barrier, config, settings, audit, metrics, buckets, _raise_not_active)
+        NodeServices(read_only_store.barrier, config, settings, audit, metrics, buckets, _raise_not_active, now)
     )
     namespaces.register(partial(_declare_worker_system_type, SharedSystemState(namespaces.node)))
     site_gate = SiteGate(SiteStore(read_only_store.barrier))

@@ -15,6 +15,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.forwarding.sender import LocalProcessSender
 from strongroom_cluster.read_only import ReadOnlyStore
 from strongroom_node.core.background import LoopSupervisor
+from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.http.server.handshakes import ClientAddress
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import TLSInvalid
@@ -123,8 +124,16 @@ class WorkerService:
         self._store = read_only_store
         self._audit_writer = WorkerAuditWriter(Path(startup.spool_directory), self._sender, self._shared_memory)
         self._background.start("audit spool", self._audit_writer.run)
+        clock = NodeClock()
+        clock.share_offset(self._shared_memory.clock_offset)
         self._pipeline = pipeline = build_pipeline(
-            read_only_store, startup.core, self._sender, self._metrics, self._shared_memory.buckets, self._audit_writer
+            read_only_store,
+            startup.core,
+            self._sender,
+            self._metrics,
+            self._shared_memory.buckets,
+            self._audit_writer,
+            clock.now,
         )
         self._cache_sweeper = CacheSweeper(pipeline.namespaces)
         self._background.start("caches", self._cache_sweeper.run)
@@ -136,7 +145,7 @@ class WorkerService:
                 partial(self._return_connection, listener_index),
                 self._shared_memory,
             )
-            listener = Listener(responder)
+            listener = Listener(responder, clock.now)
             listener.start_without_socket()
             self._listeners.append(listener)
         self._log.verbosity = startup.settings.verbosity

@@ -11,6 +11,7 @@ from strongroom_storage.memory_file import create_memory_file
 _STORE_GENERATION_INDEX: Final = 0
 _AUDIT_REJECTING_INDEX: Final = 1
 _UNHEALTHY_INDEX: Final = 2
+_CLOCK_OFFSET: Final = slice(56, 64)
 _BUCKET_HASH_KEY: Final = slice(64, 96)
 _BUCKET_TABLE: Final = slice(mmap.PAGESIZE, mmap.PAGESIZE + TABLE_BYTES)
 
@@ -63,6 +64,11 @@ class NodeSharedMemory:
     @is_unhealthy.setter
     def is_unhealthy(self, is_unhealthy: bool) -> None:
         self._int64_view[_UNHEALTHY_INDEX] = is_unhealthy
+
+    @property
+    def clock_offset(self) -> "memoryview[float]":
+        """Return the memory for `NodeClock.share_offset`."""
+        return self._memory[_CLOCK_OFFSET].cast("d")
 
     @property
     def buckets(self) -> RateLimitBuckets:

@@ -1,11 +1,9 @@
 """Views of one store from other processes, each with its own caches: a worker's mapping and a standby's copy."""
 
 from functools import partial
-from unittest import mock
 
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.read_only import ReadOnlyLog
-from strongroom_node.core.services import NodeServices
 from strongroom_node.ha.wire import decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response
@@ -73,10 +71,9 @@ class Observer:
         await self.log.read_index()
         self.barrier.unseal(self._core.components.barrier.keys.root_key())
         audit_writer = self._core.audit_manager.writer
-        with mock.patch.object(pipeline, "NodeServices", partial(NodeServices, now=self._core.now)):
-            worker_pipeline = pipeline.build_pipeline(
-                self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets(), audit_writer
-            )
+        worker_pipeline = pipeline.build_pipeline(
+            self, self._core.config, self, pipeline.WorkerMetrics(), RateLimitBuckets(), audit_writer, self._core.now
+        )
         self.dispatcher = worker_pipeline.dispatcher
         self.namespaces = worker_pipeline.namespaces
         return self

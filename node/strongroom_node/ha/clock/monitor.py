@@ -41,7 +41,7 @@ WRONG_CLOCK_GRACE_SECONDS: Final = 10.0
 """How long an outvoted node stays in service, so that setting all clocks one after another causes no failover."""
 
 HANDOVER_RETRY_SECONDS: Final = 60.0
-"""The delay between handovers. One that fails interrupts writes, and the node has the right time meanwhile."""
+"""The delay between handovers. One that fails interrupts writes, and the node uses the right time anyway."""
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
 

@@ -123,3 +123,10 @@ def get_peer_certificates(session: Any) -> tuple[bytes, ...]:
         return ()
     # Public as `SSLObject.get_unverified_chain` from Python 3.13 on.
     return tuple(certificate.public_bytes(_ssl.ENCODING_DER) for certificate in session._sslobj.get_unverified_chain())  # noqa: SLF001
+
+
+def is_required_certificate_expired(session: ssl.SSLObject | None, now: float) -> bool:
+    """Return whether a required client certificate has expired. OpenSSL has checked it only by the system clock."""
+    if session is None or session.context.verify_mode != ssl.CERT_REQUIRED:
+        return False
+    return ssl.cert_time_to_seconds(str((session.getpeercert() or {})["notAfter"])) < now

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from strongroom_cluster.abandonment import HALF_CLOSE_SECONDS
 from strongroom_node.http.errors import BodyBudgetExhausted, HTTPLayerError
 from strongroom_node.http.server.budgets import FULL_STALL_SECONDS_MAX, INPUT_BYTES_FREE
-from strongroom_node.http.server.client_certificates import get_peer_certificates
+from strongroom_node.http.server.client_certificates import get_peer_certificates, is_required_certificate_expired
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.output import Output
 from strongroom_node.http.server.tls_buffer import release_read_buffer
@@ -143,7 +143,7 @@ class HTTPConnection(asyncio.Protocol):
     # --- asyncio.Protocol ----------------------------------------------------------------------------
 
     def connection_made(self, transport: Any) -> None:
-        """Register with the listener, or abort if there are too many connections."""
+        """Register with the listener, or abort if there are too many connections or the certificate has expired."""
         self.transport = transport
         self.output = Output(transport, self.context.outbox, self.context.unsent)
         if not self.peer[0] and isinstance(peer := transport.get_extra_info("peername"), tuple):
@@ -154,7 +154,8 @@ class HTTPConnection(asyncio.Protocol):
             self._tls_session.transport = transport  # see `half_close.py`
             release_read_buffer(transport)
         self.set_deadline(self.context.settings.timeouts.head)
-        if not self._owner.register_connection(self):
+        is_expired = bool(self.certificates) and is_required_certificate_expired(self._tls_session, self.context.now())
+        if is_expired or not self._owner.register_connection(self):
             self.is_closing = True
             transport.abort()
 

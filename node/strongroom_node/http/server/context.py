@@ -19,8 +19,9 @@ class ListenerContext:
     """A listener's current settings, its budgets, the node's health and the stage of shutdown."""
 
     def __init__(self, settings: ListenerSettings, now: Callable[[], float], health: ListenerHealth) -> None:
-        """Read the `Date` header's time from `now`, which returns Unix seconds."""
+        """Read the time from `now`, which returns Unix seconds."""
         self.loop = asyncio.get_running_loop()
+        self.now = now
         self.date = DateHeader(now)
         self.health = health
         self.outbox = Outbox(self.loop)

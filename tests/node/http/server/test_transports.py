@@ -4,7 +4,9 @@ import asyncio
 import os
 import socket
 import ssl
+from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 
 import pytest
@@ -110,6 +112,22 @@ async def test_required_client_certificate_must_come_from_the_configured_ca(ca, 
             with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
                 await (await node.connect(**build_client_options(context))).get("/v1/a")
         assert len(node.core.requests) == 1
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("is_required", "request_count"), [(True, 0), (False, 1)])
+async def test_required_client_certificate_that_has_expired_by_the_cluster_time_is_rejected(
+    ca, tls, tmp_path, is_required, request_count
+):
+    expiry = datetime.now(UTC) + timedelta(days=1)
+    context = create_client_context(ca)
+    ca.issue_cert("client.example", not_after=expiry).configure_cert(context)
+    settings = replace(tls, client_ca=tmp_path / "ca.pem", requires_client_certificate=is_required)
+    async with edge(tls=settings) as node:
+        node.listener.context.now = lambda: expiry.timestamp() + 1
+        with suppress(ssl.SSLError, ConnectionError, asyncio.IncompleteReadError):
+            await (await node.connect(**build_client_options(context))).get("/v1/a")
+        assert len(node.core.requests) == request_count
 
 
 @pytest.mark.integration
