@@ -14,6 +14,7 @@ from strongroom_cluster.replicas.messages import (
     CheckFailed,
     CheckOutcome,
     DigestQuery,
+    FileQuery,
     ReplicaReport,
     SendMessage,
 )
@@ -133,6 +134,7 @@ class ReplicaAgent:
         self._queried_index = 0  # of a query that waits for this node to apply the check record
         self._reload_changes: ChangeBuffer | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self._file_check: tuple[FileQuery, asyncio.Task[None]] | None = None
         self.file_repairs = replica.checker.repairs if replica.checker else []
         """The problems that this node has repaired by itself, until a check has reported them."""
         self._shared_keys: set[bytes] = set()  # unreadable on the other nodes too
@@ -147,7 +149,7 @@ class ReplicaAgent:
         """Abort any scan or repair."""
         self._replica.machine.on_check = None
         self._abort_all()
-        self._pin = None
+        self._pin = self._file_check = None
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -181,6 +183,13 @@ class ReplicaAgent:
         """Return the snapshot stream of the state at a check record. Raises CheckFailed."""
         pin = self._require_pin(index)
         return stream_snapshot(pin.view.items(), pin.index, pin.term)
+
+    async def handle_file_query(self, query: FileQuery) -> ReplicaReport:
+        """Start `check_files` if necessary, and report whether it is still running."""
+        if self._file_check is None or self._file_check[0] != query:
+            self._file_check = query, self._track(asyncio.create_task(self.check_files(), name="file check"))
+        _, running_tasks = await asyncio.wait([self._file_check[1]], timeout=POLL_SECONDS)
+        return ReplicaReport(is_repairing=bool(running_tasks))
 
     async def check_files(self) -> None:
         """Verify and repair what a comparison of replicas does not read: all files but the store's content."""
@@ -218,6 +227,8 @@ class ReplicaAgent:
             is_repairable=pin.changes is not None,
             is_repairing=pin.digest is not None and not pin.task.done(),
             repair_error=pin.repair_error,
+            file_problems=self.describe_file_problems(),
+            file_repairs="; ".join(self.file_repairs),
         )
 
     async def _scan(self, pin: _PinnedState) -> None:

@@ -11,7 +11,14 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.fsm import CHECK_KEY
 from strongroom_cluster.replicas.agent import POLL_SECONDS, ReplicaAgent
 from strongroom_cluster.replicas.decision import ReplicaState, break_tie, classify_replica, find_majority_digest
-from strongroom_cluster.replicas.messages import CheckFailed, CheckOutcome, DigestQuery, ReplicaReport, SendMessage
+from strongroom_cluster.replicas.messages import (
+    CheckFailed,
+    CheckOutcome,
+    DigestQuery,
+    FileQuery,
+    ReplicaReport,
+    SendMessage,
+)
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.replicas.results import ClusterCheckResult, ReplicaResult, read_result, store_result
 from strongroom_storage.errors import StorageError
@@ -41,18 +48,25 @@ class ClusterCheck:
         self._previous = read_result(replica.barrier).nodes
         self._chunks: Iterator[bytes] | None = None
 
-    async def run(self) -> ClusterCheckResult:
-        """Run the check and store its result. Raises ClusterError or StorageError."""
+    async def run(self, *, checks_files: bool) -> ClusterCheckResult:
+        """Run the check and store its result. Raises ClusterError or StorageError.
+
+        With `checks_files`, each node first verifies its own files. No state is pinned for that time.
+        """
         replica = self._replica
+        own_checker = replica.checker if len(self._node_ids) == 1 else None
+        if checks_files and own_checker is None:
+            query = FileQuery(replica.machine.applied_index)
+            await asyncio.gather(*(self._await_file_check(node_id, query) for node_id in self._node_ids))
         prefix, _, name = CHECK_KEY.decode().rpartition("/")
         with replica.barrier.view(prefix + "/").transaction() as tx:
             tx.put(name, b"")
         try:
             self.index = await tx.commit()
-            if len(self._node_ids) == 1 and replica.checker is not None:
+            if own_checker is not None:
                 self._agent.release_state()
-                await replica.checker.check()
-                return await self._store_own_result(self._agent.describe_file_problems())
+                await own_checker.check()
+                return await self._store_own_result()
             return await self._compare()
         finally:
             self._agent.release_state()
@@ -64,15 +78,23 @@ class ClusterCheck:
         self._chunks = self._chunks or self._agent.open_stream(index)
         return next(self._chunks, b"")
 
-    async def _store_own_result(self, problem: str) -> ClusterCheckResult:
+    async def _await_file_check(self, node_id: str, query: FileQuery) -> None:
+        with suppress(ClusterError):  # the node is unreachable or of an earlier release
+            while (await self._query_node(node_id, query)).is_repairing:
+                pass
+
+    async def _store_own_result(self) -> ClusterCheckResult:
         replica = self._replica
         self.reports[replica.node_id] = ReplicaReport(
-            record_count=replica.backend.count_records(), unreadable_count=len(replica.barrier.unreadable.list_keys())
+            record_count=replica.backend.count_records(),
+            unreadable_count=len(replica.barrier.unreadable.list_keys()),
+            file_problems=self._agent.describe_file_problems(),
+            file_repairs="; ".join(self._agent.file_repairs),
         )
         self._agent.checked_index = self.index
-        result = self._build_result({replica.node_id: ReplicaState.CORRUPT if problem else ReplicaState.MATCH})
-        result.nodes[replica.node_id] = replace(result.nodes[replica.node_id], error=problem)
+        result = self._build_result({replica.node_id: ReplicaState.MATCH})
         await store_result(replica.barrier, result)
+        self._agent.file_repairs.clear()
         return result
 
     async def _compare(self) -> ClusterCheckResult:
@@ -103,17 +125,17 @@ class ClusterCheck:
 
         async def query(node_id: str) -> None:
             try:
-                self.reports[node_id] = await self._query_node(node_id)
+                self.reports[node_id] = await self._query_node(node_id, DigestQuery(self.index))
             except ClusterError as error:
                 _log.debug("node left out of the check", node_id=node_id, reason=str(error))
                 self.reports.pop(node_id, None)
 
         await asyncio.gather(*map(query, node_ids))
 
-    async def _query_node(self, node_id: str) -> ReplicaReport:
+    async def _query_node(self, node_id: str, query: FileQuery | DigestQuery) -> ReplicaReport:
         with suppress(ClusterError):  # a change of leader aborts the requests to the previous one, so retry once
-            return await self._send(node_id, DigestQuery(self.index))
-        return await self._send(node_id, DigestQuery(self.index))
+            return await self._send(node_id, query)
+        return await self._send(node_id, query)
 
     async def _find_agreed_digest(self, digests: dict[str, bytes]) -> bytes | None:
         source = self._replica.load_from_database
@@ -136,16 +158,21 @@ class ClusterCheck:
     def _build_result(self, states: dict[str, ReplicaState]) -> ClusterCheckResult:
         now = self._now()
         nodes = {}
+        has_match = ReplicaState.MATCH in states.values()
         for node_id, state in states.items():
             previous = self._previous.get(node_id, ReplicaResult())
             report = self.reports.get(node_id, ReplicaReport())
-            is_match = state is ReplicaState.MATCH
+            is_match = state is ReplicaState.MATCH and not report.file_problems
+            is_repaired = report.file_repairs or (is_match and previous.state is ReplicaState.CORRUPT)
+            awaits_repair = state is ReplicaState.CORRUPT and has_match  # an error would end the CLI's wait for it
             nodes[node_id] = ReplicaResult(
-                state=state,
+                state=ReplicaState.CORRUPT if report.file_problems else state,
                 record_count=report.record_count,
                 unreadable_count=report.unreadable_count,
                 verified_at=now if is_match else previous.verified_at,
-                repaired_at=now if is_match and previous.state is ReplicaState.CORRUPT else previous.repaired_at,
+                repaired_at=now if is_repaired else previous.repaired_at,
+                error="" if awaits_repair else report.file_problems,
+                repaired=report.file_repairs,
             )
         unreadable_keys = self._replica.barrier.unreadable.list_keys()
         return ClusterCheckResult(index=self.index, time=now, nodes=nodes, unreadable_keys=unreadable_keys)

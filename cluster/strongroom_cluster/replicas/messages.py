@@ -21,6 +21,15 @@ class CheckRequest(Struct, frozen=True, tag="request"):
     after_index: int
 
 
+class FileQuery(Struct, frozen=True, tag="files"):
+    """From the active node, before the check record: verify and repair the files, and report the progress.
+
+    The queries of one check have the same `after_index`. Release 0.6.0 rejects this message.
+    """
+
+    after_index: int
+
+
 class DigestQuery(Struct, frozen=True, tag="query"):
     """From the active node: hash the state at `index`, and report the progress."""
 
@@ -54,8 +63,12 @@ class ReplicaReport(Struct, frozen=True, kw_only=True):
     is_repairing: bool = False
     repair_error: str = ""
     chunk: bytes = b""
+    file_problems: str = ""
+    """What the node could not repair from its own files."""
+    file_repairs: str = ""
+    """What it has repaired since its last check."""
 
 
-CheckMessage = CheckRequest | DigestQuery | CheckOutcome | ChunkQuery
+CheckMessage = CheckRequest | FileQuery | DigestQuery | CheckOutcome | ChunkQuery
 SendMessage = Callable[[str, CheckMessage], Awaitable[ReplicaReport]]
 """Sends a message to the node with an ID, which may be this node. Raises ClusterError."""

@@ -22,6 +22,8 @@ class ReplicaResult(Struct, frozen=True, kw_only=True):
     verified_at: float = 0.0
     repaired_at: float = 0.0
     error: str = ""
+    repaired: str = ""
+    """The problems that the node has repaired by itself since the previous check."""
 
 
 class ClusterCheckResult(Struct, frozen=True, kw_only=True):

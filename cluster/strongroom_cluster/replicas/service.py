@@ -22,6 +22,7 @@ from strongroom_cluster.replicas.messages import (
     CheckRequest,
     ChunkQuery,
     DigestQuery,
+    FileQuery,
     ReplicaReport,
 )
 from strongroom_cluster.replicas.replica import Replica
@@ -72,6 +73,7 @@ class ReplicaChecks:
         self._needed_after_index = 0
         self._verified_learners: set[str] = set()
         self._learner_retry_at: dict[str, float] = {}
+        self._is_file_check_requested = False
         replica.on_replaced.append(self._on_store_replaced)
         replica.quarantine.on_change.append(self._require_check)
         replica.barrier.unreadable.on_found.append(lambda _key: self._require_check())
@@ -89,7 +91,8 @@ class ReplicaChecks:
     # The active node
 
     def request_check(self) -> None:
-        """Start a check as soon as the running one, if any, is complete."""
+        """Start a check that includes each node's own files, as soon as the running one, if any, is complete."""
+        self._is_file_check_requested = True
         self._requested.set()
 
     def may_promote(self, node_id: str) -> bool:
@@ -123,9 +126,11 @@ class ReplicaChecks:
         replica = self.replica
         node_ids = {replica.node_id, *self._list_node_ids()}
         self.running_check = ClusterCheck(replica, self.agent, self._send, node_ids, self._now)
+        checks_files = self._is_file_check_requested
+        self._is_file_check_requested = False
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_SECONDS):
-                result = await self.running_check.run()
+                result = await self.running_check.run(checks_files=checks_files)
         except asyncio.CancelledError:
             self._requested.set()  # a single node is active again after its repair, and its operator still waits
             raise
@@ -255,6 +260,8 @@ class ReplicaChecks:
                     self._requested.set()
             case ChunkQuery() if check is not None:
                 return ReplicaReport(chunk=check.read_chunk(peer, message.index))
+            case FileQuery() if is_from_leader:
+                return await self.agent.handle_file_query(message)
             case DigestQuery():
                 return await self.agent.handle_query(message)
             case CheckOutcome() if is_from_leader:

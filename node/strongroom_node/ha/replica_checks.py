@@ -107,6 +107,7 @@ def _format_node(node: ReplicaResult) -> dict[str, Any]:
         "last_verified": _format_time(node.verified_at),
         "last_repaired": _format_time(node.repaired_at),
         "error": node.error,
+        "repaired": node.repaired,
     }
 
 

@@ -471,7 +471,6 @@ class Core:
 
     def build_health_status(self) -> dict[str, Any]:
         """Return the body of `sys/health`."""
-        checks = self.cluster.replica_checks
         return status.build_health_status(
             self.components,
             self.audit_manager,
@@ -481,7 +480,7 @@ class Core:
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
             are_reads_failing=self.cluster.are_reads_failing,
-            is_quarantined=checks is not None and checks.replica.quarantine.is_active,
+            is_quarantined=self.store.quarantine.is_active,
             cluster_conflict=self.cluster.conflict,
         )
 

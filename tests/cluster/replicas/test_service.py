@@ -448,6 +448,25 @@ async def test_random_events_during_checks_raise_no_alarm(replicas, seed):
     assert await replicas.check() == ["match"] * 3
 
 
+@pytest.mark.parametrize("problem", ["", "the journal is lost"])
+@pytest.mark.parametrize("name", ["a", "c"])
+async def test_requested_check_includes_the_files_of_every_node(replicas, name, problem):
+    async def repair_ballot():
+        await asyncio.sleep(0.01)
+        checker.repairs.append("the ballot was deleted")
+
+    checker = FakeChecker(repair_ballot, problem)
+    replicas.equip(name, checker=checker)
+    replicas.nodes["a"].request_check()
+    await replicas.check()
+    result = replicas.results[name]
+    assert (result.state, result.error) == ("corrupt" if problem else "match", problem)
+    assert (result.repaired, result.repaired_at) == ("the ballot was deleted", replicas.time)
+    await replicas.check()  # the nodes' own requests read no files, but report what is known
+    assert (replicas.results[name].error, replicas.results[name].repaired) == (problem, "")
+    assert replicas.quarantined == ""
+
+
 @pytest.mark.parametrize("storage_format", [5, 6])
 async def test_node_checks_its_files_daily_without_an_active_node(replicas, monkeypatch, storage_format):
     checked = asyncio.Event()
@@ -463,6 +482,19 @@ async def test_node_checks_its_files_daily_without_an_active_node(replicas, monk
     async with replicas.running_member("c"):
         await checked.wait()
     assert checker.has_verified_store == (storage_format == 5)
+
+
+async def test_deleted_local_copy_is_reloaded_from_the_database(replicas):
+    async def load_from_database(directory, _index):
+        with closing(LMDBBackend(directory, has_digest=True)) as copy:
+            copy.append(list(replicas.dump("a").items()))
+
+    replicas.equip("c", load_from_database=load_from_database)
+    replicas["c"].backend.file.unlink()
+    replicas.nodes["a"].request_check()
+    assert await replicas.check() == ["match"] * 3
+    assert "data.mdb was deleted" in replicas.results["c"].repaired
+    assert replicas["c"].backend.file.exists()
 
 
 async def test_node_that_fails_its_own_digest_is_quarantined_without_a_majority(replicas):

@@ -44,7 +44,7 @@ async def test_request_fails_if_the_quarantine_lasts(node, monkeypatch):
     node.store.quarantine.record_mismatch()
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self"), Unavailable)
     health = node.core.build_health_status()
-    assert health["reads_failing"]
+    assert health["quarantined"] is health["reads_failing"] is True
 
 
 async def test_request_waits_for_the_repair(node):

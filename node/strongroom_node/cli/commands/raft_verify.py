@@ -80,6 +80,9 @@ def _print_result(context: Context, result: Body) -> None:
         for name, node in result["nodes"].items()
     ]
     streams.print_table(("Node", "Result", "Records", "Last Verified", "Last Repaired"), rows)
+    for name, node in result["nodes"].items():
+        if node.get("repaired"):
+            streams.print_stderr(f"{name}: repaired: {node['repaired']}")
     if result["all_match"]:
         summary = f"All {len(rows)} stores match" if len(rows) > 1 else "The only node's store is intact"
         streams.print_line(f"\n{summary} at index {result['index']}.")
@@ -92,8 +95,8 @@ def _print_result(context: Context, result: Body) -> None:
 
 VERIFY: Final = Command(
     "[options]",
-    "Compares the stores of all nodes, also with a database storage, and waits for the repair of one that differs\n"
-    "from the majority. Exits with 0 only if all match.",
+    "Verifies each node's files and compares the stores of all nodes, also with a database storage. Waits for the\n"
+    "repair of one that is corrupt, and exits with 0 only if all match.",
     _verify_replicas,
     flags=(
         FORMAT,

@@ -94,6 +94,7 @@ class FileBackend(StandaloneBackend):
             verified_at=now if is_intact else self._node_result.verified_at,
             repaired_at=now if self.checker.repairs else self._node_result.repaired_at,
             error="" if is_intact else "; ".join(problems),
+            repaired="; ".join(self.checker.repairs),
         )
         if not self._requested.is_set():
             self.checker.repairs.clear()
