@@ -143,6 +143,11 @@ integration: $(READY)
 	@echo "Collecting the tests (WORKERS=$(WORKERS))"
 	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part rest -o tmp_path_retention_policy=failed -rfEs $(ARGS) $(TESTS)
 
+# The tests of one stage of .ci/run, which passes ARGS=--stage=NAME.
+.PHONY: stage
+stage: $(READY)
+	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n $(WORKERS) --dist worksteal -o tmp_path_retention_policy=failed -rfEs $(ARGS)
+
 .PHONY: coverage
 coverage: $(READY) ## List the branches that the tests do not take (TESTS=tests/node/sites); see also `make guards`
 	@$(BIN)/coverage erase
@@ -162,20 +167,9 @@ guards: $(READY)
 conformance: $(READY) ## Compare the responses to the scenarios with OpenBao's, which the first run records
 	@STRONGROOM_SHARED="$(SHARED)" $(BIN)/pytest -n $$((2 * $(WORKERS))) --dist worksteal -m "slow or not slow" -rs $(ARGS) tests/compat/test_conformance.py
 
-# The part that CI runs: at most six minutes on two idle cores.
-INTEROP_CI := $(addprefix tests/interop/,terraform takeover handback/test_kv.py handback/test_system.py test_openapi.py test_pki_contents.py test_vault_pki.py test_vault_init.py \
-  test_agent.py test_agent_templates.py test_proxy.py test_vault_proxy_cache.py test_client.py test_namespaces.py \
-  test_kubernetes.py test_kubernetes_engine.py test_consul.py test_consul_engine.py test_seal_pkcs11.py test_disaster.py \
-  test_database_redis.py test_database_mysql.py test_database_pgbouncer.py test_libpq.py test_parameter_constraints.py \
-  test_snapshot_buckets.py test_http_proxies.py test_workflows.py)
-
-INTEROP_TESTS_ci := -m "interop and not reference and not slow" $(INTEROP_CI)
-INTEROP_TESTS_all = -m interop $(if $(filter tests,$(TESTS)),tests/interop,$(TESTS))
-SET ?= all
-
 .PHONY: interop
-interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (needs micromamba; SET=ci for CI's part)
-	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -rs $(or $(INTEROP_TESTS_$(SET)),$(error SET is `all` or `ci`)) $(ARGS)
+interop: $(READY) ## Test against Vault, Terraform, Kubernetes and databases (needs micromamba)
+	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -rs -m interop $(ARGS) $(if $(filter tests,$(TESTS)),tests/interop,$(TESTS))
 
 .PHONY: ui
 ui: $(READY) ## Test the web UI in a browser (needs Chromium); see also `make lint-ui` and `make screenshot`
@@ -220,8 +214,12 @@ sim: $(READY) ## Run a seeded simulation: KIND=raft, transactions, links, creden
 include tests/full.mk
 
 .PHONY: full
-full: $(addprefix full-,$(AREA)) ## Run the long tests of one area, such as AREA=pki; without AREA, list the areas
+full: $(READY) $(addprefix full-,$(AREA)) ## Run all tests of TESTS=path, also the slow ones, or an AREA at full scale; alone, list the areas
+ifneq ($(TESTS),tests)
+	@$(BIN)/pytest -m "interop or not interop" -rs $(ARGS) $(TESTS)
+else
 	@test -n "$(AREA)" || awk -F ':.*## ' '/^full-.*## / {printf "AREA=%-14s %s\n", substr($$1, 6), $$2}' tests/full.mk
+endif
 
 .PHONY: fuzz
 fuzz: $(READY) ## Run the fuzzers, and Schemathesis against our OpenAPI document
@@ -288,7 +286,7 @@ spelling: $(READY)
 	@$(BIN)/codespell
 
 .PHONY: ci
-ci: ## Run what CI runs, some stages (ARGS="check ui"), or the long stages that also gate a release (ARGS=long)
+ci: ## Run the gate, some stages (ARGS="check ui") or the long ones (ARGS=long); it calls `make stage` for their tests
 	@env -u ARGS -u MAKEFLAGS .ci/run $(ARGS)
 
 .PHONY: clean

@@ -15,7 +15,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
-from support.pytest_plugins import key_ownership, parts, request_observer, teardown_timeout
+from support.pytest_plugins import key_ownership, parts, request_observer, skips, stages, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.credential_checks import CredentialChecks
 from support.pytest_plugins.fork_server import ForkServer
@@ -48,7 +48,8 @@ urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHa
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    pluginmanager.register(parts)
+    for plugin in (parts, skips, stages):
+        pluginmanager.register(plugin)
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
@@ -86,11 +87,11 @@ def pytest_collection() -> Iterator[None]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark the tests that use a shared server. Deselect those that need conda-forge, unless `-m` names their marker."""
+    """Mark the tests that use a shared server. Deselect those that need conda-forge, unless `-m` or a stage has them."""
     for item in items:
         if not SERVER_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
             item.add_marker("integration")
-    if "interop" not in config.option.markexpr:
+    if "interop" not in config.option.markexpr and not config.option.stage:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("interop")])
         items[:] = [item for item in items if not item.get_closest_marker("interop")]
 

@@ -15,6 +15,7 @@ import shutil
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from drills.shared_database import DATABASE_DRILLS, list_possible_drills
 from drills.stage import Drill, Report, Skipped
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.database_cluster import DATABASES, DatabaseCluster, running_database
+from support.pytest_plugins.skips import is_skip_allowed
 
 DRILLS = RAFT_DRILLS | DATABASE_DRILLS
 LEFT_OUT = "LEFT OUT"
@@ -70,7 +72,8 @@ def format_reports(reports: dict[str, Report | str]) -> str:
     return "\n".join(lines)
 
 
-def main() -> int:
+def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
+    """Parse the command line. `drill` is set to the selected drills."""
     parser = argparse.ArgumentParser(prog="drills", description=__doc__)
     parser.add_argument("drill", nargs="*", help=f"of {', '.join(DRILLS)}; all if none is named")
     parser.add_argument("--times", type=int, help="the number of faults (default: each drill's own)")
@@ -78,23 +81,34 @@ def main() -> int:
         "--minutes", type=float, default=math.inf, help="kill-maker: the time limit for injecting faults"
     )
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: the seed of the faults")
-    parser.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
+    size = parser.add_mutually_exclusive_group()
+    size.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
+    size.add_argument("--rest", action="store_true", help="run the drills that --short omits, once each")
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
-    options = parser.parse_args()
-    os.environ.setdefault("VAULT_WORKERS", "0")  # several nodes share the cores of one machine
+    options = parser.parse_args(arguments)
     unknown = set(options.drill) - set(DRILLS)
     if unknown:
         parser.error(f"no drill is called {', '.join(sorted(unknown))}")
-    reports: dict[str, Report | str] = {}
     possible = list_possible_drills(options.storage) if options.storage in DATABASES else set(RAFT_DRILLS)
     if impossible := set(options.drill) - possible:
         parser.error(f"not with storage {options.storage}: {', '.join(sorted(impossible))}")
-    defaults = [name for name, plan in DRILLS.items() if name in possible and (plan.short or not options.short)]
-    for name in options.drill or defaults:
+    options.drill = options.drill or [
+        name
+        for name, plan in DRILLS.items()
+        if name in possible and not (options.rest if plan.short else options.short)
+    ]
+    return options
+
+
+def main() -> int:
+    options = parse_options(sys.argv[1:])
+    os.environ.setdefault("VAULT_WORKERS", "0")  # several nodes share the cores of one machine
+    reports: dict[str, Report | str] = {}
+    for name in options.drill:
         plan = DRILLS[name]
-        times = options.times or (plan.short if options.short else plan.times)
+        times = options.times or ((plan.short or 1) if options.short or options.rest else plan.times)
         print(f"== {name} ({times} times, seed {options.seed})", file=sys.stderr, flush=True)
         began = time.monotonic()
         try:
@@ -110,7 +124,7 @@ def main() -> int:
                 )
             )
         except (Skipped, pytest.skip.Exception) as reason:  # also when no database server is available
-            reports[name] = Report({LEFT_OUT: str(reason)})
+            reports[name] = Report({LEFT_OUT: str(reason)}) if is_skip_allowed(str(reason)) else f"{LEFT_OUT}: {reason}"
             print(f"   {LEFT_OUT}: {reason}", file=sys.stderr, flush=True)
         except Exception as error:
             reports[name] = f"{type(error).__name__}: {str(error)[:500]}"

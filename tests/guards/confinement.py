@@ -29,7 +29,7 @@ def confine(directory: Path) -> None:
         if event in PROCESS_EVENTS:
             if is_in_background():
                 os._exit(BACKGROUND_PROCESS_STATUS)
-            pytest.skip("starts a process")
+            pytest.skip("not applicable: starts a process")
         positions = (0,) if event == "open" and arguments[2] & WRITE_FLAGS else CHANGED_PATHS.get(event, ())
         for position in positions:
             if isinstance(arguments[position], str | bytes | os.PathLike):

@@ -1,4 +1,4 @@
-"""The summary of `.ci/run`, with a fake `make`."""
+"""The stages and the summary of `.ci/run`, with a fake `make`."""
 
 import os
 import re
@@ -7,13 +7,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from drills.__main__ import DRILLS, parse_options
+from support.pytest_plugins.stages import ANY, RULES, STAGES, TESTS
 
 pytestmark = pytest.mark.integration
 
 FAKE_MAKE = '#!/bin/sh\ntest "$1" != sim\n'
 FLAKY_MAKE = r"""#!/bin/sh
-test "$1" = interop || exit 0
-cache=run/ci/interop-interop/v
+test "$1" = stage || exit 0
+cache=run/ci/interop-stage/v
 mkdir -p $cache/cache $cache/process_tracker
 echo '[]' > $cache/process_tracker/in_process_failures
 case "$*" in
@@ -52,3 +54,29 @@ def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_p
         "",
         "== FAILED after N s: sim",
     ]
+
+
+@pytest.fixture(scope="module")
+def make_calls(tmp_path_factory):
+    """Return the arguments of each call of `make` by the gate and the long stages."""
+    calls = tmp_path_factory.mktemp("calls") / "make"
+    for stages in ((), ("long",)):
+        directory = tmp_path_factory.mktemp("ci")
+        for program in ("buildah", "chromium", "debootstrap", "valgrind"):
+            (directory / program).symlink_to(shutil.which("true"))
+        assert run_ci(directory, f'#!/bin/sh\necho "$*" >> {calls}\n', *stages).returncode == 0
+    return calls.read_text().splitlines()
+
+
+def test_every_test_belongs_to_a_stage_that_ci_runs(make_calls):
+    assert (RULES[-1].matches, RULES[-1].paths) == (ANY, "")
+    assert sorted(re.findall(r"--stage=(\w+)", " ".join(make_calls))) == sorted(STAGES)
+
+
+def test_every_path_of_a_stage_exists():
+    assert [name for rule in RULES for name in rule.paths.split() if not (TESTS / name).exists()] == []
+
+
+def test_every_drill_belongs_to_a_stage_that_ci_runs(make_calls):
+    arguments = [call.removeprefix("drill ARGS=").split() for call in make_calls if call.startswith("drill ")]
+    assert {name for each in arguments for name in parse_options(each).drill} == set(DRILLS)

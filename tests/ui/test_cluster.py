@@ -4,7 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import expect
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clients.ui_commands import copy_as, run_command
 from support.harness.clusters.cluster import Cluster
 from support.harness.clusters.database_cluster import running_database_cluster
@@ -64,7 +64,6 @@ def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(
     watcher.expect_text("Healthy: 1 of 3 nodes can fail")
 
 
-@pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
 def test_cluster_page_shows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
         tab, _ = watch_failover(open_tab, nodes, "Healthy: 2 of 3 nodes can fail")

@@ -52,7 +52,7 @@ async def test_create_privilege_is_needed_only_until_the_database_is_created(har
 
 async def test_an_ed25519_user_logs_in_with_the_right_password_only(harness: DatabaseHarness, database_server):
     if not isinstance(database_server, MariaDB):
-        pytest.skip("only MariaDB has this plugin")
+        pytest.skip("not applicable: only MariaDB has this plugin")
     user, password = uuid4().hex, "p\N{EURO SIGN}"
     database_server.sql(
         f"CREATE USER '{user}'@'%' IDENTIFIED VIA ed25519 USING PASSWORD('{password}')",

@@ -118,7 +118,7 @@ def namespaces(source):
 
 def test_engines_of_a_namespace_return_with_their_keys_and_leases(server, namespaces):
     if server.product == "vault":
-        pytest.skip("Vault has no namespaces")
+        pytest.skip("not applicable: Vault has no namespaces")
     team = server.with_token(server.token, "team/")
     assert team.get("versioned/data/a/b")["data"] == {"value": "2"}
     assert team.post("transit/decrypt/k", ciphertext=namespaces["ciphertext"])["data"]["plaintext"] == "YQ=="

@@ -205,7 +205,7 @@ def test_login_issues_a_token_that_the_plugin_renews(server, mount):
 
 def test_inline_login_reads_a_secret_but_is_denied_a_leased_one(server, mount):
     if server.product == "vault":
-        pytest.skip("Vault has no inline authentication")
+        pytest.skip("not applicable: Vault has no inline authentication")
     server.write("sys/policies/acl/inline", policy='path "*" { capabilities = ["read"] }')
     server.write(f"auth/{mount}/users/job", token_policies=["inline"])
     headers = build_inline_headers(f"auth/{mount}/login", name="job", password="correct")
@@ -255,7 +255,7 @@ def test_periodic_function_of_a_plugin_is_called(server, mount):
 
 def test_plugin_built_with_the_sdk_of_openbao_runs(server):
     if server.product == "vault":
-        pytest.skip("Vault lacks the storage calls of OpenBao")
+        pytest.skip("not applicable: Vault lacks the storage calls of OpenBao")
     server.register("secret", "openbao", build_for_openbao("secrets"))
     server.write("sys/mounts/openbao", type="openbao")
     lease_id = server.request("GET", "openbao/creds/ann").body["lease_id"]

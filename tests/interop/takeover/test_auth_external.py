@@ -83,7 +83,7 @@ def test_jwt_logs_in_only_with_the_bound_claims(server, jwts):
 
 def test_oidc_login_works_with_the_same_client_secret_after_the_takeover(server, jwts):
     if server.is_reference:
-        pytest.skip("the test provider rejects Vault's encoding of this client secret")
+        pytest.skip("not applicable: the test provider rejects Vault's encoding of this client secret")
     anonymous = server.with_token("")
     url = anonymous.post("auth/sso/oidc/auth_url", role="people", redirect_uri=CALLBACK)["data"]["auth_url"]
     query = jwts[1].browse(url)

@@ -35,7 +35,7 @@ def unsupported_mount(source):
 @pytest.fixture
 def successor(server):
     if server.is_reference:
-        pytest.skip("the command does not run for the reference")
+        pytest.skip("not applicable: the command does not run for the reference")
     return server
 
 
@@ -79,7 +79,7 @@ def test_rejected_input_leaves_the_storage_empty_and_the_source_unchanged(
     monkeypatch.setattr(process_memory, "disable_core_dumps", lambda: None)
     directory, keys = successor.directory, successor.keys
     if successor.seal:
-        pytest.skip("an auto-unseal source needs no keys")
+        pytest.skip("not applicable: an auto-unseal source needs no keys")
     (tmp_path / "new.hcl").write_text(
         f'storage "file" {{ path = "{tmp_path}/data" }}\nlistener "tcp" {{ tls_disable = true }}'
     )

@@ -150,7 +150,7 @@ def overdue(source):
 
 def test_no_user_or_password_changes_during_the_takeover_hold(server, overdue):
     if server.is_reference:
-        pytest.skip("Vault has no hold")
+        pytest.skip("not applicable: Vault has no hold")
     on_hold = overdue.on_hold.result()
     assert on_hold.statuses == [503] * 4
     assert on_hold.users == overdue.users

@@ -213,7 +213,7 @@ def test_namespace_token_is_denied_in_ancestor_namespaces(server, tokens):
 @pytest.mark.parametrize("form", ["header", "body", "both", "rewrap", "jwt"])
 def test_wrapped_response_unwraps_once(server, wrapped_responses, form):
     if server.is_reference and (form == "both" or (form == "rewrap" and server.namespace)):
-        pytest.skip("the old server fails this request")
+        pytest.skip("not applicable: the old server fails this request")
     token = wrapped_responses[form]
     lookup = server.post("sys/wrapping/lookup", token=token)["data"]
     assert (lookup["creation_path"], lookup["creation_ttl"]) == ("auth/token/create", 3600)

@@ -162,7 +162,7 @@ def test_configuration_can_be_applied_changed_imported_and_destroyed(
     configuration, target, initialized_terraform, tmp_path, request
 ):
     if target.name == "vault" and configuration.stem in NEED_VAULT_ENTERPRISE:
-        pytest.skip("Vault Community lacks this feature")
+        pytest.skip("not applicable: Vault Community lacks this feature")
     if configuration.stem == "secrets_sync":
         target = request.getfixturevalue("sync_target")
     terraform = initialized_terraform.copy(tmp_path / "work", [configuration], target.environment)

@@ -243,7 +243,7 @@ def test_denied_edit_is_kept_in_the_cubbyhole_or_else_in_its_file(user, can_stor
         assert "s3cret" in file.read_text()
 
 
-@pytest.mark.skipif(os.environ.get("LAPTOP_PLATFORM") == "win32", reason="Windows has no SIGQUIT")
+@pytest.mark.skipif(os.environ.get("LAPTOP_PLATFORM") == "win32", reason="not applicable: Windows has no SIGQUIT")
 def test_edit_that_is_quit_at_the_prompt_is_kept_in_the_cubbyhole(user):
     def check_handler_and_quit():
         assert signal.getsignal(signal.SIGQUIT) is signal.default_int_handler  # or the signal would end pytest

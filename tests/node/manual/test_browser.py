@@ -1,4 +1,4 @@
-"""The built site in Chromium, from a file and from a server. `make full AREA=site` builds it and runs these."""
+"""The built site in Chromium, from a file and from a server. `make ci ARGS=site` builds it and runs these."""
 
 import re
 

@@ -40,7 +40,7 @@ class ProcessTracker:
     def _count_process(self, event: str, _arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
             if self._is_skipping and not is_in_background():
-                pytest.skip("starts a process")
+                pytest.skip("not applicable: starts a process")
             self._is_skipping = False  # the test would wait in vain for a background process, so it runs to its end
             self.started += 1
 

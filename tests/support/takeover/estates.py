@@ -21,7 +21,7 @@ def estate(build=None, *, products=("vault", "openbao"), root_only=False, legacy
     @pytest.fixture(name=build.__name__)
     def get_result(server):
         if key not in server.estates:
-            pytest.skip("this source cannot build the estate")
+            pytest.skip("not applicable: this source cannot build the estate")
         return server.estates[key].result()
 
     return get_result

@@ -1,4 +1,4 @@
-"""Guided connections against real programs, on a standby of three nodes with TLS. `make full AREA=ui` runs them."""
+"""Guided connections against real programs, on a standby of three nodes with TLS."""
 
 import os
 import re
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 from playwright.sync_api import expect
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clusters.secured_nodes import SecuredNodes
 
 
@@ -24,8 +24,6 @@ def ca_pem(ca):
 @pytest.fixture(scope="session")
 def tls_api(browser, ca, ca_pem, tmp_path_factory):
     """The root token and a standby. All tests share the cluster, so each creates its own namespace."""
-    if not is_full_run():
-        pytest.skip("needs real programs: make full AREA=ui")
     cluster = SecuredNodes(tmp_path_factory.mktemp("connect"), more="ui = true\n")
     issued = ca.issue_cert("127.0.0.1")
     issued.cert_chain_pems[0].write_to_path(cluster.folder / "crt.pem")

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 from playwright.sync_api import expect
-from support.harness.clients.browser import is_full_run
 from support.harness.clusters.balancers import running_haproxy
 from support.harness.clusters.cluster import BINARY, Node
 from support.harness.clusters.secured_nodes import SecuredNodes
@@ -89,7 +88,6 @@ def sharing_tab(open_tab, companies):
     tab.page.close()
 
 
-@pytest.mark.skipif(not is_full_run(), reason="needs real programs: make full AREA=ui")
 @pytest.mark.timeout(900)
 def test_companies_upgrade_three_nodes_and_offboard_a_person_after_a_failover(tmp_path, open_tab):
     clock = SimpleNamespace(now=time.time, advance=time.sleep)  # the report compares whole seconds

@@ -6,14 +6,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from playwright.sync_api import expect
 from support.fakes.gcp.storage import running_gcs
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clients.ui_user import User
 from support.harness.clusters.cluster import running_cluster
 
 from strongroom_cluster.archive.unpack import ArchiveKeysMismatch
 from strongroom_node.backup.snapshots.restore_keys import explain_mismatch
-
-pytestmark = pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
 
 PAGE = "sys/storage/raft/snapshot-auto/"
 

@@ -3,17 +3,14 @@
 import threading
 from contextlib import contextmanager, suppress
 
-import pytest
 from playwright.sync_api import expect
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clients.ui_user import User
 from support.harness.clusters.cluster import Cluster, NoResponse
 from support.harness.clusters.sites import DR, running_sites
 
 WRITE_INTERVAL_SECONDS = 0.1
 HOSTILE_PATH = "kv/<img src=x onerror=alert(1)>"
-
-pytestmark = pytest.mark.skipif(not is_full_run(), reason="only in make full AREA=ui")
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Passkeys and TOTP self-enrollment on one node, in a namespace. All but the first need `make full AREA=ui`."""
+"""Passkeys and TOTP self-enrollment on one node, in a namespace."""
 
 import signal
 import time
@@ -6,13 +6,12 @@ import time
 import pytest
 from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clients.passkey_user import ACCOUNT, WEBAUTHN, PasskeyUser, create_method, enforce
 from support.samples.ui_people import HOSTILE, create_person
 
 TOTP = "identity/mfa/method/totp"
 LOGIN = ("login", "-method=userpass", "username=ann", "password=pw")
-full = pytest.mark.skipif(not is_full_run(), reason="needs make full AREA=ui")
 
 
 @pytest.fixture
@@ -63,7 +62,6 @@ def test_invited_person_adds_a_passkey_and_logs_in_to_the_ui_and_the_cli(ann, te
     assert API(team.address, token, team.namespace).read(ACCOUNT)["entity_id"] == ann.entity_id
 
 
-@full
 def test_administrator_creates_the_method_invites_and_removes_a_lost_passkey(checked_ann, open_tab, team, origin):
     ann, admin = checked_ann, open_tab(bypass_csp=True)
     admin.log_in(team.token, f"identity/mfa/login-enforcement/?namespace={team.namespace}")
@@ -104,7 +102,6 @@ def test_administrator_creates_the_method_invites_and_removes_a_lost_passkey(che
     assert not list_names(ann, method_id)
 
 
-@full
 def test_person_adds_renames_and_removes_passkeys_with_an_existing_one(checked_ann, team, method):
     ann = checked_ann
     ann.enroll_and_log_in(method)
@@ -130,7 +127,6 @@ def test_person_adds_renames_and_removes_passkeys_with_an_existing_one(checked_a
     ann.log_in_with_passkey()
 
 
-@full
 def test_first_passkey_is_added_with_a_passcode_after_totp_self_enrollment(checked_ann, team, origin):
     ann = checked_ann
     totp = team.write(TOTP, issuer="test", method_name="phone", enable_self_enrollment=True)["data"]["method_id"]
@@ -157,7 +153,6 @@ def test_first_passkey_is_added_with_a_passcode_after_totp_self_enrollment(check
     ann.log_in_with_passkey()
 
 
-@full
 def test_login_explains_a_failed_prompt_an_ip_address_and_an_unsupported_browser(ann, api, origin, method):
     ann.enroll_and_log_in(method)
     ann.log_out()
@@ -179,7 +174,6 @@ def test_login_explains_a_failed_prompt_an_ip_address_and_an_unsupported_browser
     ann.expect_alert(f"not an IP address. Open {origin}/ui/ instead")
 
 
-@full
 def test_cli_login_ends_on_cancel_and_on_interrupt(checked_ann, method, tmp_path):
     ann = checked_ann
     ann.enroll_and_log_in(method)
@@ -199,7 +193,6 @@ def test_cli_login_ends_on_cancel_and_on_interrupt(checked_ann, method, tmp_path
     assert not (tmp_path / ".vault-token").exists()
 
 
-@full
 def test_approval_is_confirmed_with_a_passkey_in_the_ui_and_the_cli(ann, team, method, tmp_path):
     team.write("sys/mounts/kv", type="kv")
     team.write("sys/policies/acl/ann", policy='path "sys/control-group/authorize" { capabilities = ["update"] }')
@@ -223,7 +216,6 @@ def test_approval_is_confirmed_with_a_passkey_in_the_ui_and_the_cli(ann, team, m
     assert team.read("kv/first") == team.read("kv/second") == {"a": "1"}
 
 
-@full
 def test_request_with_mfa_methods_is_confirmed_in_the_ui_and_the_cli(checked_ann, team, method, tmp_path):
     ann = checked_ann
     team.write("sys/mounts/kv", type="kv-v2")

@@ -1,11 +1,9 @@
 """Chromium's virtual authenticator against three nodes with TLS, in a namespace."""
 
 import pytest
-from support.harness.clients.browser import API, is_full_run
+from support.harness.clients.browser import API
 from support.harness.clients.passkey_user import PasskeyUser, create_method, enforce
 from support.harness.clusters.tls_cluster import running_tls_cluster
-
-pytestmark = pytest.mark.skipif(not is_full_run(), reason="needs make full AREA=ui")
 
 
 @pytest.fixture

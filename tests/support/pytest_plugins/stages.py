@@ -1,0 +1,130 @@
+"""A pytest plugin that assigns every test to one stage of `.ci/run`, and selects that stage's tests with `--stage`.
+
+The first rule that matches a test decides. The last rule matches all, so a new test cannot be forgotten.
+"""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from support.pytest_plugins.parts import is_main
+
+TESTS = Path(__file__).resolve().parents[2]
+
+Predicate = Callable[[pytest.Item], bool]
+
+
+class Rule(NamedTuple):
+    stage: str
+    matches: Predicate
+    paths: str = ""
+    """Files and directories below `tests`, separated by spaces. Empty for all."""
+
+    def covers(self, path: Path) -> bool:
+        return not self.paths or any(path.is_relative_to(TESTS / name) for name in self.paths.split())
+
+
+def select(marked: str = "", unmarked: str = "", name: Callable[[str], bool] = lambda _name: True) -> Predicate:
+    """Return a predicate for tests that have all markers in `marked` and none in `unmarked`."""
+
+    def matches(item: pytest.Item) -> bool:
+        marks = {mark.name for mark in item.iter_markers()}
+        return marks.issuperset(marked.split()) and marks.isdisjoint(unmarked.split()) and name(item.name)
+
+    return matches
+
+
+def is_gate_scenario(name: str) -> bool:
+    """Select the replays against one node, and four areas against a standby."""
+    areas = ("kv2", "tokens", "leases", "wrapping")
+    return "cluster" not in name or ("standby" in name and any(area in name for area in areas))
+
+
+ANY = select()
+FAST = select(unmarked="slow interop")
+SLOW = select("slow", "interop")
+FAST_INTEROP = select("interop", "slow reference")
+INTEROP = select("interop", "reference")
+
+RULES = (
+    Rule("unit", lambda item: FAST(item) and is_main(item)),
+    # Too expensive for the gate: checks of cost, simulations, comparisons with other programs, and large servers.
+    Rule(
+        "extended",
+        FAST,
+        "guards sim faults/test_sync.py node/system/kv_tools/test_cluster.py node/usage/test_cluster.py"
+        " node/test_anonymous_budget.py node/system/test_crowds.py node/system/test_pauses.py"
+        " compat/test_agent_templates.py compat/test_bao_client.py compat/test_import.py compat/test_openssh.py"
+        " compat/test_transit_peer.py",
+    ),
+    Rule(
+        "extended",
+        FAST_INTEROP,
+        "interop/takeover/test_rabbitmq.py interop/test_database_mysql.py interop/test_database_pgbouncer.py"
+        " interop/test_disaster.py interop/test_http_proxies.py interop/test_kubernetes_engine.py"
+        " interop/test_pki_contents.py",
+    ),
+    Rule("integration", FAST),
+    Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),
+    Rule(
+        "interop",
+        FAST_INTEROP,
+        "interop/terraform interop/takeover interop/handback/test_kv.py interop/handback/test_system.py"
+        " interop/test_openapi.py interop/test_vault_pki.py interop/test_vault_init.py interop/test_agent.py"
+        " interop/test_agent_templates.py interop/test_proxy.py interop/test_vault_proxy_cache.py"
+        " interop/test_client.py interop/test_namespaces.py interop/test_kubernetes.py interop/test_consul.py"
+        " interop/test_consul_engine.py interop/test_seal_pkcs11.py interop/test_database_redis.py"
+        " interop/test_libpq.py interop/test_parameter_constraints.py interop/test_snapshot_buckets.py"
+        " interop/test_workflows.py",
+    ),
+    # The gate opens every page of the web UI, and tests its secrets and its isolation.
+    Rule("ui", ANY, "ui/test_all_pages.py ui/test_origin.py ui/test_secrets.py ui/test_units.py"),
+    Rule("site", SLOW, "node/manual"),
+    Rule("jobs", ANY, "ui/jobs"),
+    Rule("pages", ANY, "ui"),
+    Rule("replays", ANY, "compat/test_conformance.py"),
+    Rule("install", SLOW, "packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),
+    Rule("tutorials", SLOW, "packaging/test_tutorials.py packaging/test_task_pages.py"),
+    Rule("new_cluster", SLOW, "deploy/test_new_cluster.py"),
+    Rule("deploy", SLOW, "deploy"),
+    Rule("fuzz", SLOW, "fuzz compat/test_schemathesis.py"),
+    Rule("faults", SLOW, "faults"),
+    Rule("robustness", SLOW, "drills/robustness"),
+    Rule("acme", SLOW, "compat/test_acme_clients.py"),
+    Rule("differences", ANY, "interop/test_differences.py interop/handback"),
+    Rule("terraform", INTEROP, "interop/terraform"),
+    Rule("disaster", INTEROP, "interop/test_disaster.py"),
+    Rule("reference", select("reference")),
+    Rule("takeover", INTEROP, "interop/takeover"),
+    Rule("plugins", INTEROP, "interop/plugins"),
+    Rule("programs", INTEROP),
+    Rule("remaining", ANY),
+)
+STAGES = tuple(dict.fromkeys(rule.stage for rule in RULES))
+
+
+def find_stage(item: pytest.Item) -> str:
+    return next(rule.stage for rule in RULES if rule.covers(item.path) and rule.matches(item))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--stage", choices=STAGES, help="select the tests of one stage of .ci/run")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import the modules that no rule of the stage covers."""
+    if not config.option.stage or not collection_path.match("test_*.py"):
+        return None
+    return None if any(rule.covers(collection_path) for rule in RULES if rule.stage == config.option.stage) else True
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if not config.option.stage:
+        return
+    selected, others = [], []
+    for item in items:
+        (selected if find_stage(item) == config.option.stage else others).append(item)
+    items[:] = selected
+    config.hook.pytest_deselected(items=others)
