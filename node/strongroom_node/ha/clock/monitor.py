@@ -235,14 +235,16 @@ class ClockMonitor:
 
     async def _apply_readings(self, *, has_quorum: bool) -> None:
         now = self._clock.read_steady()
+        system_offset = self._clock.measure_system_offset()
+        was_disputed = self.is_disputed
+        # An earlier clock remains an objection while its node is down. Otherwise its restart would start the deletions.
         self._readings = {
             node_id: (reading, received_at)
             for node_id, (reading, received_at) in self._readings.items()
-            if node_id in self._peers and now - received_at <= READING_TTL_SECONDS
+            if node_id in self._peers
+            and (now - received_at <= READING_TTL_SECONDS or (was_disputed and reading.system_offset < system_offset))
         }
-        system_offset = self._clock.measure_system_offset()
         readings = [reading for reading, _ in self._readings.values()]
-        was_disputed = self.is_disputed
         verdict = self._verdict = self._vote.decide(
             system_offset, readings, len(self._peers) + 1, now, has_quorum=has_quorum
         )
@@ -257,11 +259,12 @@ class ClockMonitor:
             self._checked.set()
         if now >= self._trusted_from and not verdict.is_disputed:
             self._trusted.set()
+            self._vote.was_trusted = True
         if self.is_disputed and not was_disputed:
             _log.error("clocks differ and no majority confirms the time; scheduled work is paused")
         elif was_disputed and not self.is_disputed:
             _log.info("time is certain again; scheduled work resumes")
-        self._update_wrong_clock(system_offset - verdict.offset if is_confirmed else 0.0, now)
+        self._update_wrong_clock(system_offset - verdict.offset if verdict.is_outvoted else 0.0, now)
 
     def _update_wrong_clock(self, skew_seconds: float, now: float) -> None:
         """Record whether the time in use differs from the system clock, which libraries and plugins still read."""

@@ -37,6 +37,8 @@ class ClockVerdict(NamedTuple):
     """The time against which skew is reported: the median, if a majority agrees."""
     is_disputed: bool = False
     """Whether the known times differ widely, and nothing shows which one is right."""
+    is_outvoted: bool = False
+    """Whether a confirmed time shows that the system clock is wrong."""
 
 
 def do_clocks_agree(first_offset: float, second_offset: float) -> bool:
@@ -48,11 +50,13 @@ class ClockVote:
     """Remembers what earlier comparisons have shown.
 
     A time is *confirmed* once a majority's system clocks have agreed on it. It then advances with the steady clock,
-    and stays confirmed while the majority is unreachable.
+    and stays confirmed while the majority is unreachable. Confirmed times diverge if a steady clock drifts or jumps.
     """
 
     def __init__(self) -> None:
         self.confirmed_offset: float | None = None
+        self.was_trusted = False
+        """Whether this node has served by its own clock. A newcomer's clock can then dispute it, but not replace it."""
         self._is_outvoted = False
         self._settled_offset: float | None = None  # the system clock before a step that has not settled yet
         self._stepped_at: float | None = None
@@ -60,25 +64,30 @@ class ClockVote:
     def decide(
         self, system_offset: float, peers: Collection[ClockReading], member_count: int, now: float, *, has_quorum: bool
     ) -> ClockVerdict:
-        """Return the majority's time, or else the latest confirmed time, or else the latest known time.
+        """Return the majority's time, or else the confirmed time, or else the median of the known times.
 
-        The latest time accepts no credential that has expired by another one. `now` is the steady clock. `has_quorum`
-        means that the cluster was serving when the peers were queried, so the silent ones are not waited for.
+        The median of two is the later one, which accepts no credential that has expired by the other. `now` is the
+        steady clock. `has_quorum` means that the cluster was serving when the peers were queried, so the silent ones
+        are not waited for if all others agree.
         """
         settled_offset = self._settle_step(system_offset, now)
         if member_count == 1:
             self.confirmed_offset = None  # no majority could ever correct it
-        clocks = [system_offset, *(peer.system_offset for peer in peers)]
+        peer_clocks = [peer.system_offset for peer in peers]
+        clocks = [system_offset, *peer_clocks]
         candidates = (self.confirmed_offset, *(peer.confirmed_offset for peer in peers))
         confirmed = [offset for offset in candidates if offset is not None]
-        voter_count = len(clocks) if has_quorum and not confirmed else member_count
-        if (median := _find_majority_time(clocks, voter_count)) is not None:
+        is_unanimous = has_quorum and not confirmed and do_clocks_agree(min(clocks), max(clocks))
+        if (median := _find_majority_time(clocks, len(clocks) if is_unanimous else member_count)) is not None:
             return self._confirm(system_offset, median, _JITTER_SECONDS)
-        if confirmed:
+        if confirmed and do_clocks_agree(min(confirmed), max(confirmed)):
             return self._confirm(system_offset, max(confirmed), SKEW_SECONDS_MAX)
-        latest = max(*clocks, settled_offset)
-        offset = system_offset if do_clocks_agree(system_offset, latest) else latest
-        return ClockVerdict(offset, latest, is_disputed=latest - min(*clocks, settled_offset) > DISPUTE_SECONDS_MIN)
+        known = confirmed or [settled_offset, *clocks]
+        is_disputed = max(known) - min(known) > DISPUTE_SECONDS_MIN
+        own_offset = max(system_offset, settled_offset)
+        median = median_high(confirmed or [own_offset, *peer_clocks])
+        offset = own_offset if is_disputed and self.was_trusted and not confirmed else median
+        return ClockVerdict(system_offset if do_clocks_agree(system_offset, offset) else offset, median, is_disputed)
 
     def _confirm(self, system_offset: float, reference_offset: float, ignored_seconds: float) -> ClockVerdict:
         """Use the system clock if it agrees with the reference. One that drifts along the limit does not flap."""
@@ -87,7 +96,7 @@ class ClockVote:
             self.confirmed_offset = system_offset
         elif self.confirmed_offset is None or abs(self.confirmed_offset - reference_offset) > ignored_seconds:
             self.confirmed_offset = reference_offset
-        return ClockVerdict(self.confirmed_offset, reference_offset)
+        return ClockVerdict(self.confirmed_offset, reference_offset, is_outvoted=self._is_outvoted)
 
     def _settle_step(self, system_offset: float, now: float) -> float:
         """Return the system clock as it was before a recent step."""

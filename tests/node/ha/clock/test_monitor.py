@@ -205,6 +205,50 @@ async def test_node_among_older_ones_serves_at_once_and_starts_scheduled_work_af
     assert a.monitor.is_trusted
 
 
+@pytest.mark.parametrize("is_member", [False, True], ids=["joins", "returns"])
+async def test_node_that_has_served_alone_keeps_its_time_when_a_wrong_clock_appears(is_member):
+    cluster, a, b = create_cluster("ab")
+    b.skew, b.is_reachable = YEAR, False
+    if not is_member:
+        del cluster.members["b"]
+    for seconds in (0, UNCONFIRMED_DELAY_SECONDS):
+        await poll_after(cluster, a, seconds)
+    cluster.members["b"], b.is_reachable = b, True
+    for _ in range(2):
+        await poll_after(cluster, a, STEP_SETTLE_SECONDS)
+        assert (a.error_seconds, a.monitor.is_disputed) == (0, True)
+
+
+@pytest.mark.parametrize(("skew", "is_trusted"), [(YEAR, False), (-YEAR, True)])
+async def test_dispute_outlasts_the_loss_of_the_peer_only_on_the_node_whose_clock_is_later(skew, is_trusted):
+    cluster, a, b = create_cluster("ab")
+    a.skew = skew
+    await a.monitor.poll()
+    b.is_reachable = False
+    for _ in range(2):
+        await poll_after(cluster, a, STEP_SETTLE_SECONDS)
+        assert a.monitor.is_trusted == is_trusted
+    del cluster.members["b"]
+    await a.monitor.poll()
+    assert a.monitor.is_trusted
+
+
+async def test_two_nodes_that_differ_too_little_for_a_dispute_stay_with_the_later_clock():
+    cluster, a, b = create_cluster("ab")
+    b.skew = 60
+    for _ in range(3):
+        await poll_after(cluster, a, UNCONFIRMED_DELAY_SECONDS)
+    assert (a.error_seconds, a.monitor.is_trusted) == (60, True)
+
+
+async def test_clock_that_drifts_ahead_does_not_outvote_its_only_peer():
+    cluster, a, b = create_cluster("ab")
+    for b.skew in (0, 20, 40, 40, 40):
+        for member in (a, b):
+            await poll_after(cluster, member, WRONG_CLOCK_GRACE_SECONDS)
+    assert not a.monitor.is_wrong
+
+
 async def test_scheduled_work_stops_before_a_disputed_time_is_set_and_resumes_once_it_has_settled():
     cluster, a = create_cluster("a")
     events = []

@@ -71,8 +71,17 @@ def test_node_that_starts_with_a_wrong_clock_takes_the_confirmed_time_of_its_onl
     assert decide(ClockVote(), skew, [RIGHT]) == (0.0, False)
 
 
-def test_node_that_was_paused_takes_the_later_confirmed_time(confirmed_vote):
-    assert decide(confirmed_vote, 0.0, [ClockReading(3600.0, 3600.0)]) == (3600.0, False)
+def test_confirmed_times_that_differ_are_disputed_until_the_clock_of_the_paused_node_is_set(confirmed_vote):
+    peers = [ClockReading(3600.0, 3600.0)]
+    assert [decide(confirmed_vote, 0.0, peers) for _ in range(2)] == [(3600.0, True)] * 2
+    assert decide(confirmed_vote, 3600.0, peers) == (3600.0, False)
+
+
+@pytest.mark.parametrize("clocks", [(0.0, YEAR, YEAR), (0.0, 0.0, YEAR), (-YEAR, 0.0, YEAR)])
+def test_three_of_five_nodes_that_start_with_different_clocks_use_the_middle_one_and_dispute_it(clocks):
+    for index, own in enumerate(clocks):
+        peers = [ClockReading(clock) for other, clock in enumerate(clocks) if other != index]
+        assert decide(ClockVote(), own, peers, member_count=5) == (clocks[1], True)
 
 
 def test_two_wrong_clocks_of_five_do_not_outvote_a_confirmed_time(confirmed_vote):
