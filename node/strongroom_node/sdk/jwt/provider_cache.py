@@ -44,7 +44,7 @@ class ProviderCache(Generic[T]):
         """
         cached = self._get_usable_response()
         is_insufficient = cached is None or not is_enough(cached)
-        is_expired = self._now() - self._cached_at >= CACHE_TTL_SECONDS
+        is_expired = abs(self._now() - self._cached_at) >= CACHE_TTL_SECONDS
         if is_insufficient or (is_expired and not self._fetch_lock.locked()):
             async with self._fetch_lock:  # waiters reuse the first caller's result
                 if abs(self._now() - self._last_attempt_at) >= REFRESH_INTERVAL_SECONDS_MIN:
@@ -56,7 +56,7 @@ class ProviderCache(Generic[T]):
 
     def _get_usable_response(self) -> T | None:
         """Return the latest response, or None if it is too old to use."""
-        return self._cached if self._now() - self._cached_at < STALE_SECONDS_MAX else None
+        return self._cached if abs(self._now() - self._cached_at) < STALE_SECONDS_MAX else None
 
     async def _refresh(self) -> None:
         try:

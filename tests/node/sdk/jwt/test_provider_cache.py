@@ -45,6 +45,12 @@ async def test_value_is_cached_for_its_ttl(provider):
         assert await provider.cache.get() == expected
 
 
+async def test_value_that_was_fetched_while_the_clock_was_ahead_is_refreshed(provider):
+    await provider.cache.get()
+    provider.clock.advance(-CACHE_TTL_SECONDS)
+    assert await provider.cache.get() == 2
+
+
 async def test_concurrent_callers_wait_for_one_fetch_of_a_stale_value(provider):
     await provider.cache.get()
     provider.clock.advance(STALE_SECONDS_MAX)

@@ -54,6 +54,7 @@ class CachedOCSPResponse(NamedTuple):
     """A cached response that is reused while its issuer, revocation record and `ocsp_expiry` are unchanged.
 
     After `refresh_at`, it is served only while an external key cannot sign, and at most until `next_update`.
+    Before `this_update`, as after a wrong clock was corrected, clients would reject it.
     """
 
     refresh_at: int
@@ -61,6 +62,7 @@ class CachedOCSPResponse(NamedTuple):
     revocation: RevocationRecord | None
     expiry: str
     der: bytes
+    this_update: int
     next_update: int
 
 
@@ -111,7 +113,7 @@ async def _build_status_response(
     if revocation is not None and revocation.ca_id != issuer.ca_id:
         revocation = None
     cached = engine.ocsp_cache.get(request_der)
-    if cached is not None and cached[1:4] != (issuer, revocation, config.ocsp_expiry):
+    if cached is not None and (cached[1:4] != (issuer, revocation, config.ocsp_expiry) or now < cached.this_update):
         cached = None
     if cached is not None and now <= cached.refresh_at:
         return _build_response(cached.der)
@@ -130,7 +132,13 @@ async def _build_status_response(
         if len(engine.ocsp_cache) >= CACHE_ENTRIES_MAX:
             engine.ocsp_cache.clear()
         engine.ocsp_cache[request_der] = CachedOCSPResponse(
-            now + validity_seconds // 2, issuer, revocation, config.ocsp_expiry, response_der, now + validity_seconds
+            now + validity_seconds // 2,
+            issuer,
+            revocation,
+            config.ocsp_expiry,
+            response_der,
+            now,
+            now + validity_seconds,
         )
     return _build_response(response_der)
 

@@ -63,6 +63,13 @@ async def test_ocsp_response_is_cached_for_half_of_its_validity(ca_mount, leaf):
     assert ocsp.load_der_ocsp_response(later).this_update_utc > ocsp.load_der_ocsp_response(first).this_update_utc
 
 
+async def test_ocsp_response_that_a_wrong_clock_dated_in_the_future_is_not_reused(ca_mount, leaf):
+    for seconds in (3600, -3600):
+        ca_mount.clock.advance(seconds)
+        _, response = await query_ocsp(ca_mount, build_ocsp_request(leaf))
+        assert response.this_update_utc.timestamp() == int(ca_mount.clock())
+
+
 async def test_ocsp_response_echoes_the_nonce(ca_mount, leaf):
     for nonce in (b"1", b"2" * 16, b"3" * 128):
         _, response = await query_ocsp(ca_mount, build_ocsp_request(leaf, nonce=nonce))
