@@ -287,6 +287,7 @@ def _build_engine_services(
     )
     return EngineServices(
         now=node.now,
+        is_time_disputed=node.is_time_disputed,
         mounts=mounts,
         policies=policies,
         engine_pool=PoolShare(node.engine_pool, tokens.namespace.tenant),

@@ -50,6 +50,7 @@ class NodeServices:
         monotonic: Callable[[], float] = time.monotonic,
         flush_usage: Callable[[], Awaitable[CountingCoverage]] | None = None,
         get_term: Callable[[], Hashable | None] = lambda: None,
+        is_time_disputed: Callable[[], bool] = lambda: False,
     ) -> None:
         """Construct the services without reading or starting anything.
 
@@ -62,6 +63,7 @@ class NodeServices:
         self.audit, self.metrics, self.buckets = audit, metrics, buckets
         self.require_active, self.now = require_active, now
         self.monotonic = monotonic
+        self.is_time_disputed = is_time_disputed
         self.takeover_hold = TakeoverHold(barrier)
         self.quotas = QuotaStore(barrier, now, buckets)
         create_pool = partial(ThreadPool, record_rejection=metrics.record_overload_rejection, monotonic=monotonic)

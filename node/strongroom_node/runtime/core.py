@@ -147,6 +147,7 @@ class Core:
             monotonic,
             flush_usage=lambda: self.usage.flush_all_nodes(),  # noqa: PLW0108 -- `usage` is assigned later
             get_term=self._get_plugin_term,
+            is_time_disputed=lambda: self.clock_monitor.is_disputed,
         )
 
     def _get_plugin_term(self) -> tuple[int, int] | None:

@@ -78,6 +78,12 @@ class SystemView(Protocol):
     def now(self) -> float:
         """Return the node's current time in Unix seconds."""
 
+    def _is_time_disputed(self) -> bool:
+        """Return whether `now` may be far ahead. Periodic work is paused then, but requests are not."""
+
+    def _require_undisputed_time(self) -> None:
+        """Raise Unavailable if `now` may be far ahead, before a request deletes expired records. Not for plugins."""
+
     def default_lease_ttl(self) -> float:
         """Return the mount's default lease TTL in seconds."""
 

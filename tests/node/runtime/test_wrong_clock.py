@@ -4,6 +4,7 @@ import asyncio
 import time
 
 import pytest
+from cryptography import x509
 from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
@@ -14,7 +15,7 @@ from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import STEP_SETTLE_SECONDS
 from strongroom_node.http.local import is_healthy
 from strongroom_node.runtime.gauges import collect_readings_without_scan
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.errors import PermissionDenied, Unavailable
 from strongroom_node.telemetry.metrics import MetricReading
 
 pytestmark = pytest.mark.integration
@@ -70,6 +71,41 @@ async def test_single_node_expires_tokens_and_rotates_its_ca_once_a_step_has_las
     await node.cluster.ca_store.maintain([])
     assert node.cluster.ca_store.all != cas
     await wait_until(lambda: not node.core.components.expiration._index.view.walk("due", limit=1))
+
+
+async def set_skew(node, seconds):
+    node.shifts["skew"] = seconds
+    await node.core.clock_monitor.poll()
+
+
+@pytest.mark.parametrize(
+    ("mount", "path"),
+    [
+        ("mounts/pki", "pki/tidy"),
+        ("auth/approle", "auth/approle/tidy/secret-id"),
+        ("auth/aws", "auth/aws/tidy/roletag-denylist"),
+    ],
+)
+async def test_tidy_request_is_rejected_while_the_time_is_disputed(node, mount, path):
+    await node.request("update", f"sys/{mount}", type=mount.partition("/")[2])
+    await set_skew(node, YEAR)
+    assert isinstance(await node.expect_error("update", path, tidy_revoked_certs=True), Unavailable)
+    await set_skew(node, 0)
+    await node.request("update", path, tidy_revoked_certs=True)
+
+
+async def test_crl_gains_and_keeps_the_certificates_that_have_expired_only_by_a_disputed_time(node):
+    await node.request("update", "sys/mounts/pki", type="pki")
+    await node.request("update", "pki/root/generate/internal", common_name="ca", key_type="ec", ttl="48h")
+    await node.request("update", "pki/roles/r", allow_any_name=True, key_type="ec", ttl="24h")
+    for skew in (0, YEAR):
+        issued = await node.request("update", "pki/issue/r", common_name="a")
+        await set_skew(node, skew)
+        await node.request("update", "pki/revoke", serial_number=issued.data["serial_number"])
+    for skew in (YEAR, YEAR, 0):
+        await set_skew(node, skew)
+        await node.request("read", "pki/crl/rotate")
+    assert len(x509.load_der_x509_crl((await node.request("read", "pki/crl")).raw.body)) == 2
 
 
 async def test_outvoted_node_fails_its_health_check_and_rejects_a_token_that_has_expired_by_the_other_clocks(node):

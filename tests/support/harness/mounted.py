@@ -97,6 +97,12 @@ class System:
     def require_host_identity(self, advice: str) -> None:
         self.namespace.require_host_identity(advice)
 
+    def _is_time_disputed(self) -> bool:
+        return False
+
+    def _require_undisputed_time(self) -> None:
+        pass
+
     def default_lease_ttl(self) -> float:
         return 2764800.0
 

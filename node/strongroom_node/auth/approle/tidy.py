@@ -59,6 +59,7 @@ async def _delete_obsolete_page(engine: AppRoleEngine) -> bool:
 
 async def tidy(engine: AppRoleEngine, request: Request) -> Response:  # noqa: ARG001  -- handler signature
     """Delete obsolete secret IDs now instead of waiting for the periodic tidy."""
+    engine.system._require_undisputed_time()  # noqa: SLF001 -- not part of the plugin API
     for _ in range(PAGES_MAX):
         if not await _delete_obsolete_page(engine):
             break

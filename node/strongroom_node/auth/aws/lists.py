@@ -195,6 +195,7 @@ def _describe_tidy_config(settings: TidyConfig) -> dict[str, Any]:
 
 
 async def _tidy_now(list_name: str, engine: AWSAuthEngine, request: Request) -> Response | None:
+    engine.system._require_undisputed_time()  # noqa: SLF001 -- not part of the plugin API
     await _remove_expired(engine, list_name, request.get("safety_buffer", SAFETY_BUFFER_SECONDS))
     return None
 

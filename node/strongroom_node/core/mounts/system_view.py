@@ -40,6 +40,7 @@ class EngineServices:
     """The parts of a node that engines may use. `api_address` is the URL at which clients reach it."""
 
     now: Callable[[], float]
+    is_time_disputed: Callable[[], bool]
     mounts: MountTable
     policies: PolicyStore
     engine_pool: PoolShare
@@ -92,6 +93,13 @@ class MountSystemView:
     def require_host_identity(self, advice: str) -> None:
         """Raise BadRequest outside the root namespace, which alone may use the node's own credentials and files."""
         self.namespace.require_host_identity(advice)
+
+    def _is_time_disputed(self) -> bool:
+        return self._services.is_time_disputed()
+
+    def _require_undisputed_time(self) -> None:
+        if self._is_time_disputed():
+            raise Unavailable("expired records are not deleted while the time is disputed; check the nodes' clocks")
 
     def default_lease_ttl(self) -> float:
         """Return the mount's default lease TTL in seconds."""

@@ -214,9 +214,8 @@ async def _try_rebuild_crl(engine: PKIEngine, ca_id: str, revocation_signer: Rev
     pending_entry_keys = [] if config.disable else engine.view.walk(prefix + "new", limit=PENDING_ENTRIES_MAX)
     selected_entry_keys = _select_entries_of_earliest_weeks(pending_entry_keys)
     changed_parts, sizes = _append_entries(engine, ca_id, previous_manifest, selected_entry_keys)
-    expired_weeks = _find_expired_weeks(previous_manifest, now) - {
-        name.partition("/")[0] for name in selected_entry_keys
-    }
+    expired_weeks = set() if engine.is_time_disputed else _find_expired_weeks(previous_manifest, now)
+    expired_weeks -= {name.partition("/")[0] for name in selected_entry_keys}
     parts = tuple((key, size) for key, size in sorted(sizes.items()) if key.partition("/")[0] not in expired_weeks)
     number = _compute_next_crl_number(engine, ca_id, previous_manifest)
     next_update = now + int(parse_duration(config.expiry))

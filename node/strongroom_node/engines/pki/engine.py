@@ -185,6 +185,11 @@ class PKIEngine(CachingEngine):
         """Return the current time in Unix seconds."""
         return int(self.system.now())
 
+    @property
+    def is_time_disputed(self) -> bool:
+        """Return whether `now` may be far ahead, so that a certificate that seems expired may still be valid."""
+        return self.system._is_time_disputed()  # noqa: SLF001 -- not part of the plugin API
+
     def get_role(self, name: str) -> Role:
         """Return the role with this name. Raises BadRequest."""
         role = ROLES.get(self.view, name)

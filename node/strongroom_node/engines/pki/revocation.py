@@ -92,7 +92,7 @@ async def revoke_certificate(
     with engine.view.transaction() as tx:
         revocation = tx.get_cached(REVOKED_PREFIX + serial, records.decode_revocation)
         if revocation is None:
-            if not_after < now and not config.allow_expired_cert_revocation:
+            if not_after < now and not config.allow_expired_cert_revocation and not engine.is_time_disputed:
                 return Response(warnings=[_ALREADY_EXPIRED.format(format_serial(certificate.serial_number))])
             revocation = RevocationRecord(
                 ca_id=signer.ca_id, time=now, not_after=not_after, issuer=issuer_id, reason=reason

@@ -245,6 +245,7 @@ async def handle_tidy(engine: PKIEngine, request: Request) -> Response | None:
         return Response(warnings=[f"No targets to tidy; specify one of {', '.join(TARGETS)}."], status=202)
     if load_tidy_status(engine).state == _RUNNING:
         return Response(warnings=["Tidy operation already in progress."], status=202)
+    engine.system._require_undisputed_time()  # noqa: SLF001 -- not part of the plugin API
     await start_tidy(engine, options)
     await continue_tidy(engine, REQUEST_BUDGET_SECONDS)
     started = "Tidy operation successfully started; see tidy-status for its progress."
