@@ -15,10 +15,10 @@ from functools import partial
 import pytest
 from cluster.integrity.conftest import ROOT_KEY
 from cluster.raft.conftest import Cluster
+from cluster.raft.test_store import wait_for_read_index
 from support.harness.faults.corruption import PARTS, corrupt_randomly, edit_marker
 from support.harness.polling import wait_until
 
-from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.replicas.service import ReplicaChecks
 from strongroom_storage.errors import (
     BarrierUninitialized,
@@ -64,11 +64,7 @@ class Trial:
     async def assert_reads(self, node_id: str) -> None:
         """Look up and list every record, as soon as the node would serve a client."""
         store = self.cluster.stores[node_id]
-        while True:
-            with suppress(ProposalRejected, ProposalOutcomeUnknown):
-                await store.log.read_index()
-                break
-            await asyncio.sleep(0.01)
+        await wait_for_read_index(store)
         if store.barrier.is_sealed:
             store.barrier.unseal(ROOT_KEY)
         view = store.barrier.view("k/")

@@ -13,7 +13,7 @@ from support.harness.polling import wait_until
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.core import RaftCore
 
-from .test_store import fill, start_cluster
+from .test_store import fill, start_cluster, wait_for_read_index
 
 
 def start_simulation(nodes: int) -> tuple[World, RaftCore, list[RaftCore]]:
@@ -93,7 +93,7 @@ async def test_node_removed_while_down_detects_its_removal(cluster):
     removed = await cluster.start(name)
     await wait_until(lambda: removed.log.is_excluded)
     assert not removed.log.core.configuration.is_removed
-    assert await leader.log.read_index()
+    assert await wait_for_read_index(leader)
     # After the node is added again, the first message of a member ends its exclusion.
     await cluster.change_members(lambda members: members.with_learner(name, cluster.addresses[name]))
     await wait_until(lambda: not removed.log.is_excluded and removed.applied_index >= leader.applied_index)

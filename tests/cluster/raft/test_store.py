@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 from support.harness.faults.full_disk import FullDisk
-from support.harness.polling import wait_until
+from support.harness.polling import TIMEOUT_SECONDS, wait_until
 from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalDiskFull, ProposalOutcomeUnknown, ProposalRejected
@@ -71,12 +71,21 @@ async def change_members(cluster, change):
             return leader
 
 
+async def wait_for_read_index(store) -> int:
+    """Return a read index. Retry, because on a busy machine a read can time out while the node connects."""
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        while True:
+            with contextlib.suppress(ProposalRejected):
+                return await store.log.read_index()
+            await asyncio.sleep(0.01)
+
+
 async def test_writes_are_replicated_and_survive_a_leader_crash(cluster):
     leader = await start_cluster(cluster)
     await fill(leader, 200)
     name = next(key for key, store in cluster.stores.items() if store is leader)
     for store in cluster.stores.values():
-        index = await store.log.read_index()
+        index = await wait_for_read_index(store)
         assert store.log.applied_index >= index
         assert read(store, 199) is not None
     await cluster.kill(name)
@@ -320,7 +329,7 @@ async def test_node_leaves_the_cluster_and_rejoins(cluster):
     assert read(leader, 9) is None
     await leader.start_raft(cluster.credentials(name))
     await wait_until(lambda: leader.applied_index >= successor.applied_index)
-    await leader.log.read_index()
+    await wait_for_read_index(leader)
     assert read(leader, 9) is not None
     assert not cluster.failures
 
@@ -420,7 +429,7 @@ async def test_pipelined_increments_are_each_applied_once_across_a_leadership_tr
         await (await cluster.leader()).log.transfer_leadership()
     assert sorted(acknowledged) == list(range(1, len(acknowledged) + 1))
     for store in cluster.stores.values():
-        await store.log.read_index()
+        await wait_for_read_index(store)
         assert int(read(store, 1)) == len(acknowledged)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgpack
 import pytest
-from cluster.raft.test_store import fill, read, start_cluster
+from cluster.raft.test_store import fill, read, start_cluster, wait_for_read_index
 from sim.disk import SimMark
 from sim.fault_free import build_fault_free_world, wait_for_leader
 from sim.paused import PausedCluster
@@ -293,7 +293,7 @@ async def test_follower_with_a_real_store_recovers_from_journal_loss(cluster, lo
             return
     restarted = await cluster.start(name, bootstrap=False)
     await wait_until(lambda: not restarted.log.lacks_acknowledged_entries and restarted.applied_index >= last_index)
-    assert await restarted.log.read_index() >= last_index
+    assert await wait_for_read_index(restarted) >= last_index
     assert read(restarted, 59) is not None
     await cluster.kill(third)
     await fill_through_leader(cluster, 5, start=60)  # the quorum now needs this node
@@ -325,12 +325,17 @@ async def test_single_node_does_not_start_without_its_acknowledged_entries(tmp_p
 async def test_store_of_a_release_without_watermarks_opens(cluster) -> None:
     await start_cluster(cluster)
     leader = await fill_through_leader(cluster, 10)
+    acknowledged_index = leader.applied_index
     name = next(name for name, store in cluster.stores.items() if store is not leader)
+    # Without new entries after the restart, only opening the journal can write the watermark.
+    await wait_until(lambda: cluster.stores[name].applied_index >= acknowledged_index)
     await cluster.kill(name)
     (cluster.folder / name / WATERMARK_FILE).unlink()
     restarted = await cluster.start(name, bootstrap=False)
-    assert await restarted.log.read_index() >= leader.applied_index
-    assert FileWatermark(cluster.folder / name / WATERMARK_FILE).load()[0] == restarted.log.core.journal.end
+    assert await wait_for_read_index(restarted) >= acknowledged_index
+    journal = restarted.log.core.journal
+    await wait_until(lambda: journal.durable_index == journal.last_index)  # an election appends an entry
+    assert FileWatermark(cluster.folder / name / WATERMARK_FILE).load()[0] == journal.end
 
 
 def test_ack_watermark_is_not_lowered_while_acknowledged_entries_are_missing(tmp_path: Path) -> None:
