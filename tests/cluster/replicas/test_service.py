@@ -277,6 +277,22 @@ async def test_quarantined_node_that_matches_is_released_despite_other_counters(
     assert replicas.quarantined == replicas.repaired == ""
 
 
+async def test_match_does_not_release_a_quarantine_that_started_after_the_check_record(replicas):
+    machine = replicas["c"].machine
+    pin_state = machine.on_check
+
+    def quarantine_after_check_record():
+        pin_state()
+        replicas["c"].quarantine.enter("found after the check record")
+
+    machine.on_check = quarantine_after_check_record
+    assert await replicas.check() == ["match"] * 3
+    assert replicas.quarantined == "c"
+    machine.on_check = pin_state
+    await replicas.check()
+    assert replicas.quarantined == replicas.repaired == ""
+
+
 async def test_record_that_is_corrupt_everywhere_takes_no_node_out(replicas):
     replicas.corrupt("abc")
     with pytest.raises(FrameInvalid):

@@ -126,6 +126,15 @@ async def test_rule_stops_granting_at_its_expiration(policies, clock):
     assert policies.get_acl(("p",)).capabilities("a") == ["deny"]
 
 
+async def test_templated_rule_stops_granting_at_its_expiration(policies, clock):
+    await policies.write("own", 'path "own/{{identity.entity.name}}" { capabilities = ["read"] expiration = 2000 }')
+    ann = IdentityContext("e1", "ann")
+    clock.now = 1999.0
+    assert policies.get_acl(("own",), ann).capabilities("own/ann") == ["read"]
+    clock.now = 2000.0
+    assert policies.get_acl(("own",), ann).capabilities("own/ann") == ["deny"]
+
+
 async def test_invalid_policy_name_grants_nothing(policies):
     assert policies.get_acl(("..", "a/", "x" * 600, "")).capabilities("a") == ["deny"]
 
