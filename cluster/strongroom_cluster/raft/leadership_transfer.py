@@ -38,10 +38,10 @@ class LeadershipTransfer:
         """Return the voters that could take over from this leader. A quarantined one reports its disk as hung."""
         members, connected = self._configuration.members, self._configuration.connected
         voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
-        # If the leader is low on disk space, the successor must have enough. Otherwise a low disk is acceptable.
-        worst_allowed_status = (
-            DiskStatus.LOW if self._context.space.disk_status is DiskStatus.SUFFICIENT else DiskStatus.SUFFICIENT
-        )
+        # A successor with a low disk is no gain for a leader that is low too, unless the leader's store is corrupt.
+        is_corrupt = self._context.quarantine.is_active or self._context.quarantine.has_mismatch
+        accepts_low_disk = is_corrupt or self._context.space.disk_status is DiskStatus.SUFFICIENT
+        worst_allowed_status = DiskStatus.LOW if accepts_low_disk else DiskStatus.SUFFICIENT
         eligible = sorted(
             name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
         )

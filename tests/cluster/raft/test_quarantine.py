@@ -45,6 +45,21 @@ def test_leader_does_not_hand_over_to_a_quarantined_node(position):
     assert active.core.start_leadership_transfer() == followers[0].name
 
 
+@pytest.mark.parametrize("state", ["verdict", "mismatch", "last resort"])
+def test_corrupt_leader_hands_over_although_all_disks_are_low(state):
+    world, active, *_ = start_cluster()
+    for node in world.nodes.values():
+        node.full = {"low": 1.0}
+    world.run_for(1)
+    assert not active.core.transfer.list_candidates()
+    if state == "verdict":
+        active.core.quarantine.enter("test")
+    else:
+        active.core.quarantine.record_mismatch()
+        active.core.quarantine.set_last_resort(is_last_resort=state == "last resort")
+    assert wait_for_leader(world, [active.core.start_leadership_transfer()]) is not active.core
+
+
 @pytest.mark.parametrize(
     ("is_quarantined", "is_voter", "is_sent"), [(True, True, False), (False, False, False), (False, True, True)]
 )
