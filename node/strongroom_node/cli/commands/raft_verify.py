@@ -3,6 +3,7 @@
 import time
 from typing import Final
 
+from strongroom_client.common.durations import SECOND
 from strongroom_client.response import Body
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands.raft import DR_TOKEN
@@ -41,7 +42,7 @@ def _verify_replicas(context: Context) -> int:
 
 def _run_check(context: Context) -> Body:
     """Start a check, and return its result or, after a repair, that of the check which confirms the repair."""
-    deadline = time.monotonic() + (context.flags.get_int("timeout") or TIMEOUT_SECONDS_DEFAULT)
+    deadline = time.monotonic() + (context.flags.get_int("timeout") / SECOND or TIMEOUT_SECONDS_DEFAULT)
     after_index = context.call(_ERROR_PREFIX, "POST", VERIFY_PATH).data()["after_index"]
     printed_line = ""
     while time.monotonic() < deadline:
