@@ -170,6 +170,7 @@ class RaftStore:
             on_replaced=self.on_replaced,
             on_repaired=components.machine.on_repaired,
             checker=self.checker,
+            is_disk_hung=lambda: log.disk_watch.health.is_hung,
         )
 
     def _build_checker_hooks(self) -> CheckerHooks:

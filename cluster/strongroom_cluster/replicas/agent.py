@@ -185,11 +185,12 @@ class ReplicaAgent:
         return stream_snapshot(pin.view.items(), pin.index, pin.term)
 
     async def handle_file_query(self, query: FileQuery) -> ReplicaReport:
-        """Start `check_files` if necessary, and report whether it is still running."""
+        """Start `check_files` if necessary, and report whether the active node should keep waiting for it."""
         if self._file_check is None or self._file_check[0] != query:
             self._file_check = query, self._track(asyncio.create_task(self.check_files(), name="file check"))
         _, running_tasks = await asyncio.wait([self._file_check[1]], timeout=POLL_SECONDS)
-        return ReplicaReport(is_repairing=bool(running_tasks))
+        # A hung disk would hold up this check and all later ones, including the repairs of other nodes.
+        return ReplicaReport(is_repairing=bool(running_tasks) and not self._replica.is_disk_hung())
 
     async def check_files(self) -> None:
         """Verify and repair what a comparison of replicas does not read: all files but the store's content."""

@@ -66,3 +66,4 @@ class Replica:
     """Announces that a repair has replaced the store's file."""
     load_from_database: CopySource | None = None
     checker: FileChecker | None = None
+    is_disk_hung: Callable[[], bool] = lambda: False

@@ -266,7 +266,7 @@ class LMDBBackend:
     def _grow(self) -> None:
         for snapshot in self._snapshots:
             snapshot.invalidate()  # LMDB invalidates all read transactions when it remaps
-        self._close_read_views()
+        self._close_read_views("the store's map was enlarged")
         self._resident_limit.invalidate_mapping()
         self._env.set_mapsize(self._env.info()["map_size"] * 2)
 
@@ -335,9 +335,9 @@ class LMDBBackend:
         self._read_views.add(read_view)
         return read_view
 
-    def _close_read_views(self) -> None:
+    def _close_read_views(self, reason: str) -> None:
         for read_view in list(self._read_views):
-            read_view.close()
+            read_view.close(reason)
 
     def replace_with(self, file: Path) -> Path:
         """Durably replace this store's file with the synced file of another store on the same file system.
@@ -349,8 +349,7 @@ class LMDBBackend:
         self.file.parent.mkdir(mode=0o700, exist_ok=True)
         with suppress(OSError):
             os.link(self.file, old_file)
-        for read_view in list(self._read_views):
-            read_view.close("the store was replaced")
+        self._close_read_views("the store was replaced")
         for snapshot in self._snapshots:
             snapshot.invalidate()
         self._epoch_offset = self.epoch + 1
@@ -373,7 +372,7 @@ class LMDBBackend:
 
     def close(self) -> None:
         """Release the store, without syncing."""
-        self._close_read_views()
+        self._close_read_views("the store was closed")
         self._reader.abort()
         self._resident_limit.invalidate_mapping()
         self._env.close()

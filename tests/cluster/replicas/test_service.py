@@ -25,7 +25,7 @@ from strongroom_cluster.replicas.decision import (
     classify_replica,
     find_majority_digest,
 )
-from strongroom_cluster.replicas.messages import CheckFailed, CheckOutcome, ChunkQuery
+from strongroom_cluster.replicas.messages import CheckFailed, CheckOutcome, ChunkQuery, FileQuery
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.replicas.results import read_result
@@ -481,6 +481,15 @@ async def test_requested_check_includes_the_files_of_every_node(replicas, name, 
     await replicas.check()  # the nodes' own requests read no files, but report what is known
     assert (replicas.results[name].error, replicas.results[name].repaired) == (problem, "")
     assert replicas.quarantined == ""
+
+
+async def test_requested_check_does_not_wait_for_the_files_on_a_hung_disk(replicas, monkeypatch):
+    monkeypatch.setattr("strongroom_cluster.replicas.agent.POLL_SECONDS", 0)
+    checker = FakeChecker(asyncio.Event().wait)
+    replicas.equip("c", checker=checker, is_disk_hung=lambda: True)
+    assert not (await replicas.nodes["a"]._send("c", FileQuery(1))).is_repairing
+    replicas.equip("b", checker=checker)
+    assert (await replicas.nodes["a"]._send("b", FileQuery(1))).is_repairing
 
 
 @pytest.mark.parametrize("storage_format", [5, 6])
