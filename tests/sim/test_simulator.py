@@ -35,7 +35,12 @@ def test_random_schedules_violate_no_invariant(part: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("fault", "event"), [({"sync_loss": 0.8}, "synced entries lost"), ({"empty_every": 0.4}, "readmitted")]
+    ("fault", "event"),
+    [
+        ({"sync_loss": 0.8}, "synced entries lost"),
+        ({"sync_loss": 0.8, "is_watermark_lost": True}, "synced entries lost"),
+        ({"empty_every": 0.4}, "readmitted"),
+    ],
 )
 @fix_set_order
 def test_invariants_hold_when_a_disk_loses_synced_entries_or_is_replaced(fault: dict[str, float], event: str) -> None:

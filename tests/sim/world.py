@@ -28,6 +28,7 @@ from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.core import RaftCore
 from strongroom_cluster.raft.disk.journal import RaftJournal
 from strongroom_cluster.raft.disk.quorum_recovery import QuorumRecovery
+from strongroom_cluster.raft.disk.watermark import UNKNOWN_INDEX, LogEnd
 from strongroom_cluster.raft.log_matching import SyncObjFixes
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.record import KIND_COMMAND, KIND_RESTORE
@@ -76,6 +77,7 @@ class Plan:
     restore_every: float = 1e9
     stage_fails: float = 0.0  # the share of staged chunks whose write fails
     sync_loss: float = 0.0  # the share of one node's crashes that lose synced entries
+    is_watermark_lost: bool = False  # whether such a crash also leaves the node's watermark unknown
     empty_every: float = 1e9  # mean seconds until a node's disk is wiped and it must rejoin
     stall_every: float = 1e9  # mean seconds until an event loop stalls or a process is paused
     bad_disk_every: float = 1e9  # mean seconds until a disk hangs or becomes slow, for longer than its deadline
@@ -648,6 +650,8 @@ class World:
             self.log(f"{node.name} has lost {count} confirmed records")
             self.counts["synced entries lost"] += count
             node.disk.lose_end(count)
+            if self.plan.is_watermark_lost:
+                node.disk.mark.end = LogEnd(node.disk.ballot[0], UNKNOWN_INDEX)
 
     def partition(self) -> None:
         rng = self.rng

@@ -114,6 +114,8 @@ class FollowerReplication:
             return False
         if self.last_match != (message.term, message.previous_index):
             return False
+        if self._context.journal.ack_watermark.has_missing_entries:  # `on_append` may resolve an unknown watermark
+            return False
         self._elections.record_leader_contact()
         raft.postpone_election()
         self._send_ack(peer, min(message.previous_index, self._context.journal.durable_index) + 1, message.round)

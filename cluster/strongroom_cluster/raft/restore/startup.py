@@ -70,6 +70,8 @@ def _record_lost_tail(path: Path, applied: tuple[int, int], start_index: int) ->
     with closing(FileWatermark(path / WATERMARK_FILE)) as watermark:
         end, term = watermark.load()
         end = max(end, LogEnd(applied_term, applied_index))
+        if end == EMPTY_LOG_END:
+            return  # only the checkpoint is left, whose members may be outdated; without a watermark, the start fails
         if end.last_index <= start_index:
             vote_term, _ = FileVoteStore(path / VOTE_FILE).load()
             end = LogEnd(max(end.term, term, vote_term), UNKNOWN_INDEX)

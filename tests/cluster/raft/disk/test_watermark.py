@@ -385,6 +385,17 @@ def test_follower_with_an_unknown_watermark_recovers_from_the_same_idle_leader()
     world.check()
 
 
+def test_unknown_watermark_is_resolved_by_a_heartbeat_after_a_read_has_advanced_the_commit_index() -> None:
+    paused = PausedCluster()
+    node = paused.followers[0]
+    storage = SimMark()
+    storage.end = LogEnd(paused.term, UNKNOWN_INDEX)
+    node.journal.ack_watermark = AckWatermark(storage, node.journal.end)
+    node.receive(paused.leader.name, wire.AppendEntries(paused.term, paused.index, paused.index, paused.term, (), 1))
+    node.run_iteration()
+    assert not node.journal.ack_watermark.has_missing_entries
+
+
 @pytest.mark.parametrize("seed", range(1, 4))
 @pytest.mark.parametrize("is_watermark_lost", [False, True])
 def test_nodes_that_lost_entries_elect_only_the_best_log_of_all_voters(seed: int, is_watermark_lost: bool) -> None:

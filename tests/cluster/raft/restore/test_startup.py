@@ -68,12 +68,12 @@ def test_node_does_not_start_unless_a_repair_is_safe(tmp_path, members: bytes, e
         open_raft_store(tmp_path, SETTINGS)
 
 
-def write_intact_directory(path, last_entry: bytes, acknowledged: LogEnd) -> None:
+def write_intact_directory(path, last_entry: bytes, acknowledged: LogEnd, voters: str = "abc") -> None:
     """Apply two entries in term 1, vote in term 4, and lose power."""
     directory = StoreDirectory(path)
     backend, journal = open_raft_files(directory)
     with closing(backend), closing(journal), closing(FileWatermark(path / WATERMARK_FILE)) as watermark:
-        members = bytes([KIND_MEMBERS]) + build_members()
+        members = bytes([KIND_MEMBERS]) + build_members(voters)
         journal.append(1, 1, members)
         journal.append(2, 1, last_entry)
         journal.sync()
@@ -117,3 +117,17 @@ async def test_journal_of_a_quarantined_store_is_kept(tmp_path) -> None:
     write_corrupt_directory(tmp_path, build_members())
     await open_raft_store(tmp_path, SETTINGS).close()
     assert any(build_members() in file.read_bytes() for file in tmp_path.glob("corrupt/journal-*/*.log"))
+
+
+@pytest.mark.parametrize("voters", ["a", "abc"])
+async def test_node_does_not_start_from_its_checkpoint_alone(tmp_path, voters: str) -> None:
+    """The checkpoint can be of any age. With its members, the node could become a second leader."""
+    write_intact_directory(tmp_path, bytes([KIND_RESTORE]) + bytes(16), LogEnd(1, 2), voters)
+    await open_raft_store(tmp_path, SETTINGS).close()
+    edit_marker(tmp_path, boot="another", is_clean=False)
+    find_file(tmp_path, "journal").unlink()
+    (tmp_path / WATERMARK_FILE).unlink()
+    find_file(tmp_path, "store").write_bytes(b"torn")
+    for _ in range(2):
+        with pytest.raises(StoreCorrupt, match="acknowledged entries are missing"):
+            open_raft_store(tmp_path, SETTINGS)
