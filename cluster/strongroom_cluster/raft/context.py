@@ -185,7 +185,7 @@ class RaftContext:
     `name` is this node's ID. `random` returns a number in [0, 1). `on_recovery_completed` is called once the
     configuration in `quorum_recovery` is no longer needed. `save_fence` persists the value of `fenced_by_generation`
     for the next start, and returns whether it succeeded. While `is_recovery_pending`, `quorum_recovery` is only in
-    memory and must change no file. `unconfirmed_generation` is that of a recovery that this node ran alone.
+    memory and must change no file.
     """
 
     name: str
@@ -195,7 +195,6 @@ class RaftContext:
     timings: RaftTimings
     random: Callable[[], float]
     cpu_clock: Callable[[], float] = time.thread_time  # the CPU time of the event loop's thread, in seconds
-    wall_clock: Callable[[], float] = time.time
     space: DiskSpace = field(default_factory=DiskSpace)
     disk_health: DiskHealth = field(default_factory=DiskHealth)
     quarantine: Quarantine = field(default_factory=Quarantine)
@@ -203,7 +202,6 @@ class RaftContext:
     sync_speed: SyncSpeed = field(default_factory=SyncSpeed)
     quorum_recovery: QuorumRecovery | None = None
     is_recovery_pending: bool = False
-    unconfirmed_generation: int = 0
     on_recovery_completed: Callable[[], None] = lambda: None
     fenced_by_generation: int = 0
     save_fence: Callable[[int], bool] = lambda _generation: True

@@ -48,7 +48,6 @@ class RaftEvent(StrEnum):
     REMOVAL_REPORTED = "peers report that this node was removed"
     MEMBER_AGAIN = "peer reports that this node is a member again"
     FENCED = "node fenced after a quorum recovery"
-    RECOVERY_REFUTED = "quorum recovery rejected, because the quorum was not lost"
     STOPPED = "consensus stopped"
 
 
@@ -124,11 +123,6 @@ EVENTS: Final[Mapping[RaftEvent, EventSpec]] = {
     RaftEvent.MEMBER_AGAIN: EventSpec("This node is a member again"),
     RaftEvent.FENCED: EventSpec(
         "This node has data from before a quorum recovery, and serves nothing unless the recovered cluster lists it",
-        _UNREACHABLE_INTERVAL_SECONDS,
-        "error",
-    ),
-    RaftEvent.RECOVERY_REFUTED: EventSpec(
-        "One node recovered alone while the other members were serving, so that node is fenced instead of them",
         _UNREACHABLE_INTERVAL_SECONDS,
         "error",
     ),

@@ -3,18 +3,12 @@
 A recovery forks the log: the lost nodes may still be a quorum of the old configuration. Peers therefore exchange their
 generations. A node is *fenced* while its log lacks a generation that it knows to be committed. It does not campaign,
 and accepts only connections from nodes that have that generation. Only a member gets such connections, and catches up.
-
-The word of one node does not stop a quorum that was serving when that node recovered: the recovered node is fenced.
 """
 
-from collections.abc import Mapping
 from typing import Final
-
-from msgspec.structs import replace
 
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members
-from strongroom_cluster.network.identity import ClusterView
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.messages import FIRST_FENCING_FORMAT, GenerationStatus
@@ -22,43 +16,11 @@ from strongroom_cluster.raft.messages import FIRST_FENCING_FORMAT, GenerationSta
 PEER_OUTDATED: Final = "the peer has data from before a quorum recovery; if it was lost, stop it and empty its storage"
 NODE_OUTDATED: Final = "this node has data from before a quorum recovery"
 PEER_NOT_LISTED: Final = "a quorum recovery is in progress, and peers.json does not list the peer"
-PEER_RECOVERED_ALONE: Final = "the peer recovered alone while this cluster had a quorum; stop it and empty its storage"
-
-OUTAGE_SECONDS_MIN: Final = 5.0
-"""The time without a leader after which a quorum counts as lost: longer than an election, shorter than a recovery."""
 
 _ADVICE: Final = (
     "a member of the recovered cluster catches up by itself; otherwise stop this node, move its storage directory"
     " aside, and let it join again"
 )
-
-
-class QuorumAge:
-    """How long this node's cluster has had a leader without an outage.
-
-    Times are Unix seconds, because a monotonic clock omits a suspension. A step of the clock counts as an outage.
-    """
-
-    def __init__(self) -> None:
-        self._started_at = self._leader_seen_at = self._peer_reported_at = float("-inf")
-        self._peer_started_at = 0.0
-
-    def record_leader(self, now: float) -> None:
-        """Record that there is a leader. Call about once a second."""
-        if abs(now - self._leader_seen_at) >= OUTAGE_SECONDS_MIN:
-            self._started_at = now
-        if abs(now - self._peer_reported_at) < OUTAGE_SECONDS_MIN:
-            self._started_at = min(self._started_at, self._peer_started_at)
-        self._leader_seen_at = now
-
-    def record_peer_age(self, age_seconds: float, now: float) -> None:
-        """Record a member's age, so that a node that has restarted agrees with the others."""
-        self._peer_reported_at = now
-        self._peer_started_at = now - age_seconds
-
-    def measure_seconds(self, now: float) -> float:
-        """Return the age, or 0 during an outage."""
-        return max(0.0, now - self._started_at) if abs(now - self._leader_seen_at) < OUTAGE_SECONDS_MIN else 0.0
 
 
 class GenerationFence:
@@ -68,7 +30,6 @@ class GenerationFence:
         self._context = context
         self.status = GenerationStatus()
         self.is_fenced = False
-        self.quorum_age = QuorumAge()
         self._members = Members()
         self._format = OLDEST_FORMAT  # what every member reads, even while this node replays old configurations
         self._applied_generation = 0
@@ -103,16 +64,6 @@ class GenerationFence:
 
     def record_peer_status(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
         """Learn of a committed recovery from a node that has it. `is_dialed` means that this node connected to it."""
-        own_status = self.add_ages(self.status)
-        if refutes_recovery(status, own_status):
-            self._fence_own_recovery(peer)
-            return
-        if refutes_recovery(own_status, status):
-            self._context.events.log(RaftEvent.RECOVERY_REFUTED, peer=peer, recovered_node=peer)
-            return
-        is_same_cluster = peer in self._members and status.logged_generation == own_status.logged_generation
-        if is_same_cluster and status.quorum_age_milliseconds:
-            self.quorum_age.record_peer_age(status.quorum_age_milliseconds / 1000, self._context.wall_clock())
         generation = status.committed_generation
         # Fenced nodes do not fence others, so that a mistake cannot spread.
         if self.status.is_recovering or status.logged_generation < generation:
@@ -127,23 +78,6 @@ class GenerationFence:
             self._is_listed = True
         self._publish(self.status.logged_generation, is_recovering=False)
         self.log_if_left_out()
-
-    def _fence_own_recovery(self, peer: str) -> None:
-        self._context.events.log(RaftEvent.RECOVERY_REFUTED, peer=peer, recovered_node=self._context.name)
-        self._reported_generation = max(self._reported_generation, self.status.logged_generation + 1)
-        self._is_listed = False
-        self._publish(self.status.logged_generation, is_recovering=self.status.is_recovering)
-        self.log_if_left_out()
-
-    def add_ages(self, status: GenerationStatus) -> GenerationStatus:
-        """Return this node's status with the current ages. A generation is the Unix time of its recovery."""
-        now = self._context.wall_clock()
-        recovery_age_seconds = max(0.0, now - status.logged_generation) if status.logged_generation else 0.0
-        return replace(
-            status,
-            recovery_age_milliseconds=int(recovery_age_seconds * 1000),
-            quorum_age_milliseconds=int(self.quorum_age.measure_seconds(now) * 1000),
-        )
 
     def log_if_left_out(self) -> None:
         """Tell the operator what to do with a fenced node."""
@@ -161,7 +95,7 @@ class GenerationFence:
             is_too_old = own_status.committed_generation and self._format >= FIRST_FENCING_FORMAT
             return PEER_OUTDATED if is_too_old else ""
         if not _accepts(status, own_status, is_dialer=not is_dialed):
-            return PEER_RECOVERED_ALONE if status.is_unconfirmed and not self.is_fenced else NODE_OUTDATED
+            return NODE_OUTDATED
         return "" if _accepts(own_status, status, is_dialer=is_dialed) else PEER_OUTDATED
 
     def _has_logged_recovery(self, status: GenerationStatus | None) -> bool:
@@ -172,43 +106,18 @@ class GenerationFence:
         return generation == self._members.generation or generation > self.status.logged_generation
 
     def _publish(self, logged_generation: int, *, is_recovering: bool) -> None:
-        context = self._context
         committed_generation = max(self._applied_generation, self._reported_generation)
         self.is_fenced = logged_generation < committed_generation
         # A node without a configuration may still join any cluster.
         must_persist = self._members.voters and self._applied_generation < committed_generation
         generation_to_save = committed_generation if must_persist else 0
-        is_outdated = generation_to_save != self._saved_generation and not context.is_recovery_pending
-        if is_outdated and context.save_fence(generation_to_save):
+        is_outdated = generation_to_save != self._saved_generation and not self._context.is_recovery_pending
+        if is_outdated and self._context.save_fence(generation_to_save):
             self._saved_generation = generation_to_save
-        is_unconfirmed = len(self._members.addresses) == 1 and 0 < logged_generation == context.unconfirmed_generation
-        status = GenerationStatus(logged_generation, committed_generation, is_recovering, is_unconfirmed)
+        status = GenerationStatus(logged_generation, committed_generation, is_recovering)
         if status != self.status:
             self.status = status
-            context.network.announce_generation(status)
-
-
-def find_serving_leader(views: Mapping[str, ClusterView], listed: Members, generation: int) -> str:
-    """Return a leader whose cluster `peers.json` would split, or "".
-
-    `views` are those of the members that respond, `listed` is the file's content, and `generation` is this node's.
-    """
-    if any(peer in listed and view.generation > generation for peer, view in views.items()):
-        return ""  # the other survivors have completed this recovery
-    for view in views.values():
-        if view.leader and view.generation >= generation and view.voters != listed.voters.keys():
-            return view.leader
-    return ""
-
-
-def refutes_recovery(node: GenerationStatus, recovered: GenerationStatus) -> bool:
-    """Return whether `node`'s quorum outranks a recovery that only one node claims. Both ends evaluate this."""
-    return recovered.is_unconfirmed and _was_serving_during(node, recovered)
-
-
-def _was_serving_during(node: GenerationStatus, recovered: GenerationStatus) -> bool:
-    is_left_out = node.committed_generation < recovered.logged_generation
-    return is_left_out and 0 < recovered.recovery_age_milliseconds < node.quorum_age_milliseconds
+            self._context.network.announce_generation(status)
 
 
 def accepts_at_hint(node: GenerationStatus, peer: GenerationStatus | None) -> bool:
@@ -216,9 +125,8 @@ def accepts_at_hint(node: GenerationStatus, peer: GenerationStatus | None) -> bo
 
     The greeting would tell an outdated peer that it is a member, but that peer may be a lost node whose ID was reused.
     During a recovery, only the addresses in `peers.json` count, so that a rehearsal on a copy cannot reach production.
-    Nor does a rehearsal that production finds through `retry_join` count, if production has been serving throughout.
     """
-    if peer is None or peer.is_recovering or node.is_recovering or _was_serving_during(node, peer):
+    if peer is None or peer.is_recovering or node.is_recovering:
         return False
     return peer.logged_generation >= node.logged_generation
 

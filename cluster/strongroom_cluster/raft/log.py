@@ -55,7 +55,6 @@ class RaftLog(NotifyingLog):
     ) -> None:
         super().__init__()
         self._timings = context.timings
-        self._wall_clock = context.wall_clock
         self._journal = context.journal
         self._machine = context.machine
         self._on_failure = on_failure
@@ -342,10 +341,6 @@ class RaftLog(NotifyingLog):
         """Report a peer's generations to the core."""
         self.core.on_peer_generation(peer, status, is_dialed=is_dialed)
 
-    def add_ages(self, status: GenerationStatus) -> GenerationStatus:
-        """Return this node's status with the current ages of its recovery and its quorum."""
-        return self.core.configuration.fence.add_ages(status)
-
     def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
         """Return why a quorum recovery rules out a connection, or ""."""
         return self.core.configuration.fence.find_rejection_reason(peer, status, is_dialed=is_dialed)
@@ -405,8 +400,6 @@ class RaftLog(NotifyingLog):
                 self._next_disk_check_at = current_time + DISK_CHECK_INTERVAL_SECONDS
                 self._record_free_space()
                 self.core.configuration.record_durable_indexes()
-                if self.has_leader:
-                    self.core.configuration.fence.quorum_age.record_leader(self._wall_clock())
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
             self.core.check_disk_health()

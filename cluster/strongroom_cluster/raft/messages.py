@@ -199,9 +199,6 @@ class GenerationStatus(_RaftMessage, frozen=True, tag=16):
     logged_generation: Number = 0  # of the latest configuration in its log
     committed_generation: Number = 0  # the latest that it knows to be committed, here or on a peer
     is_recovering: bool = False  # whether it has a `peers.json` that is not committed yet
-    is_unconfirmed: bool = False  # whether it recovered alone, without `force`, and is still the only member
-    recovery_age_milliseconds: Number = 0  # since the recovery of `logged_generation`; 0 if unknown
-    quorum_age_milliseconds: Number = 0  # how long its cluster has had a leader without an outage
 
 
 Message = (

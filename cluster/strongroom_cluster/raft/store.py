@@ -39,7 +39,6 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     complete_quorum_recovery,
     load_fence,
     load_quorum_recovery,
-    load_unconfirmed_generation,
     read_pending_recovery,
     save_fence,
 )
@@ -406,10 +405,8 @@ def _open_store(
             disk_health=disk_watch.health,
             quarantine=Quarantine(path),
             stats=stats,
-            wall_clock=clock,
             quorum_recovery=quorum_recovery,
             is_recovery_pending=pending is not None,
-            unconfirmed_generation=pending.unconfirmed_generation if pending else load_unconfirmed_generation(path),
             on_recovery_completed=lambda: complete_quorum_recovery(path),
             fenced_by_generation=load_fence(path, decode_stored_members(raft_machine.members())),
             save_fence=partial(_try_save_fence, state_thread, path),

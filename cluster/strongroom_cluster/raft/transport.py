@@ -15,7 +15,7 @@ from typing import Final, Protocol, cast
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
 from strongroom_cluster.network.identity import PeerState
 from strongroom_cluster.network.identity_guard import compute_fingerprint
-from strongroom_cluster.raft.fence import accepts_at_hint, refutes_recovery
+from strongroom_cluster.raft.fence import accepts_at_hint
 from strongroom_cluster.raft.messages import (
     FIRST_FENCING_FORMAT,
     FRAME_BYTES_MAX,
@@ -43,7 +43,7 @@ PROTOCOLS: Final = build_alpn_protocols("strongroom-raft")
 # The greeting tells the dialer that its certificate was accepted; in TLS 1.3 the client's handshake completes before
 # that. After a quorum recovery, the sender's `GenerationStatus` follows in the same frame, if the peer reads it.
 GREETING: Final = b"strongroom-raft/1"
-_GREETING_BYTES_MAX: Final = 128  # a status has at most 40 bytes today
+_GREETING_BYTES_MAX: Final = 128  # a status has at most 21 bytes today
 _LENGTH_BYTES: Final = 4
 
 # Messages are dropped above this backlog. The leader's limits on in-flight data are lower, so a backlog of this size
@@ -88,10 +88,6 @@ class TransportReceiver(Protocol):
 
     def on_peer_generation(self, peer: str, status: GenerationStatus, *, is_dialed: bool) -> None:
         """Handle a peer's generations, before its other messages. `is_dialed` means that this node connected to it."""
-        ...
-
-    def add_ages(self, status: GenerationStatus) -> GenerationStatus:
-        """Return this node's status with the current ages of its recovery and its quorum."""
         ...
 
     def find_rejection_reason(self, peer: str, status: GenerationStatus | None, *, is_dialed: bool) -> str:
@@ -208,13 +204,9 @@ class MTLSTransport:
             if link.is_hinted and not accepts_at_hint(status, link.peer_status):
                 link.abort()
             elif link.peer_format >= FIRST_FENCING_FORMAT:
-                link.send_message(self.build_status())
+                link.send_message(status)
         for link in list(self._links.values()):
             self._enforce_fence(link)
-
-    def build_status(self) -> GenerationStatus:
-        """Return the status to send to a peer now."""
-        return self.generation_status if self._receiver is None else self._receiver.add_ages(self.generation_status)
 
     def describe_peer(self, peer: str) -> PeerState:
         """Return the state of this node's connections to a peer."""
@@ -297,14 +289,12 @@ class MTLSTransport:
             link.abort()
             return
         if link.is_hinted:
-            if not accepts_at_hint(self.build_status(), link.peer_status):
+            if not accepts_at_hint(self.generation_status, link.peer_status):
                 self.rejection_log.report_rejection("a quorum recovery rules out the peer's new address", peer)
                 self.address_hints.pop(peer, None)
                 link.abort()
                 return
             link.send_greeting()
-        if link.peer_status is not None and refutes_recovery(link.peer_status, self.build_status()):
-            self._receiver.on_peer_generation(peer, link.peer_status, is_dialed=link.is_dialed)
         if self._is_non_member(peer):
             self._reject_non_member(link)
             return
@@ -330,7 +320,7 @@ class MTLSTransport:
         self._open_links.add(link)
         if link.is_dialed and link.dialed_member != (link.peer, self._addresses.get(link.peer)):
             link.abort()  # a greeting would tell the wrong node that it is a member
-        elif self._is_non_member(link.peer) and not self.generation_status.is_unconfirmed:  # its greeting may refute it
+        elif self._is_non_member(link.peer):
             link.send_greeting()
             self._reject_non_member(link)
         elif sum(other.peer == link.peer for other in self._open_links) > LINKS_PER_PEER_MAX:
@@ -446,7 +436,7 @@ class _Link(asyncio.Protocol):
 
     def send_greeting(self) -> None:
         """Send the first frame."""
-        status = self._owner.build_status()
+        status = self._owner.generation_status
         has_status = self.peer_format >= FIRST_FENCING_FORMAT and status != GenerationStatus()
         self.send(GREETING + encode(status) if has_status else GREETING)
 

@@ -8,14 +8,12 @@ import pytest
 from cluster.raft.conftest import Cluster
 from cluster.raft.disk.test_quorum_recovery import start_quorum_recovery, write_peers_files
 from cluster.raft.test_store import fill, read, start_cluster
-from msgspec.structs import replace
 from sim.paused import PausedCluster
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.membership import Members
-from strongroom_cluster.network.identity import ClusterView
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.disk.quorum_recovery import (
     QuorumRecovery,
@@ -24,26 +22,13 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     save_fence,
 )
 from strongroom_cluster.raft.elections import RECOVERY_TERM_STEP
-from strongroom_cluster.raft.fence import (
-    NODE_OUTDATED,
-    PEER_NOT_LISTED,
-    PEER_OUTDATED,
-    PEER_RECOVERED_ALONE,
-    QuorumAge,
-    accepts_at_hint,
-    find_serving_leader,
-    refutes_recovery,
-)
+from strongroom_cluster.raft.fence import NODE_OUTDATED, PEER_NOT_LISTED, PEER_OUTDATED, accepts_at_hint
 from strongroom_storage.errors import CommitUnknown, NotActive
 
 OLD = wire.GenerationStatus()
 RECOVERING = wire.GenerationStatus(is_recovering=True)
 RECOVERED = wire.GenerationStatus(1000, 1000)
 FENCED = wire.GenerationStatus(0, 1000)
-RECOVERED_A_MINUTE_AGO = replace(RECOVERED, recovery_age_milliseconds=60_000)
-RECOVERED_ALONE = replace(RECOVERED_A_MINUTE_AGO, is_unconfirmed=True)
-SERVING = wire.GenerationStatus(quorum_age_milliseconds=60_001)
-RETURNED = wire.GenerationStatus(quorum_age_milliseconds=59_999)
 NO_STATUS = None  # a node of 0.5.0 or earlier
 
 
@@ -128,93 +113,10 @@ def test_joining_node_is_fenced_only_if_all_members_report_generations(members_f
         (RECOVERING, OLD, False),
         (OLD, RECOVERING, False),
         (OLD, NO_STATUS, False),
-        (SERVING, RECOVERED_A_MINUTE_AGO, False),
-        (RETURNED, RECOVERED_A_MINUTE_AGO, True),
     ],
 )
 def test_peer_at_an_address_hint_must_have_the_dialers_generation(own_status, peer_status, is_accepted):
     assert accepts_at_hint(own_status, peer_status) is is_accepted
-
-
-@pytest.mark.parametrize(
-    ("status", "recovered", "is_refuted"),
-    [
-        pytest.param(SERVING, RECOVERED_ALONE, True, id="quorum older than the recovery"),
-        pytest.param(RETURNED, RECOVERED_ALONE, False, id="lost nodes that returned"),
-        pytest.param(SERVING, RECOVERED_A_MINUTE_AGO, False, id="confirmed recovery"),
-        pytest.param(SERVING, replace(RECOVERED_ALONE, recovery_age_milliseconds=0), False, id="unknown age"),
-        pytest.param(replace(SERVING, committed_generation=1000), RECOVERED_ALONE, False, id="same generation"),
-    ],
-)
-def test_only_a_quorum_that_was_serving_refutes_the_recovery_of_one_node(status, recovered, is_refuted):
-    assert refutes_recovery(status, recovered) is is_refuted
-
-
-@pytest.mark.parametrize(
-    ("leader_seen_at", "now", "age"),
-    [
-        pytest.param([], 100, 0, id="never"),
-        pytest.param([100, 104, 108], 112, 12, id="elections"),
-        pytest.param([100, 104], 109, 0, id="in an outage"),
-        pytest.param([100, 105, 106], 107, 2, id="after an outage"),
-        pytest.param([100, 101, 50], 51, 1, id="clock stepped back"),
-    ],
-)
-def test_quorum_age_restarts_after_an_outage(leader_seen_at, now, age):
-    quorum_age = QuorumAge()
-    for seen_at in leader_seen_at:
-        quorum_age.record_leader(seen_at)
-    assert quorum_age.measure_seconds(now) == age
-
-
-@pytest.mark.parametrize(
-    ("peer", "peer_status", "leader_seen_after", "is_fenced"),
-    [
-        pytest.param("n1", SERVING, 1, False, id="from a member"),
-        pytest.param("n1", SERVING, 5, True, id="not across an outage"),
-        pytest.param("n7", SERVING, 1, True, id="not from a stranger"),
-        pytest.param("n1", replace(SERVING, logged_generation=7), 1, True, id="not from another generation"),
-    ],
-)
-def test_restarted_node_adopts_the_quorum_age(peer, peer_status, leader_seen_after, is_fenced):
-    fence = build_fence(OLD)
-    fence._context.wall_clock = lambda: 5000.0
-    fence.record_peer_status(peer, peer_status, is_dialed=False)
-    fence._context.wall_clock = lambda: 5000.0 + leader_seen_after
-    fence.quorum_age.record_leader(5000.0 + leader_seen_after)
-    fence.record_peer_status("n1", RECOVERED_ALONE, is_dialed=True)
-    assert fence.is_fenced is is_fenced
-    reason = fence.find_rejection_reason("n1", RECOVERED_ALONE, is_dialed=True)
-    assert reason == (NODE_OUTDATED if is_fenced else PEER_RECOVERED_ALONE)
-
-
-@pytest.mark.parametrize(("learners", "is_unconfirmed"), [({}, True), ({"n1": "h:1"}, False)])
-def test_second_member_confirms_the_recovery_of_one_node(learners, is_unconfirmed):
-    fence = build_fence(OLD)
-    fence._context.unconfirmed_generation = 1000
-    members = Members({"n0": "h:0"}, learners, 1000)
-    fence.update(members, logged_generation=1000, applied_generation=1000, is_recovering=False)
-    assert fence.status.is_unconfirmed is is_unconfirmed
-
-
-ALL_VOTERS = frozenset({"n0", "n1", "n2"})
-
-
-@pytest.mark.parametrize(
-    ("listed", "views", "leader"),
-    [
-        pytest.param(["n0"], {}, "", id="real loss"),
-        pytest.param(["n0"], {"n1": ClusterView("", ALL_VOTERS, 5)}, "", id="running without a quorum"),
-        pytest.param(["n0"], {"n1": ClusterView("n2", ALL_VOTERS, 5)}, "n2", id="omitted leader"),
-        pytest.param(["n0", "n1"], {"n1": ClusterView("n1", ALL_VOTERS, 5)}, "n1", id="listed leader"),
-        pytest.param(ALL_VOTERS, {"n1": ClusterView("n1", ALL_VOTERS, 5)}, "", id="only new addresses"),
-        pytest.param(["n0"], {"n1": ClusterView("n1", frozenset({"n1"}), 6)}, "n1", id="lost node after a recovery"),
-        pytest.param(["n0", "n1"], {"n1": ClusterView("n1", ALL_VOTERS, 6)}, "", id="late survivor"),
-        pytest.param(["n0"], {"n1": ClusterView("n1", ALL_VOTERS, 4)}, "", id="lost in an earlier recovery"),
-    ],
-)
-def test_recovery_is_stopped_only_by_a_leader_whose_cluster_it_would_split(listed, views, leader):
-    assert find_serving_leader(views, Members({name: f"{name}:1" for name in listed}), 5) == leader
 
 
 def test_recovered_cluster_accepts_older_versions_during_an_upgrade():

@@ -53,9 +53,6 @@ class EventRecorder:
     def on_peer_generation(self, peer: str, status: wire.GenerationStatus, *, is_dialed: bool) -> None:
         self.statuses[peer] = status
 
-    def add_ages(self, status: wire.GenerationStatus) -> wire.GenerationStatus:
-        return status
-
     def find_rejection_reason(self, peer: str, status: wire.GenerationStatus | None, *, is_dialed: bool) -> str:
         return ""
 

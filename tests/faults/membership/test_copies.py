@@ -158,26 +158,18 @@ def test_copies_with_productions_cluster_addr_stay_out(tmp_path):
         production.verify_replicas()
 
 
-def test_node_that_recovered_while_cut_off_is_fenced_by_the_serving_majority(tmp_path):
+def test_recovered_node_fences_a_majority_that_kept_running_while_it_was_cut_off(tmp_path):
     with running_cluster(tmp_path, environment=PATIENT) as cluster:
         cluster.patience = 60
-        token = create_token(cluster)
-        stale, leader = cluster.standbys()[0], cluster.leader()
-        assert look_up(stale, token) == 200
-        cluster.stop(stale)
-        cluster.root(leader, "POST", "auth/token/revoke", {"token": token})
-        cluster.wait(lambda: "peer unreachable" in leader.log, "the quorum is several seconds old")
-        (stale.data / "peers.json").write_text(json.dumps([{"id": stale.name, "address": f"{stale.host}:1"}]))
-        recover_offline(stale)
-        cluster.start(stale)
-        cluster.wait(lambda: 530 in {cluster.health(node) for node in cluster}, "one side is fenced")
-        assert [look_up(node, token) for node in cluster] == [503 if node is stale else 403 for node in cluster]
-        assert "the quorum was not lost" in stale.log
-        cluster.stop(stale)
-        cluster.wipe(stale)
-        cluster.start(stale)
-        cluster.unseal(stale)
-        assert look_up(stale, token) == 403
+        survivor, leader = cluster.standbys()[0], cluster.leader()
+        cluster.stop(survivor)
+        cluster.wait(lambda: "peer unreachable" in leader.log, "the others have served alone for several seconds")
+        (survivor.data / "peers.json").write_text(json.dumps([{"id": survivor.name, "address": f"{survivor.host}:1"}]))
+        recover_offline(survivor)
+        cluster.start(survivor)
+        expected = [200 if node is survivor else 530 for node in cluster]
+        cluster.wait(lambda: [cluster.health(node) for node in cluster] == expected, "the majority is fenced")
+        cluster.root(survivor, "POST", "cubbyhole/recovered", {"v": 1})
 
 
 def recover_offline(node):

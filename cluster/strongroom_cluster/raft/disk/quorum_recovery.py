@@ -42,8 +42,6 @@ _PEERS_FILE_LOCATIONS: Final = (Path(PEERS_FILE), Path("raft", PEERS_FILE))
 RECOVERY_FILE: Final = "rescue"
 FENCE_FILE: Final = "fenced"
 """Holds the generation of a recovery that this node has learned of, but not applied (see `raft/fence.py`)."""
-UNCONFIRMED_FILE: Final = "unconfirmed"
-"""Holds the generation of a recovery that listed only this node, without `force`."""
 
 PEERS_BYTES_MAX: Final = 1 << 20  # fits the maximum number of members with the longest names
 _FORMAT: Final = 1
@@ -83,16 +81,9 @@ class PendingRecovery:
         """Return the configuration that overrides the log's."""
         return QuorumRecovery(self.members, self.current_members.generation)
 
-    @property
-    def unconfirmed_generation(self) -> int:
-        """Return the generation if this node alone, without `force`, declares the other members lost; otherwise 0."""
-        is_unconfirmed = len(self.members.addresses) == 1 < len(self.current_members.addresses) and not self.is_forced
-        return self.members.generation if is_unconfirmed else 0
-
     def start(self, last_index: int) -> None:
         """Persist the configuration next to the log, and rename the file. Repeating this after a crash is safe."""
         members = self.members
-        _save_generation(self.directory / UNCONFIRMED_FILE, self.unconfirmed_generation)
         body = codec.pack([_FORMAT, encode_members(members), self.current_members.generation])
         replace_file(self.directory / RECOVERY_FILE, crc32(body).to_bytes(_CRC_BYTES, "big") + body)
         self.peers_file.replace(self.peers_file.with_name(APPLIED_PEERS_FILE))
@@ -242,31 +233,18 @@ def complete_quorum_recovery(directory: Path) -> None:
 
 def load_fence(directory: Path, members: Members) -> int:
     """Return the generation that fences a node with the configuration `members`, or 0."""
+    try:
+        content = (directory / FENCE_FILE).read_bytes()
+    except FileNotFoundError:
+        return 0
     # A corrupt file still shows that there is a later generation.
-    return _load_generation(directory / FENCE_FILE, members.generation + 1)
+    return int(content) if content.isdigit() and len(content) <= _GENERATION_DIGITS_MAX else members.generation + 1
 
 
 def save_fence(directory: Path, generation: int) -> None:
     """Persist the generation that fences this node. 0 lifts the fence."""
-    _save_generation(directory / FENCE_FILE, generation)
-
-
-def load_unconfirmed_generation(directory: Path) -> int:
-    """Return the generation of the latest recovery if this node ran it alone and without `force`, or 0."""
-    return _load_generation(directory / UNCONFIRMED_FILE, 0)
-
-
-def _load_generation(path: Path, value_if_corrupt: int) -> int:
-    try:
-        content = path.read_bytes()
-    except FileNotFoundError:
-        return 0
-    return int(content) if content.isdigit() and len(content) <= _GENERATION_DIGITS_MAX else value_if_corrupt
-
-
-def _save_generation(path: Path, generation: int) -> None:
     if generation:
-        replace_file(path, str(generation).encode())
+        replace_file(directory / FENCE_FILE, str(generation).encode())
     else:
-        path.unlink(missing_ok=True)
-        sync_directory(path.parent)
+        (directory / FENCE_FILE).unlink(missing_ok=True)
+        sync_directory(directory)

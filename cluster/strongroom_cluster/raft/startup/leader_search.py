@@ -1,16 +1,30 @@
 """Look for a leader among the members that `peers.json` would replace (ADR 0101)."""
 
 import asyncio
+from collections.abc import Mapping
 from typing import Final
 
+from strongroom_cluster.membership import Members
 from strongroom_cluster.network.identity import ClusterView
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.raft.disk.quorum_recovery import PendingRecovery
-from strongroom_cluster.raft.fence import find_serving_leader
 from strongroom_cluster.raft.timeouts import RaftTimings
 
 ELECTION_TIMEOUTS: Final = 5
 """How many election timeouts the running members get to elect a leader before a recovery leaves them out."""
+
+
+def find_serving_leader(views: Mapping[str, ClusterView], listed: Members, generation: int) -> str:
+    """Return a leader whose cluster `peers.json` would split, or "".
+
+    `views` are those of the members that respond, `listed` is the file's content, and `generation` is this node's.
+    """
+    if any(peer in listed and view.generation > generation for peer, view in views.items()):
+        return ""  # the other survivors have completed this recovery
+    for view in views.values():
+        if view.leader and view.generation >= generation and view.voters != listed.voters.keys():
+            return view.leader
+    return ""
 
 
 async def search_for_leader(

@@ -63,25 +63,6 @@ def test_peers_file_in_vaults_format_is_parsed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("entries", "current_members", "generation"),
-    [
-        pytest.param([build_peer("n0")], OLD, 1000, id="alone"),
-        pytest.param([build_peer("n0", force=False)], OLD, 1000, id="not forced"),
-        pytest.param([build_peer("n0", force=True)], OLD, 0, id="forced"),
-        pytest.param([build_peer("n0"), build_peer("n1", "h:2")], OLD, 0, id="two survivors"),
-        pytest.param([build_peer("n0")], Members({"n0": "h:1"}), 0, id="single node"),
-    ],
-)
-def test_recovery_is_unconfirmed_only_if_one_node_leaves_out_others_without_force(
-    tmp_path: Path, entries: list[object], current_members: Members, generation: int
-) -> None:
-    (tmp_path / "unconfirmed").write_text("7")
-    (tmp_path / "peers.json").write_text(encode_peers(*entries))
-    start_quorum_recovery(tmp_path, "n0", current_members, 9, 1000.0)
-    assert quorum_recovery.load_unconfirmed_generation(tmp_path) == generation
-
-
-@pytest.mark.parametrize(
     ("text", "message"),
     [
         ("", "not valid JSON"),

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import shutil
-import time
 from dataclasses import replace
 
 import pytest
@@ -19,7 +18,6 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import Members
 from strongroom_cluster.network.identity import Verdict
-from strongroom_cluster.raft import fence
 from strongroom_cluster.raft.disk.quorum_recovery import save_fence
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
 from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE, FileWatermark, LogEnd
@@ -214,7 +212,7 @@ async def test_copy_with_peers_file_that_lists_a_production_node_is_rejected(clu
 
 
 def read_raft_files(directory):
-    names = ("peers.json", "rescue", "fenced", "unconfirmed", VOTE_FILE, WATERMARK_FILE)
+    names = ("peers.json", "rescue", "fenced", VOTE_FILE, WATERMARK_FILE)
     return {name: (directory / name).read_bytes() for name in names if (directory / name).exists()}
 
 
@@ -280,17 +278,11 @@ async def test_recovery_that_cannot_be_saved_fails_the_start(cluster):
         await cluster.start("n0")
 
 
-@pytest.mark.parametrize("is_forced", [False, True])
-async def test_node_that_recovered_while_cut_off_fences_a_serving_leader_only_with_force(
-    cluster, monkeypatch, is_forced
-):
-    monkeypatch.setattr(fence, "OUTAGE_SECONDS_MIN", 600)
+async def test_recovered_node_keeps_its_writes_when_a_leader_that_was_cut_off_returns(cluster):
     leader = await start_production(cluster, 2)
-    quorum_age = leader.log.core.configuration.fence.quorum_age
-    await wait_until(lambda: quorum_age.measure_seconds(time.time()) > 1)  # a generation has whole seconds
     await kill(cluster, "n1")
     await write_everywhere(cluster, ["n0"], 1)
-    write_peers_files(cluster, "n1", force=is_forced)
+    write_peers_files(cluster, "n1")
     address, cluster.addresses["n1"] = cluster.addresses["n1"], f"127.0.0.1:{free_port()}"
     await leader.peer_connections._listener.close()
     await cluster.start("n1")
@@ -299,10 +291,9 @@ async def test_node_that_recovered_while_cut_off_fences_a_serving_leader_only_wi
 
     cluster.addresses["n1"] = address
     recovered = await cluster.start("n1")
-    winner, loser = (recovered, leader) if is_forced else (leader, recovered)
     await wait_until(lambda: leader.log.is_excluded or recovered.log.is_excluded)
-    assert loser.log.is_excluded
-    assert (loser.directory / "fenced").exists()
-    await write_everywhere(cluster, [winner.settings.node_id], 3)
+    assert leader.log.is_excluded
+    assert (leader.directory / "fenced").exists()
+    await write_everywhere(cluster, ["n1"], 3)
     assert read(leader, 1)
     assert read(recovered, 2)
