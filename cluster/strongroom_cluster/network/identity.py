@@ -42,7 +42,7 @@ class Verdict(StrEnum):
 REASONS: Final = {
     Verdict.CONNECTED: "another process is still connected with this ID",
     Verdict.OUTDATED: "the node is not at the member's address, and lacks entries that the member has acknowledged",
-    Verdict.DUPLICATE: "another process with this ID responds at the member's address",
+    Verdict.DUPLICATE: "another process with this ID has responded at the member's address",
 }
 
 
@@ -82,7 +82,7 @@ class PeerState(msgspec.Struct, frozen=True):
     link_silence_seconds: float = 0.0
     is_dialed: bool = False  # whether this node waits for the member to accept a connection
     durable_index: int = 0
-    has_leader: bool = False  # whether this node is in a quorum
+    has_heartbeats: bool = False  # whether one of the two is the leader; an idle connection may be half open
 
 
 def judge_process(
@@ -92,21 +92,25 @@ def judge_process(
     *,
     is_raft_link: bool = False,
     last_index: int | None = None,
+    is_known_copy: bool = False,
 ) -> Verdict:
     """Decide whether the process with a certificate is the member. `report` came from the member's stored address.
 
     `is_raft_link` means that the process opened a Raft connection. `last_index` is the reported end of its log.
+    `is_known_copy` means that another process responded at that address when this one last dialed for Raft.
     """
     if report is not None:
         # A copy of a virtual machine's memory has the member's certificate, but the member did not dial.
         is_unsolicited = is_raft_link and state.link_fingerprint and report.view is not None and not report.is_dialing
         return Verdict.CONFIRMED if fingerprint in report.fingerprints and not is_unsolicited else Verdict.DUPLICATE
+    if is_known_copy:  # it would otherwise take over at the member's next restart
+        return Verdict.DUPLICATE
     if state.link_fingerprint == fingerprint:  # it may have acknowledged more entries since it sent its query
         return Verdict.UNCONTESTED
     if last_index is not None and last_index < state.durable_index:
         return Verdict.OUTDATED
     # Without a quorum, waiting would be an outage. Other protocols may use a later certificate than the Raft link.
-    may_wait = state.has_leader and (is_raft_link or last_index is not None)
+    may_wait = state.has_heartbeats and (is_raft_link or last_index is not None)
     if state.link_fingerprint and may_wait and state.link_silence_seconds < LINK_SILENCE_SECONDS_MAX:
         return Verdict.CONNECTED
     return Verdict.UNCONTESTED

@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import ssl
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -34,6 +35,9 @@ QUERY_TIMEOUT_SECONDS: Final = 1.0
 
 REPORT_CACHE_SECONDS: Final = 1.0
 """A rejected copy may dial ten times a second, and each query costs the member a handshake."""
+
+KNOWN_COPIES_MAX: Final = 256
+"""Enough for several copies of each member, whose every restart generates another certificate."""
 
 LOG_INTERVAL_SECONDS: Final = 60.0
 _RETRY_DELAY_SECONDS: Final = 0.05
@@ -74,6 +78,7 @@ class IdentityGuard:
         self._own_fingerprints: set[str] = set()  # one for each unseal and change of the CAs
         self._own_nonces: set[str] = set()  # of the queries in flight
         self._accepted: dict[str, str] = {}  # the latest accepted fingerprint of each member
+        self._known_copies: deque[str] = deque(maxlen=KNOWN_COPIES_MAX)  # their fingerprints
         self._connections: dict[asyncio.Transport, tuple[str, str]] = {}  # accepted, with ID and fingerprint
         self._reports: dict[tuple[str, str, bool], asyncio.Future[IdentityReport | None]] = {}
         self._logged_at: dict[str, float] = {}
@@ -146,14 +151,22 @@ class IdentityGuard:
             self._reports[key] = self._start_task(self._query_member(key))
         report = await asyncio.shield(self._reports[key])
         state = self._get_peer_state(peer)
-        return judge_process(fingerprint, report, state, is_raft_link=is_raft_link, last_index=last_index)
+        is_known_copy = fingerprint in self._known_copies
+        return judge_process(
+            fingerprint, report, state, is_raft_link=is_raft_link, last_index=last_index, is_known_copy=is_known_copy
+        )
 
     async def _query_member(self, key: tuple[str, str, bool]) -> IdentityReport | None:
         """Query a member's stored address, and close the connections of any other process with its ID."""
-        peer, fingerprint, _ = key
+        peer, fingerprint, is_raft_link = key
         connections = {transport: owner[1] for transport, owner in self._connections.items() if owner[0] == peer}
         address = self._get_addresses().get(peer, "")
         report = await self.query(peer, address, fingerprints=tuple({fingerprint, *connections.values()}))
+        if report is not None and is_raft_link:  # with a database, a copy cannot take over the log
+            with suppress(ValueError):
+                self._known_copies.remove(fingerprint)
+            if fingerprint not in report.fingerprints:
+                self._known_copies.append(fingerprint)
         if report is not None and report.view is not None:
             for transport, other_fingerprint in connections.items():
                 if other_fingerprint not in report.fingerprints and not transport.is_closing():
@@ -180,7 +193,13 @@ class IdentityGuard:
     # Queries
 
     async def query(
-        self, peer: str, address: str, *, fingerprints: tuple[str, ...] = (), last_index: int | None = None
+        self,
+        peer: str,
+        address: str,
+        *,
+        fingerprints: tuple[str, ...] = (),
+        last_index: int | None = None,
+        timeout_seconds: float | None = None,
     ) -> IdentityReport | None:
         """Query the node at `address`. Return None unless a node with the ID `peer` responds in time."""
         if peer == self._node_id:
@@ -189,7 +208,7 @@ class IdentityGuard:
         needs_second_query = last_index is not None and peer != self._node_id
         self._own_nonces.add(query.nonce)
         try:
-            async with asyncio.timeout(self.timeout_seconds * (2 if needs_second_query else 1)):
+            async with asyncio.timeout(timeout_seconds or self.timeout_seconds * (2 if needs_second_query else 1)):
                 while True:
                     with suppress(ConnectionResetError):  # a listener limits its handshakes
                         return await self._exchange(peer, address, query)

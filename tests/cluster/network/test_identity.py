@@ -17,7 +17,7 @@ OWNER = IdentityReport(fingerprints=frozenset({"new"}), view=ClusterView())
 DIALING_OWNER = replace(OWNER, is_dialing=True)
 OLDER_OWNER = replace(OWNER, view=None)
 OTHER = IdentityReport(view=ClusterView())
-DISCONNECTED = PeerState(durable_index=10, has_leader=True)
+DISCONNECTED = PeerState(durable_index=10, has_heartbeats=True)
 CONNECTED = replace(DISCONNECTED, link_fingerprint="old")
 SELF_CONNECTED = replace(DISCONNECTED, link_fingerprint="new")
 RAFT = {"is_raft_link": True}
@@ -40,7 +40,7 @@ RAFT = {"is_raft_link": True}
         pytest.param(None, CONNECTED, {}, "uncontested", id="moved, with a renewed certificate"),
         pytest.param(None, SELF_CONNECTED, RAFT, "uncontested", id="moved, dials again"),
         pytest.param(None, SELF_CONNECTED, {"last_index": 9}, "uncontested", id="moved, and has caught up since"),
-        pytest.param(None, replace(CONNECTED, has_leader=False), RAFT, "uncontested", id="needed for a quorum"),
+        pytest.param(None, replace(CONNECTED, has_heartbeats=False), RAFT, "uncontested", id="needed for a quorum"),
         pytest.param(
             None, replace(CONNECTED, link_silence_seconds=LINK_SILENCE_SECONDS_MAX), RAFT, "uncontested", id="silent"
         ),

@@ -9,7 +9,7 @@ from support.harness.polling import wait_until
 from support.servers.server import free_port
 
 from strongroom_cluster.forwarding.outcome import reject_request
-from strongroom_cluster.network import listener
+from strongroom_cluster.network import identity_guard, listener
 from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerState
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.listener import ClusterListener
@@ -116,6 +116,38 @@ async def test_copy_is_rejected_and_reported_while_the_member_is_accepted(networ
         assert [await network.is_accepted(copy, protocol) for _ in range(2)] == [False, False]
     assert [(entry["event"], entry["node_id"]) for entry in logs] == [(DUPLICATE_EVENT, name)]
     assert network.server.guard.duplicate_count == 2
+
+
+@pytest.mark.parametrize("protocol", [RAFT, FORWARDING, STALLS])
+async def test_rejected_copy_stays_out_while_the_member_is_down(network, protocol, monkeypatch):
+    monkeypatch.setattr(identity_guard, "REPORT_CACHE_SECONDS", 0)
+    network.start_member()
+    copy = issue_node_certificate(CA, "n1")
+    assert not await network.is_accepted(copy, RAFT)
+    await network.member.connections.close()
+    assert not await network.is_accepted(copy, protocol)
+    assert await network.is_accepted(issue_node_certificate(CA, "n1"), protocol)  # the member, at a new address
+
+
+async def test_process_without_raft_is_accepted_once_the_previous_one_has_stopped(network, monkeypatch):
+    """A cluster on a copy of a database may start before the cluster that it replaces is stopped."""
+    monkeypatch.setattr(identity_guard, "REPORT_CACHE_SECONDS", 0)
+    network.start_member()
+    successor = issue_node_certificate(CA, "n1")
+    assert not await network.is_accepted(successor, FORWARDING)
+    await network.member.connections.close()
+    assert await network.is_accepted(successor, FORWARDING)
+
+
+async def test_rejected_process_is_no_longer_a_copy_once_it_has_responded_at_the_members_address(network, monkeypatch):
+    monkeypatch.setattr(identity_guard, "REPORT_CACHE_SECONDS", 0)
+    network.start_member()
+    successor = issue_node_certificate(CA, "n1")
+    assert not await network.is_accepted(successor, RAFT)
+    network.member.connections.apply_credentials(successor)
+    assert await network.is_accepted(successor, RAFT)
+    await network.member.connections.close()
+    assert await network.is_accepted(successor, RAFT)
 
 
 @pytest.mark.parametrize("old_address", ["closed", "another member", "another cluster"])

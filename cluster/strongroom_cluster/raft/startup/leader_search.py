@@ -13,6 +13,9 @@ from strongroom_cluster.raft.timeouts import RaftTimings
 ELECTION_TIMEOUTS: Final = 5
 """How many election timeouts the running members get to elect a leader before a recovery leaves them out."""
 
+RESPONSE_TIMEOUT_SECONDS: Final = 5.0
+"""A silent member counts as lost, so this outlasts two retransmissions of a SYN, at one and three seconds."""
+
 
 def find_serving_leader(views: Mapping[str, ClusterView], listed: Members, generation: int) -> str:
     """Return a leader whose cluster `peers.json` would split, or "".
@@ -39,10 +42,11 @@ async def search_for_leader(
     loop = asyncio.get_running_loop()
     deadline = loop.time() + ELECTION_TIMEOUTS * timings.election_timeout_seconds_max
     while True:
+        is_last_round = loop.time() >= deadline  # a silent member delays the views of the others
         results = await asyncio.gather(*(_query_view(connections, recovery, *member) for member in addresses.items()))
         views = {peer: view for peer, view in zip(addresses, results, strict=True) if view is not None}
         leader = find_serving_leader(views, recovery.members, recovery.current_members.generation)
-        if leader or all(peer in recovery.members for peer in views) or loop.time() >= deadline:
+        if leader or all(peer in recovery.members for peer in views) or is_last_round:
             return leader
         await asyncio.sleep(timings.election_timeout_seconds_min)
 
@@ -50,13 +54,12 @@ async def search_for_leader(
 async def _query_view(
     connections: PeerConnections, recovery: PendingRecovery, peer: str, address: str
 ) -> ClusterView | None:
-    guard = connections.identity_guard
-    report = await guard.query(peer, address)
+    report = await connections.identity_guard.query(peer, address, timeout_seconds=RESPONSE_TIMEOUT_SECONDS)
     if report is None:
         return None
     if report.view is not None:
         return report.view
     # In an older release, only the active node responds to a forwarded message of an unknown kind.
     is_omitted = peer not in recovery.members.voters
-    is_leader = is_omitted and await connections.probe(peer, address, {}, guard.timeout_seconds)
+    is_leader = is_omitted and await connections.probe(peer, address, {}, RESPONSE_TIMEOUT_SECONDS)
     return ClusterView(peer if is_leader else "", generation=recovery.current_members.generation)

@@ -57,7 +57,8 @@ def create_identity_guard(log: RaftLog, transport: MTLSTransport, timings: RaftT
         configuration = log.core.configuration
         configuration.record_durable_indexes()
         durable_index = configuration.durable_indexes.get(peer, 0)
-        return replace(transport.describe_peer(peer), durable_index=durable_index, has_leader=log.has_leader)
+        has_heartbeats = log.has_leader and log.leader in {log.core.name, peer}
+        return replace(transport.describe_peer(peer), durable_index=durable_index, has_heartbeats=has_heartbeats)
 
     return IdentityGuard(
         log.core.name,
@@ -88,6 +89,7 @@ class Participation:
         self._timings = timings
         self._credentials: NodeCredentials | None = None
         self._conflict: ClusterConflict | None = None
+        self._verdict = Verdict.UNCONTESTED  # the latest on this node
         self._is_withdrawn = False  # lasts until the next unseal, so that a copy stays out while its original restarts
         self._first_attempt: asyncio.Task[None] | None = None
         self._watch_task: asyncio.Task[None] | None = None
@@ -122,6 +124,7 @@ class Participation:
         """Stop the checks, so that nothing starts the log any more. Idempotent."""
         tasks = [task for task in (self._first_attempt, self._watch_task) if task is not None]
         self._first_attempt = self._watch_task = self._conflict = self._credentials = None
+        self._verdict = Verdict.UNCONTESTED
         self._is_withdrawn = False
         for task in tasks:
             task.cancel()
@@ -144,10 +147,18 @@ class Participation:
         verdict, is_at_stored_address = await self._query_identity()
         if self._log.has_leader or self._log.last_index != last_index:  # the verdict is out of date
             return
+        is_waiting_for_address = self._verdict is Verdict.OUTDATED and not self._log.is_running
+        if is_waiting_for_address and verdict not in {Verdict.CONFIRMED, Verdict.DUPLICATE}:
+            return  # even if the members that objected have restarted
+        previous_verdict, self._verdict = self._verdict, verdict
         if not verdict.is_accepted:
-            self._report_copy(verdict)
-            # The process at the stored address remains ready to return, because the other one may be the copy.
-            if verdict.is_copy and not is_at_stored_address:
+            if self._conflict is None or verdict is not previous_verdict:
+                self._log_verdict(verdict)
+            self._conflict = ClusterConflict.DUPLICATE_NODE
+            # The process at the stored address remains ready to return, because the other one may be the copy. So does
+            # an outdated node that has not started: the member's DNS name may lead to it in a moment.
+            is_copy = verdict.is_copy if self._log.is_running else verdict is Verdict.DUPLICATE
+            if is_copy and not is_at_stored_address:
                 await self._withdraw()
             return
         self._conflict = None
@@ -188,12 +199,11 @@ class Participation:
         verdicts = [report.verdict for report in reports if report is not None]
         return combine_verdicts(own_report, verdicts), is_at_stored_address
 
-    def _report_copy(self, verdict: Verdict) -> None:
-        if verdict.is_copy and (self._conflict is None or not self._log.is_running):
+    def _log_verdict(self, verdict: Verdict) -> None:
+        if verdict.is_copy:
             _log.error(DUPLICATE_EVENT, node_id=self._log.core.name, reason=REASONS[verdict], advice=_COPY_ADVICE)
-        elif self._conflict is None:
+        else:
             _log.warning("waiting for the previous process of this node to disconnect", node_id=self._log.core.name)
-        self._conflict = ClusterConflict.DUPLICATE_NODE
 
     # `peers.json`
 

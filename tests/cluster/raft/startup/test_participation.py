@@ -12,12 +12,15 @@ from cluster.raft.test_fence import kill, write_everywhere
 from cluster.raft.test_store import read
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
+from support.servers.relay import Relay
 from support.servers.server import free_port
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network import identity_guard
 from strongroom_cluster.network.identity import Verdict
+from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.raft.disk.quorum_recovery import save_fence
 from strongroom_cluster.raft.disk.vote_store import VOTE_FILE
 from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE, FileWatermark, LogEnd
@@ -32,6 +35,7 @@ pytestmark = pytest.mark.integration
 @pytest.fixture(autouse=True)
 def _save_time(monkeypatch):
     monkeypatch.setattr(participation, "CHECK_INTERVAL_SECONDS", 0.25)
+    monkeypatch.setattr(identity_guard, "REPORT_CACHE_SECONDS", 0)
     monkeypatch.setattr(ReporterSupervisor, "start", lambda _self: None)
 
 
@@ -116,6 +120,44 @@ async def test_earlier_copy_of_a_sealed_node_stays_out_and_the_node_returns(clus
     await write_everywhere(cluster, ["n0", "n1"], 2)
 
 
+async def test_node_with_an_earlier_directory_joins_only_once_its_address_leads_to_it(cluster, copies):
+    """A DNS name or a virtual IP address follows a restored machine with a delay."""
+    leader = await start_production(cluster, 2)
+    copy_directory(cluster, copies, "n1")
+    await write_everywhere(cluster, ["n0", "n1"], 1)
+    durable_indexes = leader.log.core.configuration.durable_indexes
+    await wait_until(lambda: durable_indexes.get("n1") == leader.log.last_index)
+    await kill(cluster, "n1")
+    restored = await copies.start("n1")
+    await assert_stays_out(restored)
+
+    durable_indexes.clear()  # as after a restart of the leader
+    guard = restored.peer_connections.identity_guard
+    queries, query = [], guard.query
+    guard.query = lambda *arguments, **fields: queries.append(0) or query(*arguments, **fields)
+    await wait_until(lambda: len(queries) > 2)
+    assert not restored.log.is_running
+
+    relay = Relay(restored.settings.port)
+    relay.port = int(cluster.addresses["n1"].rpartition(":")[2])
+    async with relay:
+        await wait_until(lambda: restored.log.has_leader and read(restored, 1))
+        assert restored.participation.conflict is None
+
+
+async def test_only_the_leaders_connection_makes_a_new_process_wait(cluster):
+    """A connection between standbys is idle, so it stays open long after a power failure."""
+    leader = await start_production(cluster, 3)
+    await wait_until(lambda: "n1" in cluster.stores["n2"].log.core.configuration.connected)
+    await cluster.stores["n1"].peer_connections._listener.close()
+    successor = IdentityGuard("n1", dict, timeout_seconds=60)
+    successor.apply_credentials(cluster.credentials("n1"))
+    reports = [
+        await successor.query(name, cluster.addresses[name], last_index=leader.log.last_index) for name in ("n0", "n2")
+    ]
+    assert [report.verdict for report in reports] == ["connected", "uncontested"]
+
+
 async def test_moved_node_joins_although_its_journal_lost_its_tail(cluster):
     leader = await start_production(cluster, 2)
     await kill(cluster, "n1")
@@ -152,7 +194,7 @@ async def test_original_replaces_a_copy_that_joined_while_it_was_down(cluster, c
     await assert_stays_out(copy)
 
 
-async def test_original_whose_copy_became_the_member_says_why_and_returns_when_the_copy_stops(cluster, copies):
+async def test_original_whose_copy_became_the_member_says_why_and_returns_only_after_a_restart(cluster, copies):
     await start_production(cluster, 2)
     await kill(cluster, "n1")
     copy_directory(cluster, copies, "n1")
@@ -163,8 +205,13 @@ async def test_original_whose_copy_became_the_member_says_why_and_returns_when_t
     await wait_until(lambda: original.participation.conflict)
     assert not original.log.core.configuration.connected
     await kill(copies, "n1")
+    leader = cluster.stores["n0"]
+    rejections = count_duplicates(leader)
+    await wait_until(lambda: count_duplicates(leader) > rejections + 2 or original.log.has_leader)
+    await assert_stays_out(original)
+    await kill(cluster, "n1")
+    await cluster.start("n1")
     await write_everywhere(cluster, ["n0", "n1"], 1)
-    assert original.participation.conflict is None
 
 
 async def test_verdict_is_ignored_if_the_log_has_grown_during_the_query(cluster):
@@ -241,6 +288,19 @@ async def test_peers_file_beside_a_leader_changes_nothing_and_its_removal_lets_t
     for name in ("n0", "n1"):
         await cluster.start(name)
     await write_everywhere(cluster, ["n0", "n1"], 2)
+
+
+async def test_recovery_waits_longer_for_a_leader_than_for_a_connection(cluster, monkeypatch):
+    leader = await start_production(cluster, 2)
+    settings = cluster.stores["n1"].settings
+    await kill(cluster, "n1")
+    write_peers_files(cluster, "n1")
+    stale = cluster.stores["n1"] = open_raft_store(cluster.folder / "n1", settings)
+    stale.peer_connections.identity_guard.timeout_seconds = 0.01
+    monkeypatch.setattr(leader_search, "RESPONSE_TIMEOUT_SECONDS", 60)
+    leader.peer_connections._listener.admit = lambda *_: asyncio.sleep(0.05, result=True)
+    await stale.start_raft(cluster.credentials("n1"))
+    await assert_stays_out(stale, "quorum_not_lost")
 
 
 async def test_recovery_waits_for_the_election_of_the_running_members(cluster, monkeypatch):
