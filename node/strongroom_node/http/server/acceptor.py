@@ -18,6 +18,7 @@ from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.handshakes import ClientAddress, HandshakeQueue
 from strongroom_node.http.server.sockets import BACKLOG
+from strongroom_node.http.server.tls_buffer import accept_tls
 from strongroom_node.http.settings import ProxyProtocol
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
@@ -249,15 +250,11 @@ class Acceptor:
     async def _connect(
         self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None
     ) -> None:
-        is_internal = relayed_certificates is not None
-        handshake_seconds, shutdown_seconds = (None, None) if is_internal else self._context.settings.tls_timeouts
-        await self._context.loop.connect_accepted_socket(
-            lambda: self._listener.create_connection(peer, relayed_certificates or ()),
-            client,
-            ssl=None if is_internal else self._listener.tls_context,
-            ssl_handshake_timeout=handshake_seconds,
-            ssl_shutdown_timeout=shutdown_seconds,
-        )
+        connection = self._listener.create_connection(peer, relayed_certificates or ())
+        if relayed_certificates is not None or (tls_context := self._listener.tls_context) is None:
+            await self._context.loop.connect_accepted_socket(lambda: connection, client)
+        else:
+            await accept_tls(client, connection, tls_context, self._context.settings)
 
     def _finish_connecting(self, client: socket.socket, peer: ClientAddress, task: asyncio.Task[None]) -> None:
         self._pending.pop(task, None)

@@ -25,9 +25,6 @@ INPUT_BYTES_FREE: Final = 16 << 10
 _EVICTION_SKIPS_MAX: Final = 64
 """Limits the search for a connection to evict, which would otherwise make an overload quadratic."""
 
-TLS_BUFFERS_BYTES_MAX: Final = 64 << 20
-"""Memory budget for the enlarged TLS buffers of connections that stay open."""
-
 UNSENT_BYTES_MAX: Final = 256 << 20
 """Memory budget for all responses that wait for their clients: eight of the size of the largest default request."""
 
@@ -93,7 +90,6 @@ class InputBudget:
 
     def __init__(self) -> None:
         self.used_bytes = 0
-        self.tls_bytes = 0
         self._shares: OrderedDict[InputHolder, int] = OrderedDict()  # oldest first
 
     def charge(self, holder: InputHolder, size_bytes: int) -> bool:
@@ -119,14 +115,6 @@ class InputBudget:
             self._shares[holder] = size_bytes
         else:
             self.used_bytes -= self._shares.pop(holder, 0)
-
-    def reserve_tls_buffers(self, old_bytes: int, new_bytes: int) -> bool:
-        """Change a connection's share for TLS buffers. If there is no room, release it and return False."""
-        self.tls_bytes -= old_bytes
-        if self.tls_bytes + new_bytes > TLS_BUFFERS_BYTES_MAX:
-            return False
-        self.tls_bytes += new_bytes
-        return True
 
 
 class Resettable(Protocol):

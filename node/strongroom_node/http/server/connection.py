@@ -13,7 +13,6 @@ from strongroom_node.http.server.budgets import FULL_STALL_SECONDS_MAX, INPUT_BY
 from strongroom_node.http.server.client_certificates import get_peer_certificates, is_required_certificate_expired
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.output import Output
-from strongroom_node.http.server.tls_buffer import release_read_buffer
 from strongroom_node.http.wire.head import estimate_parsed_bytes
 from strongroom_node.http.wire.request_line import check_incomplete_head, translate_method
 
@@ -21,9 +20,6 @@ EMPTY_LINE: Final = b"\r\n\r\n"
 _READ_TIMEOUT_MESSAGE: Final = "timed out reading the request"
 _READ_AHEAD_BYTES_MAX: Final = 256 << 10
 """Bytes that a client may send ahead of the handler before reading pauses."""
-
-_TLS_BUFFER_FACTOR: Final = 3
-"""A TLS transport's buffers grow to about this multiple of its largest read, and only closing it frees them."""
 
 _LINGER_SECONDS: Final = 2.0
 """Linger time after a rejection. Closing immediately sends a TCP reset, and the client may never see the response."""
@@ -67,7 +63,6 @@ class HTTPConnection(asyncio.Protocol):
     # From 30 attributes on, an instance dictionary makes every request slower.
     __slots__ = (
         "__weakref__",
-        "_exceeds_tls_budget",
         "_has_dropped_input",
         "_has_pipelined",
         "_has_read_timed_out",
@@ -79,7 +74,6 @@ class HTTPConnection(asyncio.Protocol):
         "_owner",
         "_parser",
         "_task",
-        "_tls_buffer_bytes",
         "_tls_session",
         "body_bytes",
         "buffer",
@@ -118,8 +112,6 @@ class HTTPConnection(asyncio.Protocol):
         self._has_dropped_input = False
         self._is_charged = False
         self._head_bytes = 0  # the memory of the current request's head
-        self._tls_buffer_bytes = 0
-        self._exceeds_tls_budget = False
         self._has_responded = False
         self._has_pipelined = False
         self.context = context
@@ -152,7 +144,6 @@ class HTTPConnection(asyncio.Protocol):
         if self._tls_session is not None:
             self.certificates = get_peer_certificates(self._tls_session)
             self._tls_session.transport = transport  # see `half_close.py`
-            release_read_buffer(transport)
         self.set_deadline(self.context.settings.timeouts.head)
         is_expired = bool(self.certificates) and is_required_certificate_expired(self._tls_session, self.context.now())
         if is_expired or not self._owner.register_connection(self):
@@ -161,8 +152,6 @@ class HTTPConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Admit a request, or buffer the bytes for the one in flight."""
-        if len(data) > INPUT_BYTES_FREE and self._tls_session is not None:
-            self._charge_tls_buffers(len(data) * _TLS_BUFFER_FACTOR)
         if self.is_closing or self._has_dropped_input:
             self.charge_input()
             return
@@ -207,7 +196,8 @@ class HTTPConnection(asyncio.Protocol):
         self.eof_received()
         if not self.is_busy:
             self.discard_parser()
-            self._release_input()
+            self.buffer.clear()
+            self.charge_input()
             self._owner.unregister_connection(self)
 
     def pause_writing(self) -> None:
@@ -351,8 +341,6 @@ class HTTPConnection(asyncio.Protocol):
     def charge_input(self) -> bool:
         """Update this connection's share of the listener's budget for input, and return whether there is room."""
         size_bytes = self._head_bytes + self.body_bytes + len(self.buffer)
-        if self._exceeds_tls_budget and (not self.is_busy or (self.is_receiving_body and self.body_bytes)):
-            size_bytes += self._tls_buffer_bytes  # not for a large body, which its own budget limits
         was_charged = self._is_charged
         self._is_charged = size_bytes > INPUT_BYTES_FREE
         return not (was_charged or self._is_charged) or self.context.input.charge(self, size_bytes)
@@ -360,22 +348,6 @@ class HTTPConnection(asyncio.Protocol):
     def _require_room(self) -> None:
         if not self.charge_input():
             raise BodyBudgetExhausted
-
-    def _charge_tls_buffers(self, size_bytes: int) -> None:
-        """Without room, announce the close with the response. Closing an idle connection could fail a request."""
-        if size_bytes > self._tls_buffer_bytes:
-            if self._exceeds_tls_budget or not self.context.input.reserve_tls_buffers(
-                self._tls_buffer_bytes, size_bytes
-            ):
-                self._exceeds_tls_budget = self.should_close = True
-            self._tls_buffer_bytes = size_bytes
-
-    def _release_input(self) -> None:
-        if not self._exceeds_tls_budget:
-            self.context.input.reserve_tls_buffers(self._tls_buffer_bytes, 0)
-        self._tls_buffer_bytes = 0
-        self.buffer.clear()
-        self.charge_input()
 
     @property
     def is_evictable(self) -> bool:

@@ -41,7 +41,7 @@ class HalfClosableSession(ssl.SSLObject):
         if delay_iterations:
             asyncio.get_running_loop().call_soon(self._resume_socket, delay_iterations - 1)
         elif self.transport is not None and self.transport.get_extra_info("socket") is not None:
-            self.transport.set_read_buffer_limits()
+            self.transport.set_read_buffer_limits(high=1)  # while reading is paused, input stays in the socket
 
 
 def _pause_socket(transport: Any) -> None:

@@ -1,16 +1,24 @@
-"""Keep the unused part of a TLS connection's read buffer out of resident memory.
+"""Serve TLS with small buffers (ADR 0005).
 
-uvloop allocates 256 KiB for each TLS connection, which cost nothing only while their pages are untouched. The C library
-prefers pages that a large request has just used, so alternating such requests with new connections would make every
-buffer resident: 2 GiB for a full listener.
+uvloop reads up to 256 KiB of ciphertext at once, and copies it to a second buffer. Both stay resident until the
+connection closes: 4 GiB for a full listener. No budget for plaintext can limit them, because tiny or padded records
+carry almost none.
 """
 
+import asyncio
 import ctypes
-import gc
 import mmap
-from typing import Final
+import socket
+import ssl
+from typing import Any, Final
 
+from uvloop.loop import Loop, SSLProtocol  # type: ignore[attr-defined]  # its stubs omit the protocol
+
+from strongroom_node.http.settings import ListenerSettings
 from strongroom_storage.process_memory import load_libc
+
+READ_BYTES_MAX: Final = 16 << 10
+"""About one full TLS record. The event loop reads a socket up to 32 times in an iteration."""
 
 _MADV_DONTNEED_LOCKED: Final = 24
 """Also works on locked memory. It needs Linux 5.18."""
@@ -19,19 +27,49 @@ _madvise: Final = load_libc().madvise
 _madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
 
 
-def find_read_buffer(transport: object) -> memoryview | None:
-    """Return the buffer of the protocol below uvloop's TLS transport, which has no attribute for that protocol."""
-    for protocol in gc.get_referents(transport):
-        if type(protocol).__module__ == "uvloop.loop" and type(protocol).__name__ == "SSLProtocol":
-            buffer: memoryview = protocol.get_buffer(0)
-            return buffer
-    return None
+class _LimitedTLSProtocol:
+    """uvloop's TLS protocol, of whose read buffer the socket's transport gets only the start."""
+
+    __slots__ = ("_protocol",)
+
+    def __init__(self, protocol: Any) -> None:
+        self._protocol = protocol
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._protocol, name)
+
+    def get_buffer(self, size_hint: int) -> memoryview:
+        buffer: memoryview = self._protocol.get_buffer(size_hint)
+        return buffer[:READ_BYTES_MAX]
 
 
-def release_read_buffer(transport: object) -> None:
-    """Return the buffer's pages to the system. No data is lost, because uvloop copies each read out of it at once."""
-    if (buffer := find_read_buffer(transport)) is None:
+async def accept_tls(
+    client: socket.socket, connection: asyncio.Protocol, context: ssl.SSLContext, settings: ListenerSettings
+) -> None:
+    """Do what `connect_accepted_socket` does with `ssl`. Raises OSError if the handshake fails."""
+    loop = asyncio.get_running_loop()
+    handshake_seconds, shutdown_seconds = settings.tls_timeouts
+    timeouts: dict[str, Any] = {"ssl_handshake_timeout": handshake_seconds, "ssl_shutdown_timeout": shutdown_seconds}
+    if not isinstance(loop, Loop):  # a listener that runs outside a server's process
+        await loop.connect_accepted_socket(lambda: connection, client, ssl=context, **timeouts)
         return
+    handshake = loop.create_future()
+    protocol = SSLProtocol(loop, connection, context, handshake, server_side=True, **timeouts)
+    _release_pages(protocol.get_buffer(0))
+    limited_protocol: Any = _LimitedTLSProtocol(protocol)
+    transport = None
+    try:
+        transport, _ = await loop.connect_accepted_socket(lambda: limited_protocol, client)
+        await handshake
+    except BaseException:
+        handshake.cancel()  # this also keeps asyncio from logging an exception that was never retrieved
+        if transport is not None:
+            transport.abort()
+        raise
+
+
+def _release_pages(buffer: memoryview) -> None:
+    """Return a new buffer's pages to the system. The C library prefers pages that a large request has just used."""
     address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
     skipped_bytes = -address % mmap.PAGESIZE  # the first and the last page also hold other allocations
     length = (len(buffer) - skipped_bytes) // mmap.PAGESIZE * mmap.PAGESIZE

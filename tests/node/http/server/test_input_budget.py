@@ -11,16 +11,15 @@ import pytest
 import trustme
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.server import budgets
-from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server import budgets, tls_buffer
 from strongroom_node.http.server.output import Output
-from strongroom_node.http.server.tls_buffer import find_read_buffer
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 LARGE_HEADER = "A: " + "a" * 78_000 + "\U0001f600"
 BUDGET_BYTES = 600_000
 """Room for one request with `LARGE_HEADER`."""
+TLS_READ_BYTES_MAX = 16 << 10
 CHUNKED_HEAD = message("POST", "/v1/a", "Transfer-Encoding: chunked")
 UPLOAD_PATH = "/v1/sys/storage/raft/snapshot"
 
@@ -47,7 +46,7 @@ async def run_node(**settings):
             for client in node.clients:
                 client.writer.transport.abort()
         await node.until(lambda: not node.listener.connections)
-        assert (node.budget.used_bytes, node.budget.tls_bytes) == (0, 0)
+        assert node.budget.used_bytes == 0
 
 
 @pytest.fixture
@@ -236,45 +235,57 @@ def tls(tmp_path_factory):
     return TLSSettings(file, file), ssl.create_default_context(cadata=ca.cert_pem.bytes().decode())
 
 
-async def test_tls_connection_whose_buffers_exceed_the_budget_is_closed_with_its_response(tls, monkeypatch):
-    monkeypatch.setattr(budgets, "TLS_BUFFERS_BYTES_MAX", 150_000)
-    large = message("POST", "/v1/a", body=b"{" + b" " * 30_000)
-    async with run_node(tls=tls[0]) as node:
-        (first, connection), (second, _), (small, _) = [await connect(node, ssl=tls[1]) for _ in range(3)]
-        replies = []
-        for client, server_side in zip((first, second), node.listener.connections, strict=False):
-            server_side.data_received(large)  # in one read, however the kernel would split it
-            replies.append(await client.reply())
-        assert [(reply.status, "Connection" in reply) for reply in replies] == [(200, False), (200, True)]
-        assert await first.is_alive()
-        assert "Connection" not in await small.get("/v1/a")
-        first.writer.close()
-        await node.until(lambda: connection.is_lost)
-        assert node.budget.tls_bytes == 0
+def get_read_buffer(connection):
+    return connection.transport.get_extra_info("uvloop.sslproto").get_buffer(0)
 
 
-async def test_tls_buffers_of_a_connection_without_a_request_can_be_evicted(tls, monkeypatch):
-    monkeypatch.setattr(budgets, "TLS_BUFFERS_BYTES_MAX", 0)
-    monkeypatch.setattr(budgets, "INPUT_BYTES_MAX", BUDGET_BYTES)
+def count_used_bytes(buffer):
+    return len(buffer) - bytes(buffer).count(0)
+
+
+@pytest.mark.parametrize(
+    ("request_bytes", "record_bytes"),
+    [
+        pytest.param(message("GET", "/v1/a", LARGE_HEADER), 16_384, id="header"),
+        pytest.param(message("POST", "/v1/a", body=b"{" + b" " * 100_000), 16_384, id="body"),
+        pytest.param(message("POST", "/v1/a", body=b"{" + b" " * 3000), 1, id="tiny records"),
+    ],
+)
+async def test_no_request_enlarges_the_buffers_of_a_tls_connection_or_closes_it(tls, request_bytes, record_bytes):
     async with run_node(tls=tls[0]) as node:
-        (first, old), (_, new) = [await connect(node, ssl=tls[1]) for _ in range(2)]
-        for connection in (old, new):
-            connection.data_received(b"\r\n" * 60_000)
-        assert_is_overload_rejection(await first.reply())
+        client, connection = await connect(node, ssl=tls[1])
+        for start in range(0, len(request_bytes), record_bytes):
+            client.send(request_bytes[start : start + record_bytes])
+        reply = await client.reply()
+        assert (reply.status, "Connection" in reply) == (200, False)
+        assert count_used_bytes(get_read_buffer(connection)) <= TLS_READ_BYTES_MAX + 2 * mmap.PAGESIZE
+
+
+async def test_paused_tls_connection_leaves_further_input_in_its_socket(tls):
+    async with run_node(tls=tls[0]) as node:
+        client, connection = await connect(node, ssl=tls[1])
+        client.send(message("GET", "/v1/held"))
+        await node.until(lambda: node.core.requests)
+        for _ in range(8):  # the first request's handling of half-closes has ended
+            await asyncio.sleep(0)
+        client.send(message("POST", "/v1/a", body=b"{" + b" " * 1_000_000))
+        await node.until(connection.transport.get_read_buffer_size)
+        assert await (await node.connect(ssl=tls[1])).is_alive()
+        assert connection.transport.get_read_buffer_size() <= TLS_READ_BYTES_MAX
+        node.release.set()
+        assert [(await client.reply()).status for _ in range(2)] == [200, 200]
 
 
 async def test_new_tls_connection_returns_the_used_pages_of_its_read_buffer(tls, monkeypatch):
-    connection_made = HTTPConnection.connection_made
-    contents = []
+    release_pages = tls_buffer._release_pages
+    released_buffers = []
 
-    def use_pages_first(connection, transport):
-        buffer = find_read_buffer(transport)
+    def use_pages_first(buffer):
         buffer[:] = b"a" * len(buffer)
-        connection_made(connection, transport)
-        contents.append(bytes(buffer))
+        release_pages(buffer)
+        released_buffers.append(bytes(buffer))
 
-    monkeypatch.setattr(HTTPConnection, "connection_made", use_pages_first)
+    monkeypatch.setattr(tls_buffer, "_release_pages", use_pages_first)
     async with run_node(tls=tls[0]) as node:
-        client = await node.connect(ssl=tls[1])
-        assert (await client.get("/v1/a", LARGE_HEADER)).status == 200
-    assert contents[0].count(b"a") <= 2 * mmap.PAGESIZE < len(contents[0])
+        assert (await (await node.connect(ssl=tls[1])).get("/v1/a", LARGE_HEADER)).status == 200
+    assert count_used_bytes(released_buffers.pop()) <= 2 * mmap.PAGESIZE
