@@ -63,9 +63,10 @@ class RequestDispatcher:
 
     def list_in_flight(self) -> dict[str, Any]:
         """Return the in-flight requests by ID."""
+        unix_offset_seconds = self._components.now() - time.perf_counter()
         return {
             request_id: {
-                "start_time": format_rfc3339(started_at),
+                "start_time": format_rfc3339(started_at + unix_offset_seconds),
                 "client_remote_address": request.remote_address,
                 "request_path": "/v1/" + _get_full_path(request),
                 "request_method": request.operation.value,
@@ -113,8 +114,8 @@ class RequestDispatcher:
         return response
 
     async def _track_request(self, request: Request, runner: RequestRunner) -> Response | None:
-        self._in_flight[request.id] = (self._components.now(), request)
         started_at = time.perf_counter()
+        self._in_flight[request.id] = (started_at, request)
         response = None
         try:
             if self._admission.try_admit():

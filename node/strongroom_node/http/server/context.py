@@ -1,6 +1,7 @@
 """What the connections of one listener share."""
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -22,7 +23,7 @@ class ListenerContext:
         """Read the time from `now`, which returns Unix seconds."""
         self.loop = asyncio.get_running_loop()
         self.now = now
-        self.date = DateHeader(now)
+        self.date = DateHeader(time.time)  # nothing expires by it, and `now` costs five times as much
         self.health = health
         self.outbox = Outbox(self.loop)
         self.bodies = BodyBudget()
