@@ -8,15 +8,14 @@ import asyncio
 import math
 import re
 import resource
-import subprocess
 from collections import Counter
 from dataclasses import dataclass
-from pathlib import Path
 
 import aiohttp
 from drills.stage import Drill
 from drills.stalls import count_leaderships
 from drills.tls import add_audited_tls_listeners
+from support.harness.clusters.balancers import HAProxy, running_haproxy
 from support.harness.open_loop.generator import (
     CLIENT_PREFIX,
     SERVER_PREFIX,
@@ -24,8 +23,6 @@ from support.harness.open_loop.generator import (
     build_generator,
     slow_down_servers,
 )
-from support.servers.debian import package
-from support.servers.server import free_port, stop
 
 BASE_LOAD = 0.4
 BURST_LOAD = 1.5
@@ -34,7 +31,6 @@ RECOVERY_SECONDS_MAX = 15
 TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
 PROBE_INTERVAL_SECONDS = 0.25
 BALANCER_FILES_PER_PROCESS = 2 * 10_000  # see docs/operations/load-balancers.md
-HAPROXY_CONFIGURATION = Path(__file__).parents[3] / "deploy/balancers/haproxy.cfg"
 
 SETUP = (
     ("sys/mounts/kv", {"type": "kv"}),
@@ -77,21 +73,14 @@ def prepare(drill: Drill, workers: int = 0) -> None:
         node.environment["VAULT_WORKERS"] = str(workers)
 
 
-def start_haproxy(drill: Drill) -> int:
+def start_balancer(drill: Drill) -> HAProxy:
     """Start HAProxy. Where one instance may open too few files for the nodes' connections, several share the port."""
     process_count = sum(1 + int(node.environment["VAULT_WORKERS"]) for node in drill.cluster)
-    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    port = free_port()
-    text = HAPROXY_CONFIGURATION.read_text().partition("    server one")[0].replace(":8200", f"127.0.0.1:{port}")
-    text += "".join(f"    server {node.name} 127.0.0.1:{node.tls[0]}\n" for node in drill.cluster)
-    file = drill.cluster.folder / "haproxy.cfg"
-    file.write_text(text)
-    haproxy = package("haproxy")
-    with file.with_suffix(".log").open("wb") as log:
-        command = [*CLIENT_PREFIX, haproxy.program, "-db", "-f", file]
-        for _ in range(math.ceil(process_count * BALANCER_FILES_PER_PROCESS / files_max)):
-            drill.closing.callback(stop, subprocess.Popen(command, env=haproxy.environment, stdout=log, stderr=log))
-    return port
+    instances = math.ceil(process_count * BALANCER_FILES_PER_PROCESS / resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    endpoints = [f"{node.host}:{node.tls[0]}" for node in drill.cluster]
+    return drill.closing.enter_context(
+        running_haproxy(drill.cluster.folder, endpoints, instances=instances, prefix=CLIENT_PREFIX)
+    )
 
 
 async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Counter[str]:
@@ -154,7 +143,8 @@ async def overload_loop(drill: Drill) -> None:
     cluster = drill.cluster
     program = build_generator(cluster.folder)
     leader = await drill.leader()
-    port = start_haproxy(drill) if len(cluster.nodes) > 1 else leader.tls[0]
+    balancer = start_balancer(drill) if len(cluster.nodes) > 1 else None
+    port = balancer.port if balancer else leader.tls[0]
     for path, fields in SETUP:
         cluster.root(leader, "POST", path, fields)
     token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
@@ -167,6 +157,6 @@ async def overload_loop(drill: Drill) -> None:
         await run_burst(drill, OpenLoop(program, port, token, *request, addresses=burst.addresses), burst)
     await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
-    if len(cluster.nodes) > 1:
-        outages = re.findall(r"Server .* is DOWN[^.]*", (cluster.folder / "haproxy.log").read_text())
+    if balancer:
+        outages = re.findall(r"Server .* is DOWN[^.]*", balancer.log.read_text())
         assert not outages, f"HAProxy took a node out of service: {outages}"

@@ -18,12 +18,12 @@ from types import SimpleNamespace
 
 import pytest
 from support.harness.clients.agents import agent_process
+from support.harness.clusters.balancers import running_haproxy
 from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
-from support.servers.debian import package
-from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port, stop
+from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port
 from support.takeover.catch_up import held_node
 from support.takeover.cluster import start_on_hold
 from support.takeover.cutover import TLSOnlyCluster, can_log_in, write_certificates
@@ -86,14 +86,14 @@ class Site:
     """Three Vault nodes and three of ours behind HAProxy. `api` goes through HAProxy."""
 
     def __init__(self, directory, stack):
-        self.directory, self.enter, self._stack = directory, stack.enter_context, stack
+        self.directory, self.enter = directory, stack.enter_context
         self.vault = find_program("vault", "vault")
         self.offline = self.enter(create_offline_environment())
         write_certificates(directory)
         self.postgres = self.enter(running_postgres())
         self.old = self.enter(closing(TLSOnlyCluster(directory / "old", binary=self.vault, environment=self.offline)))
         self.new = self.enter(closing(TLSOnlyCluster(directory / "new", environment=self.offline)))
-        self.port, self.admin_socket = free_port(), self.enter(tempfile.TemporaryDirectory()) + "/haproxy.sock"
+        self.admin_socket = self.enter(tempfile.TemporaryDirectory()) + "/haproxy.sock"
         self.old.bootstrap()
         self._start_haproxy()
         self.api = self.connect(f"https://127.0.0.1:{self.port}")
@@ -105,18 +105,15 @@ class Site:
         return api
 
     def _start_haproxy(self):
-        directory, haproxy = self.directory, package("haproxy")
+        directory = self.directory
         (directory / "vault.pem").write_text((directory / "crt.pem").read_text() + (directory / "key.pem").read_text())
-        text = CONFIGURATION.replace("/etc/ssl", str(directory)).replace("/run/haproxy.sock", self.admin_socket)
-        text = text.replace("bind :8200", f"bind 127.0.0.1:{self.port}").replace(":8199", f":{free_port()}")
+        (file := directory / "guide.cfg").write_text(CONFIGURATION)
+        replacements = {"/etc/ssl": str(directory), "/run/haproxy.sock": self.admin_socket, ":8199": f":{free_port()}"}
         for name, cluster in (("old", self.old), ("new", self.new)):
             for number, node in enumerate(cluster, 1):
-                text = text.replace(f"{name}{number}:8200", f"127.0.0.1:{node.port}")
-        (directory / "haproxy.cfg").write_text(text)
-        with (directory / "haproxy.log").open("wb") as log:
-            command = [haproxy.program, "-db", "-f", directory / "haproxy.cfg"]
-            self._stack.callback(stop, subprocess.Popen(command, env=haproxy.environment, stdout=log, stderr=log))
-        wait_for(lambda: Path(self.admin_socket).exists(), (directory / "haproxy.log").read_text)
+                replacements[f"{name}{number}:8200"] = f"127.0.0.1:{node.port}"
+        self.port = self.enter(running_haproxy(directory, configuration=file, replacements=replacements)).port
+        wait_for(Path(self.admin_socket).exists)
         self.wait_for_active_node("old")
 
     def read_statistics(self):

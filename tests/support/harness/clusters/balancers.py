@@ -5,11 +5,11 @@ import socket
 import subprocess
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from support.harness.polling import wait_for
-from support.servers.debian import PROJECT, Package, package
+from support.servers.debian import PROJECT, package
 from support.servers.server import free_port, stop
 
 HAPROXY_CONFIGURATION = PROJECT / "deploy/balancers/haproxy.cfg"
@@ -25,9 +25,10 @@ class Balancer:
 
 
 class HAProxy(Balancer):
-    def __init__(self, log: Path) -> None:
+    def __init__(self, log: Path, server_count: int) -> None:
         super().__init__(log)
         self.admin_port = free_port()
+        self.server_names = [*SERVER_NAMES, *map(str, range(len(SERVER_NAMES) + 1, server_count + 1))][:server_count]
 
     def block_clients(self) -> None:
         self._run_for_each_server("disable server")
@@ -38,7 +39,7 @@ class HAProxy(Balancer):
 
     def _run_for_each_server(self, command: str) -> None:
         with socket.create_connection(("127.0.0.1", self.admin_port)) as connection, connection.makefile() as output:
-            connection.sendall(("; ".join(f"{command} nodes/{name}" for name in SERVER_NAMES) + "\n").encode())
+            connection.sendall(("; ".join(f"{command} nodes/{name}" for name in self.server_names) + "\n").encode())
             assert not output.read().strip()
 
 
@@ -49,35 +50,47 @@ def running_haproxy(
     *,
     configuration: Path = HAPROXY_CONFIGURATION,
     replacements: Mapping[str, str] | None = None,
+    instances: int = 1,
+    prefix: Sequence[str] = (),
 ) -> Iterator[HAProxy]:
-    """Run HAProxy with an admin socket. `endpoints` are the nodes' `host:port`, unless the file already has them."""
-    balancer, haproxy = HAProxy(directory / "haproxy.log"), package("haproxy")
-    replacements = {
-        "bind :8200": f"bind 127.0.0.1:{balancer.port}",
-        "127.0.0.1:8405": f"127.0.0.1:{free_port()}",
-        "\nglobal\n": f"\nglobal\n    stats socket ipv4@127.0.0.1:{balancer.admin_port} level admin\n",
-        **_map_examples(8200, endpoints),
-        **(replacements or {}),
-    }
-    file = _write_configuration(configuration, directory, replacements)
-    with _running(balancer, haproxy, ["-db", "-f", file]):
+    """Run HAProxy with an admin socket. `endpoints` are the nodes' `host:port`, unless the file already has them.
+
+    Several `instances` share all ports, so an admin command reaches only one. `prefix` is prepended to their command.
+    """
+    balancer = HAProxy(directory / "haproxy.log", len(endpoints or SERVER_NAMES))
+    text = configuration.read_text().replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}")
+    if endpoints:
+        ((lines, options),) = re.findall(r"(    server one +\S+ +(.*)\n(?:    server .*\n)*)", text)
+        servers = zip(balancer.server_names, endpoints, strict=True)
+        text = text.replace(lines, "".join(f"    server {name} {endpoint} {options}\n" for name, endpoint in servers))
+    text += f"global\n    stats socket ipv4@127.0.0.1:{balancer.admin_port} level admin\n"
+    file = directory / "haproxy.cfg"
+    file.write_text(_replace_all(text, {"bind :8200": f"bind 127.0.0.1:{balancer.port}", **(replacements or {})}))
+    haproxy = package("haproxy")
+    with _running(balancer, [*prefix, haproxy.program, "-db", "-f", file], haproxy.environment, instances):
         yield balancer
 
 
 @contextmanager
-def running_nginx(directory: Path, endpoints: Sequence[str], second_endpoints: Sequence[str]) -> Iterator[Balancer]:
-    """Run nginx. The arguments are the `host:port` of each node's first listener, and of its listener for nginx."""
+def running_nginx(
+    directory: Path,
+    endpoints: Sequence[str] = (),
+    second_endpoints: Sequence[str] = (),
+    *,
+    configuration: Path = NGINX_CONFIGURATION,
+) -> Iterator[Balancer]:
+    """Run nginx. The endpoints are the `host:port` of each node's first listener, and of its listener for nginx."""
     balancer, nginx = Balancer(directory / "nginx.log"), package("nginx")
     replacements = {
         "listen 8200": f"listen 127.0.0.1:{balancer.port}",
         **_map_examples(8200, endpoints),
         **_map_examples(8202, second_endpoints),
     }
-    file = _write_configuration(NGINX_CONFIGURATION, directory, replacements)
+    file = directory / "nginx.conf"
+    file.write_text(_replace_all(configuration.read_text(), replacements))
     prefix = nginx.path("/usr/share/nginx")  # the default of Debian's build
-    with _running(
-        balancer, nginx, ["-p", prefix, "-e", "stderr", "-c", file, "-g", f"daemon off; pid {directory}/nginx.pid;"]
-    ):
+    options = ["-p", prefix, "-e", "stderr", "-c", file, "-g", f"daemon off; pid {directory}/nginx.pid;"]
+    with _running(balancer, [nginx.program, *options], nginx.environment):
         yield balancer
 
 
@@ -105,24 +118,20 @@ def _replace_all(text: str, replacements: Mapping[str, str]) -> str:
     return text
 
 
-def _write_configuration(source: Path, directory: Path, replacements: Mapping[str, str]) -> Path:
-    file = directory / source.name
-    file.write_text(_replace_all(source.read_text(), replacements))
-    return file
-
-
 @contextmanager
-def _running(balancer: Balancer, program: Package, arguments: Sequence[str | Path]) -> Iterator[None]:
+def _running(
+    balancer: Balancer, command: Sequence[str | Path], environment: Mapping[str, str], instances: int = 1
+) -> Iterator[None]:
     def is_listening() -> bool:
-        assert process.poll() is None, balancer.log.read_text()
+        assert all(process.poll() is None for process in processes), balancer.log.read_text()
         with suppress(OSError), socket.create_connection(("127.0.0.1", balancer.port), 1):
             return True
         return False
 
-    with balancer.log.open("wb") as log:
-        process = subprocess.Popen([program.program, *arguments], env=program.environment, stdout=log, stderr=log)
-    try:
+    processes = []
+    with balancer.log.open("wb") as log, ExitStack() as stack:
+        for _ in range(instances):
+            processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
+            stack.callback(stop, processes[-1])
         wait_for(is_listening, balancer.log.read_text)
         yield
-    finally:
-        stop(process)
