@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from support.harness.clients.agents import Application, add_leased_secret, agent_process
-from support.harness.clusters.tls_cluster import TLSCluster, running_tls_cluster
+from support.harness.clusters.kv_cluster import KVCluster, running_tls_cluster
 
 from benchmarks import processes, results
 from benchmarks.figures import report_figures
@@ -42,8 +42,8 @@ TARGETS = {
 }
 
 
-def list_standby_addresses(cluster: TLSCluster) -> list[str]:
-    return [f"https://localhost:{cluster.get_tls_port(node)}" for node in cluster.standbys()]
+def list_standby_addresses(cluster: KVCluster) -> list[str]:
+    return [node.tls_address for node in cluster.standbys()]
 
 
 def measure_footprint(app: Application, address: str) -> dict[str, float]:
@@ -122,7 +122,7 @@ def main(arguments: Sequence[str]) -> int:
         running_tls_cluster(Path(folder)) as cluster,
     ):
         leader, standbys = (
-            f"https://localhost:{cluster.get_tls_port(cluster.leader())}",
+            cluster.leader().tls_address,
             list_standby_addresses(cluster),
         )
         app = Application(leader, cluster.token, Path(folder, "app"), kv="kv", ca_cert=str(cluster.ca_file))

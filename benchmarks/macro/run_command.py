@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.servers.server import BINARY
 
 SECRETS = 20
@@ -41,7 +41,7 @@ def main(arguments: Sequence[str]) -> int:
         environment = {
             "PATH": os.defpath,
             "HOME": directory,
-            "VAULT_ADDR": f"https://localhost:{cluster.get_tls_port(leader)}",
+            "VAULT_ADDR": leader.tls_address,
             "VAULT_CACERT": str(cluster.ca_file),
             "VAULT_TOKEN": cluster.token,
         }

@@ -1,12 +1,10 @@
 """The client against three nodes with TLS: failover, loss of the quorum, and a thousand watchers."""
 
 import asyncio
-import contextlib
 import resource
 
 import pytest
-import trustme
-from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.harness.polling import wait_until
 from support.servers.server import Server
 from support.suites.client_suite import ClientSuite
@@ -16,26 +14,14 @@ from strongroom_client.watcher import Watcher
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-CA = trustme.CA()
 WATCHERS = 1000
-
-
-class TLSCluster(SecuredNodes):
-    def issue(self, days):
-        certificate = CA.create_child_ca().issue_cert("127.0.0.1")
-        (self.folder / "crt.pem").write_bytes(b"".join(pem.bytes() for pem in certificate.cert_chain_pems))
-        certificate.private_key_pem.write_to_path(self.folder / "key.pem")
-
-    def get_tls_address(self, node) -> str:
-        return f"https://127.0.0.1:{self.ports[list(self).index(node)]}"
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 4 * WATCHERS), limits[1]))
-    with contextlib.closing(TLSCluster(tmp_path_factory.mktemp("cluster"))) as cluster:
-        cluster.bootstrap()
+    with running_tls_cluster(tmp_path_factory.mktemp("cluster")) as cluster:
         cluster.root(cluster.leader(), "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         yield cluster
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
@@ -44,9 +30,9 @@ def cluster(tmp_path_factory):
 @pytest.fixture
 def server(cluster, monkeypatch):
     """A standby. Nodes that the test kills are started again."""
-    monkeypatch.setenv("VAULT_CACERT_BYTES", CA.cert_pem.bytes().decode())
+    monkeypatch.setenv("VAULT_CACERT_BYTES", cluster.ca_file.read_text())
     standby = cluster.standbys()[0]
-    yield Server(cluster.get_tls_address(standby), cluster.token, standby.process, cluster.folder)
+    yield Server(standby.tls_address, cluster.token, standby.process, cluster.folder)
     for node in cluster:
         if not node.is_running:
             cluster.start(node)
@@ -59,7 +45,7 @@ class TestStandby(ClientSuite):
 
 async def test_writes_and_a_watch_continue_on_another_node_when_the_leader_is_killed(cluster, server, name):
     leader, path, seen = cluster.leader(), f"secret/{name}", []
-    addresses = [cluster.get_tls_address(node) for node in (leader, *cluster.standbys())]
+    addresses = [node.tls_address for node in (leader, *cluster.standbys())]
 
     async def follow():
         async for secret in client.watch(path):
@@ -83,7 +69,7 @@ async def test_writes_and_a_watch_continue_on_another_node_when_the_leader_is_ki
 
 async def test_a_node_without_a_quorum_reports_that_nothing_was_written(cluster, server, name):
     survivor = cluster.standbys()[0]
-    async with Client(cluster.get_tls_address(survivor), retries=0) as client:
+    async with Client(survivor.tls_address, retries=0) as client:
         for node in cluster:
             if node is not survivor:
                 cluster.kill(node)

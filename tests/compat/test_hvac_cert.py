@@ -7,26 +7,6 @@ import hvac.exceptions as errors
 import pytest
 import trustme
 from support.harness.clusters.cluster import Cluster
-from support.servers.server import free_port
-
-TLS_LISTENER = """
-listener "tcp" {{
-  address       = "127.0.0.1:{port}"
-  tls_cert_file = "{folder}/server.pem"
-  tls_key_file  = "{folder}/server.key"
-}}
-"""
-
-
-class TLSCluster(Cluster):
-    """A cluster whose nodes listen with TLS too."""
-
-    tls_port = 0
-
-    def start(self, node, **more):
-        self.tls_port = free_port()
-        self.extra = TLS_LISTENER.format(port=self.tls_port, folder=self.folder)
-        super().start(node, **more)
 
 
 def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
@@ -39,13 +19,10 @@ def write(issued: trustme.LeafCert, path: Path) -> tuple[str, str]:
 @pytest.mark.integration
 @pytest.mark.timeout(120)
 def test_client_certificate_logs_in_and_renews(tmp_path: Path) -> None:
-    ca = trustme.CA()
-    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
-    write(ca.issue_cert("127.0.0.1"), tmp_path / "server")
     clients = trustme.CA()
     ann = write(clients.create_child_ca().issue_cert("ann.example", common_name="ann"), tmp_path / "ann")
     eve = write(trustme.CA().issue_cert("eve.example", common_name="eve"), tmp_path / "eve")
-    cluster = TLSCluster(tmp_path, count=2)
+    cluster = Cluster(tmp_path, count=2, tls="optional")
     try:
         cluster.bootstrap()
         root = hvac.Client(url=cluster.leader().address, token=cluster.token)
@@ -55,8 +32,7 @@ def test_client_certificate_logs_in_and_renews(tmp_path: Path) -> None:
         assert root.auth.cert.read_ca_certificate_role("web")["data"]["display_name"] == "web"
         assert root.auth.cert.list_certificate_roles()["data"]["keys"] == ["web"]
 
-        standby = f"https://127.0.0.1:{cluster.tls_port}"
-        client = hvac.Client(url=standby, verify=str(tmp_path / "ca.pem"), cert=ann)
+        client = hvac.Client(url=cluster.standbys()[0].tls_address, verify=str(cluster.ca_file), cert=ann)
         auth = client.auth.cert.login(cert_pem=ann[0], key_pem=ann[1])["auth"]
         assert (auth["metadata"]["common_name"], auth["policies"]) == ("ann", ["default", "dev"])
         assert client.auth.token.renew_self()["auth"]["lease_duration"] == 600

@@ -18,7 +18,8 @@ def database():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, database):
-    nodes = MonitoredNodes(tmp_path, days=5, more="telemetry { disable_hostname = true }\n")
+    nodes = MonitoredNodes(tmp_path, "telemetry { disable_hostname = true }\n")
+    nodes.issue_certificate(days=5)
     prometheus = None
 
     def see(*wanted, seconds=60):
@@ -43,7 +44,7 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
         assert saved.status in {200, 204}, saved
         see("StrongroomCertificateEnds")
 
-        nodes.issue(days=90)
+        nodes.issue_certificate(days=90)
         for node in nodes:
             node.process.send_signal(signal.SIGHUP)
         see()

@@ -3,14 +3,15 @@
 import http.client
 import itertools
 import json
-import ssl
 import threading
 import time
 from contextlib import closing, contextmanager
 
 import pytest
 from support.harness.clusters.balancers import render_nginx_listener, running_haproxy, running_nginx
-from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.clusters.cluster import STATIC_SEAL, Node, running_cluster
+from support.harness.clusters.database_cluster import running_storage
+from support.harness.clusters.kv_cluster import KVCluster
 from support.servers.server import free_port
 
 CLIENTS = 8
@@ -23,7 +24,7 @@ class Clients:
 
     def __init__(self, port, nodes):
         self.port, self.token = port, nodes.token
-        self.context = ssl.create_default_context(cadata=nodes.ca)
+        self.context = nodes.create_tls_context()
         self.ends = threading.Event()
         self.failures, self.slowest, self.count = [], 0.0, 0
         self.greeted = set()
@@ -72,16 +73,15 @@ class Clients:
 
 @contextmanager
 def running_balancer(name, nodes, directory):
-    endpoints = [f"127.0.0.1:{port}" for port in nodes.ports]
     second_endpoints = [f"127.0.0.1:{free_port()}" for _ in nodes]
     if name == "nginx":
         for node, endpoint in zip(nodes, second_endpoints, strict=True):
             node.extra += render_nginx_listener(endpoint, directory, "127.0.0.1")
     nodes.bootstrap()
     with (
-        running_haproxy(directory, endpoints)
+        running_haproxy(directory, nodes.tls_endpoints)
         if name == "haproxy"
-        else running_nginx(directory, endpoints, second_endpoints)
+        else running_nginx(directory, nodes.tls_endpoints, second_endpoints)
     ) as balancer:
         yield balancer
 
@@ -90,7 +90,7 @@ def running_balancer(name, nodes, directory):
 @pytest.mark.parametrize("name", ["haproxy", "nginx", "nginx without its listener"])
 def test_a_rolling_restart_fails_no_request(tmp_path, name):
     with (
-        closing(SecuredNodes(tmp_path)) as nodes,
+        closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")) as nodes,
         running_balancer(name, nodes, tmp_path) as balancer,
         Clients(balancer.port, nodes) as clients,
     ):
@@ -112,7 +112,7 @@ def test_a_rolling_restart_fails_no_request(tmp_path, name):
 @pytest.mark.slow
 def test_haproxy_keeps_the_connections_of_a_stalled_node_that_it_has_marked_down(tmp_path):
     with (
-        closing(SecuredNodes(tmp_path)) as nodes,
+        closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")) as nodes,
         running_balancer("haproxy", nodes, tmp_path) as balancer,
         Clients(balancer.port, nodes) as clients,
     ):
@@ -125,3 +125,19 @@ def test_haproxy_keeps_the_connections_of_a_stalled_node_that_it_has_marked_down
     assert clients.slowest >= STALL_SECONDS - 1
     # The node itself may report an unknown outcome after its stall, but no connection breaks.
     assert [failure for failure in clients.failures if failure[1] != 503] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tls", ["optional", "required"])
+@pytest.mark.parametrize(("storage_name", "count"), [("raft", 3), ("postgresql", 2), ("file", 1)])
+def test_each_storage_serves_through_haproxy(tmp_path, storage_name, count, tls):
+    with (
+        running_storage(storage_name) as storage,
+        running_cluster(tmp_path, count, storage=storage, tls=tls) as cluster,
+        running_haproxy(tmp_path, cluster.tls_endpoints) as haproxy,
+    ):
+        front = Node("balancer", tmp_path, haproxy.port, 0, context=cluster.create_tls_context())
+        cluster.wait(lambda: cluster.health(front) in {200, 429}, "HAProxy reaches a node")
+        cluster.root(front, "POST", "cubbyhole/a", {"value": "1"})
+        for _ in range(2 * count):  # HAProxy rotates between idle nodes
+            assert cluster.root(front, "GET", "cubbyhole/a").data == {"value": "1"}

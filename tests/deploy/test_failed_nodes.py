@@ -12,10 +12,10 @@ import pytest
 import requests
 from drills.network import Network
 from support.harness.clusters.balancers import render_nginx_listener, running_haproxy, running_nginx
+from support.harness.clusters.cluster import SHAMIR, Cluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.servers.go_plugins import build_openbao_client
 from support.servers.server import BINARY, clean_environment
-from support.takeover.cutover import TLSOnlyCluster, write_certificates
 
 from strongroom_client.auth.methods import token
 from strongroom_client.client import Client
@@ -101,28 +101,16 @@ class Poller(threading.Thread):
 # --- the cluster and its balancers
 
 
-class SiteCluster(TLSOnlyCluster):
-    """Nodes in network namespaces, with the listener that nginx's file describes."""
-
-    balancer_host = ""
-
-    def configuration(self, node, *, joins=True):
-        text = super().configuration(node, joins=joins).replace('"127.0.0.1"', f'"{self.balancer_host}"')
-        listener = render_nginx_listener(f"{node.host}:8202", self.folder.parent, self.balancer_host)
-        return f"{text}{listener}enable_response_header_raft_node_id = true\n"
-
-
 @contextmanager
 def running_balancers(directory, cluster):
     hosts = [node.host for node in cluster]
     command = [BINARY, "operator", "new-cluster", "-out=generated", f"-balancer={cluster.balancer_host}", *hosts]
     subprocess.run(command, cwd=directory, env=clean_environment(directory, {}), check=True, capture_output=True)
-    endpoints = [f"{host}:8200" for host in hosts]
     (directory / "second").mkdir()
     with (
-        running_haproxy(directory, endpoints) as haproxy,
+        running_haproxy(directory, cluster.tls_endpoints) as haproxy,
         running_haproxy(directory / "second", configuration=directory / "generated/haproxy.cfg") as generated,
-        running_nginx(directory, endpoints, [f"{host}:8202" for host in hosts]) as nginx,
+        running_nginx(directory, cluster.tls_endpoints, [f"{host}:8202" for host in hosts]) as nginx,
     ):
         yield {"haproxy": haproxy, "generated haproxy": generated, "nginx": nginx}
 
@@ -133,19 +121,22 @@ def site(request, tmp_path_factory):
     has_workers = request.param == "workers"
     go_client = build_openbao_client("poller")
     binary = write_workers_only_command(directory) if has_workers else BINARY
-    cluster = SiteCluster(directory / "nodes", binary=binary, environment={"VAULT_WORKERS": "0"})
+    options = {"extra": "enable_response_header_raft_node_id = true\n", "environment": {"VAULT_WORKERS": "0"}}
+    cluster = Cluster(directory / "nodes", seal=SHAMIR, binary=binary, tls="required", **options)
     if (network := Network.create(cluster)) is None:
         pytest.skip("needs root and the program ip: every node gets a network namespace of its own")
     with closing(network), closing(cluster):
         cluster.balancer_host = network.client_host
-        write_certificates(directory, *(node.host for node in cluster))
+        cluster.issue_certificate()  # for the hosts in the network namespaces
+        for node in cluster:
+            node.extra = render_nginx_listener(f"{node.host}:8202", cluster.folder, cluster.balancer_host)
         cluster.bootstrap()
         cluster.root(cluster.leader(), "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
         cluster.root(cluster.leader(), "POST", SECRET, {"data": {"from": "test"}})
         with running_balancers(directory, cluster) as balancers:
             yield SimpleNamespace(
                 directory=directory, cluster=cluster, network=network, balancers=balancers, go_client=go_client,
-                ca_file=str(directory / "ca.pem"), has_workers=has_workers,
+                ca_file=str(cluster.ca_file), has_workers=has_workers,
             )  # fmt: skip
 
 

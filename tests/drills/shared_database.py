@@ -7,7 +7,6 @@ import asyncpg
 from drills.growth import grow
 from drills.load import running_load
 from drills.stage import REST_SECONDS, Drill, Plan
-from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.databases.mysql_server import MySQLServer
 from support.servers.databases.postgres import Postgres
 from support.servers.databases.standby import Standby, running_standby
@@ -79,10 +78,9 @@ async def wipe_all(drill: Drill) -> None:
 
 def prepare_standby(drill: Drill) -> None:
     """Add a synchronous standby to the database, and give the nodes both addresses."""
-    assert isinstance(drill.cluster, DatabaseCluster)
     standby = drill.closing.enter_context(running_standby(get_database(drill)))
     STANDBYS[get_database(drill).port] = standby
-    drill.cluster.url = drill.cluster.url.replace(
+    drill.cluster.storage = drill.cluster.storage.replace(
         get_database(drill).address, f"{get_database(drill).address},{standby.address}"
     )
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support.harness.clients.subscriber import subscribe
 from support.harness.clusters.cluster import running_cluster
-from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.suites.event_suite import check_events
 
@@ -29,7 +29,7 @@ async def test_subscriber_with_tls_is_notified_when_its_node_stops(tmp_path):
     with running_tls_cluster(tmp_path) as cluster:
         standby = cluster.standbys()[0]
         cluster.root(standby, "PUT", "sys/mounts/events", {"type": "kv"})
-        async with subscribe(f"https://127.0.0.1:{cluster.get_tls_port(standby)}", cluster.token, ssl=False) as client:
+        async with subscribe(f"https://127.0.0.1:{standby.tls_port}", cluster.token, ssl=False) as client:
             cluster.root(standby, "PUT", "events/a", {"a": "b"})
             assert await client.receive_path() == "events/a"
             stopped = asyncio.create_task(asyncio.to_thread(cluster.stop, standby))

@@ -2,14 +2,13 @@
 
 import io
 import json
-import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPSConnection
 
 import pytest
-from support.harness.clusters.cluster import NoResponse
-from support.harness.clusters.tls_cluster import TLSCluster
+from support.harness.clusters.cluster import STATIC_SEAL, NoResponse
+from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.workers import workers, write_workers_only_command
 from support.harness.namespaces import EVERYTHING
 
@@ -25,7 +24,7 @@ ROUNDS = 4
 
 @pytest.fixture
 def cluster(tmp_path):
-    running = TLSCluster(tmp_path)
+    running = KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")
     running.binary = write_workers_only_command(tmp_path)
     running.extra += f'audit_file_dirs = ["{tmp_path}"]\n'
     try:
@@ -66,11 +65,11 @@ def create_tokens(cluster, name):
 
 
 def collect_statuses(cluster, tokens):
-    context = ssl.create_default_context(cafile=cluster.ca_file)
+    context = cluster.create_tls_context()
     statuses = set()
     for node in cluster.running():
         for token in tokens * ROUNDS:
-            connection = HTTPSConnection("localhost", cluster.get_tls_port(node), context=context, timeout=30)
+            connection = HTTPSConnection("localhost", node.tls_port, context=context, timeout=30)
             connection.request("GET", "/v1/team/kv/data/db", headers={"X-Vault-Token": token})
             statuses.add(connection.getresponse().status)
             connection.close()
@@ -79,7 +78,7 @@ def collect_statuses(cluster, tokens):
 
 def run_offboard(cluster, *words):
     out = io.StringIO()
-    address = f"https://localhost:{cluster.get_tls_port(cluster.standbys()[0])}"
+    address = cluster.standbys()[0].tls_address
     environment = {"VAULT_ADDR": address, "VAULT_CACERT": str(cluster.ca_file), "VAULT_TOKEN": cluster.token}
     code = run(
         ["identity", "offboard", "-mount=userpass", *words],

@@ -7,10 +7,10 @@ import subprocess
 from contextlib import ExitStack, closing
 
 import pytest
-from support.harness.clusters.cluster import PATIENT, Cluster
+from support.harness.clusters.cluster import PATIENT, STATIC_SEAL, Cluster
 from support.harness.clusters.database_cluster import DatabaseCluster, running_database
+from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.sites import running_sites
-from support.harness.clusters.tls_cluster import TLSCluster
 from support.samples.seal_sets import format_static_seals
 from support.servers import released
 from support.servers.server import BINARY, clean_environment
@@ -33,9 +33,8 @@ def stack():
 
 def run_operator(cluster, node, *arguments, status=0, stdin=""):
     variables = {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token}
-    if isinstance(cluster, TLSCluster):
-        address = f"https://localhost:{cluster.get_tls_port(node)}"
-        variables |= {"VAULT_ADDR": address, "VAULT_CACERT": str(cluster.ca_file)}
+    if node.tls:
+        variables |= {"VAULT_ADDR": node.tls_address, "VAULT_CACERT": str(cluster.ca_file)}
     result = subprocess.run(
         [BINARY, "operator", *arguments],
         env=clean_environment(node.folder, variables),
@@ -105,7 +104,7 @@ def test_cluster_gains_an_hsm_and_survives_the_loss_of_transit_and_then_of_both(
     hsm = stack.enter_context(running_softhsm(tmp_path, monkeypatch))
     transit = stack.enter_context(running_transit_server("openbao"))
     transit.make_key("unseal")
-    cluster = stack.enter_context(closing(TLSCluster(tmp_path)))
+    cluster = stack.enter_context(closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")))
     for node in cluster:
         node.environment |= PATIENT
     cluster.seal = TRANSIT_SEAL.format(transit.address, transit.make_token("unseal"))

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, Cluster
-from support.harness.clusters.database_cluster import DatabaseCluster, format_stanza
+from support.harness.clusters.database_cluster import DatabaseCluster
 from support.harness.clusters.monitored import Prometheus
 from support.servers.buckets.seaweedfs import ACCESS_KEY, SECRET_KEY, running_s3
 from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
@@ -153,7 +153,7 @@ def test_trial_migration_to_postgresql_starts_a_series_and_deletes_nothing(tmp_p
         objects = s3.call("list_objects_v2", Bucket=bucket)["Contents"]
         (config := tmp_path / "migrate.hcl").write_text(
             f'storage_source "raft" {{ path = "{source["n0"].folder}/data" node_id = "n0" }}\n'
-            f'storage_destination {format_stanza(postgres.url, trial.table)}\ncluster_addr = "https://127.0.0.1:8201"\n'
+            f'storage_destination {trial.storage}\ncluster_addr = "https://127.0.0.1:8201"\n'
         )
         migrate([str(config)], {})
         trial.token = source.token

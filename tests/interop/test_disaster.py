@@ -3,7 +3,6 @@
 import http.client
 import itertools
 import json
-import ssl
 import subprocess
 import threading
 import time
@@ -14,10 +13,9 @@ import pkcs11
 import pytest
 from cryptography import x509
 from support.harness.clusters.cluster import STATIC_SEAL
-from support.harness.clusters.database_cluster import DatabaseCluster
-from support.harness.clusters.tls_cluster import TLSCluster
+from support.harness.clusters.database_cluster import TABLE, running_storage
+from support.harness.clusters.kv_cluster import KVCluster
 from support.servers.buckets.seaweedfs import running_s3
-from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment
 from support.servers.softhsm import PIN, running_softhsm
 from support.servers.transit_server import running_transit_server
@@ -33,16 +31,6 @@ WRITE_PAUSE_SECONDS = 0.05
 PLAINTEXT = b64encode(b"order 4711").decode()
 
 
-class PostgresTLSCluster(TLSCluster):
-    url = ""
-    table = "old"
-    configuration = DatabaseCluster.configuration
-
-    def bootstrap(self, stabilization="0s"):
-        DatabaseCluster.bootstrap(self)
-        self.root(self.leader(), "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
-
-
 class Site:
     """The cluster with its external systems. `acknowledged` has the monotonic time of each write of the load."""
 
@@ -54,9 +42,9 @@ class Site:
         self.s3 = stack.enter_context(running_s3())
         bucket = self.s3.create_bucket()
         self.source = f"-from=s3://{bucket}/prod"
-        self.cluster = cluster = (TLSCluster if storage == "raft" else PostgresTLSCluster)(tmp_path)
-        if storage == "postgresql":
-            cluster.url = stack.enter_context(running_postgres()).url
+        self.cluster = cluster = KVCluster(
+            tmp_path, storage=stack.enter_context(running_storage(storage)), tls="optional"
+        )
         stack.enter_context(closing(cluster))
         for node in cluster:
             node.environment |= {"AWS_CA_BUNDLE": str(self.s3.ca_file)}
@@ -90,7 +78,7 @@ class Site:
         variables = {
             **node.environment,
             **self.s3.environment,
-            "VAULT_ADDR": f"https://localhost:{cluster.get_tls_port(node)}",
+            "VAULT_ADDR": node.tls_address,
             "VAULT_CACERT": str(cluster.ca_file),
             "VAULT_TOKEN": cluster.token,
         }
@@ -121,8 +109,7 @@ class Site:
                 writer.join()
 
     def _write(self, node, is_stopping):
-        context = ssl.create_default_context(cafile=self.cluster.ca_file)
-        port = self.cluster.get_tls_port(node)
+        port, context = node.tls
         with closing(http.client.HTTPSConnection("localhost", port, context=context, timeout=10)) as connection:
             for number in itertools.count():
                 if is_stopping.wait(WRITE_PAUSE_SECONDS):
@@ -157,7 +144,7 @@ class Site:
             self.cluster.kill(node)
         for node in self.cluster:
             self.cluster.wipe(node)
-        self.cluster.table = "new"  # for PostgreSQL
+        self.cluster.storage = self.cluster.storage.replace(TABLE, "new")  # for PostgreSQL
         return end_time
 
     def delete_transit_key(self):

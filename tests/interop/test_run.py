@@ -8,7 +8,7 @@ import hvac
 import psycopg2
 import pytest
 from node.engines.database.conftest import READONLY
-from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.harness.polling import wait_for
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.server import BINARY, running_dev
@@ -71,7 +71,7 @@ def test_program_keeps_its_credentials_through_failovers_and_leaves_no_user(post
         environment = {
             "PATH": os.defpath,
             "HOME": str(tmp_path),
-            "VAULT_ADDR": f"https://localhost:{cluster.get_tls_port(standby)}",
+            "VAULT_ADDR": standby.tls_address,
             "VAULT_CACERT": str(cluster.ca_file),
             "VAULT_TOKEN": set_up(cluster, postgres),
         }

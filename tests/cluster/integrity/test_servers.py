@@ -19,15 +19,9 @@ pytestmark = pytest.mark.integration
 DENY_KEY = b"sys/policy/acl/no-payroll"
 
 
-class FileServer(Cluster):
-    def configuration(self, node, *, joins=True) -> str:
-        text = super().configuration(node, joins=joins)
-        return re.sub(r'storage "raft" \{[^}]*\}', f'storage "file" {{ path = "{node.data}" }}', text)
-
-
 @contextmanager
 def running_single_node(folder, storage, binary):
-    with closing((FileServer if storage == "file" else Cluster)(folder, 1, binary=binary)) as cluster:
+    with closing(Cluster(folder, 1, binary=binary, storage=storage)) as cluster:
         (node,) = cluster
         cluster.start(node)
         cluster.initialise(node)
@@ -114,13 +108,9 @@ def test_rollback_to_the_previous_release_causes_no_false_alarm(tmp_path, storag
     except ReleaseMissing as error:
         pytest.skip(str(error))
     is_raft = storage == "raft"  # its second node stays on the release, which holds the format back
-    with closing((Cluster if is_raft else FileServer)(tmp_path, 1 + is_raft, binary=released)) as cluster:
+    with closing(Cluster(tmp_path, 1 + is_raft, binary=released, storage=storage)) as cluster:
         node = next(iter(cluster))
-        if is_raft:
-            cluster.bootstrap()
-        else:
-            cluster.start(node)
-            cluster.initialise(node)
+        cluster.bootstrap()
         cluster.extra += "" if is_raft else "max_storage_format = 5\n"
         for number, cluster.binary in enumerate((BINARY, released, BINARY, BINARY)):
             cluster.root(node, "PUT", f"cubbyhole/{number}", {"value": "1"})

@@ -5,22 +5,21 @@ import itertools
 import json
 import os
 import signal
-import ssl
 import threading
 from contextlib import contextmanager, suppress
 
 import pytest
 from support.fakes.plugin import install_script
-from support.harness.clusters.cluster import Reply
+from support.harness.clusters.cluster import STATIC_SEAL, Reply
+from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.clusters.plugin_server import format_plugin_settings, install_plugin
-from support.harness.clusters.tls_cluster import TLSCluster
 from support.harness.plugins import list_plugin_processes
 from support.servers.go_plugins import build_plugin
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(1200)]
 
 
-class PluginCluster(TLSCluster):
+class PluginCluster(KVCluster):
     """Each node has its own plugin directory, which identifies its plugin processes."""
 
     def add(self):
@@ -30,8 +29,8 @@ class PluginCluster(TLSCluster):
 
     def request(self, node, method, path, **body):
         """Send a request over TLS, in the namespace."""
-        tls = ssl.create_default_context(cafile=self.ca_file)
-        connection = http.client.HTTPSConnection("localhost", self.get_tls_port(node), timeout=90, context=tls)
+        tls = self.create_tls_context()
+        connection = http.client.HTTPSConnection("localhost", node.tls_port, timeout=90, context=tls)
         try:
             headers = {"X-Vault-Token": self.token, "X-Vault-Namespace": "team"}
             connection.request(method, f"/v1/{path}", json.dumps(body) if body else None, headers)
@@ -71,7 +70,8 @@ class PluginCluster(TLSCluster):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    binary, cluster = build_plugin("secrets"), PluginCluster(tmp_path_factory.mktemp("cluster"))
+    binary = build_plugin("secrets")
+    cluster = PluginCluster(tmp_path_factory.mktemp("cluster"), seal=STATIC_SEAL, tls="optional")
     try:
         cluster.bootstrap()
         cluster.root(cluster.leader(), "POST", "sys/namespaces/team")

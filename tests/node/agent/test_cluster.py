@@ -7,7 +7,8 @@ from contextlib import AsyncExitStack, suppress
 
 import pytest
 from support.harness.clients.agents import Application, running_agent
-from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.clusters.cluster import get_root_ca
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.servers.relay import Relay
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("log")]
@@ -24,7 +25,7 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture
 def app(cluster, tmp_path):
-    address = f"https://localhost:{cluster.get_tls_port(cluster.leader())}"
+    address = cluster.leader().tls_address
     app = Application(address, cluster.token, tmp_path, kv="kv", ca_cert=str(cluster.ca_file))
     app.put("a", 0)
     return app
@@ -47,7 +48,7 @@ def read_all(app):
 
 async def test_every_agent_renders_every_secret_update_without_polling(cluster, app):
     async with AsyncExitStack() as stack:
-        agents = await start_agents(stack, app, [cluster.get_tls_port(node) for node in cluster.standbys()])
+        agents = await start_agents(stack, app, [node.tls_port for node in cluster.standbys()])
         for value in range(1, 21):
             app.put("a", value)
             await agents[0].wait_for(lambda: read_all(app) == [value] * AGENTS)
@@ -81,7 +82,7 @@ async def test_no_file_reverts_to_an_older_value_while_leaders_are_killed_and_co
             await asyncio.to_thread(cluster.start, leader)
 
     async with AsyncExitStack() as stack:
-        relays = [await stack.enter_async_context(Relay(port)) for port in cluster.ports]
+        relays = [await stack.enter_async_context(Relay(node.tls_port)) for node in cluster]
         agents = await start_agents(stack, app, [relay.port for relay in relays])
         kills, deadline, is_written = asyncio.create_task(restart_leader_twice()), time.monotonic() + 30, True
         while time.monotonic() < deadline or not kills.done() or not is_written:
@@ -107,7 +108,7 @@ async def test_no_file_reverts_to_an_older_value_while_leaders_are_killed_and_co
 
 async def test_files_are_untouched_by_an_outage_of_ten_seconds(cluster, app):
     async with AsyncExitStack() as stack:
-        relay = await stack.enter_async_context(Relay(cluster.ports[0]))
+        relay = await stack.enter_async_context(Relay(cluster["n0"].tls_port))
         agents = await start_agents(stack, app, [relay.port])
         inode = (app.directory / "out0").stat().st_ino
         await relay.close()
@@ -121,9 +122,9 @@ async def test_files_are_untouched_by_an_outage_of_ten_seconds(cluster, app):
 
 
 async def test_the_cert_method_logs_in_with_its_own_certificate(cluster, app):
-    client = cluster.ca.issue("app")
-    (app.directory / "client.pem").write_text(client.pem + cluster.ca.pem)
-    (app.directory / "client.key").write_text(client.key_pem)
+    client = get_root_ca().create_child_ca().issue_cert("app.example", common_name="app")
+    (app.directory / "client.pem").write_bytes(b"".join(pem.bytes() for pem in client.cert_chain_pems))
+    client.private_key_pem.write_to_path(app.directory / "client.key")
     app.write(f"sys/auth/{app.name}-cert", type="cert")
     app.write(f"auth/{app.name}-cert/certs/app", certificate=cluster.ca_file.read_text(), token_policies=app.name)
     auto_auth = f"""auto_auth {{

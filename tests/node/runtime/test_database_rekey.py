@@ -5,9 +5,9 @@ from contextlib import AsyncExitStack
 from uuid import uuid4
 
 import pytest
-from support.harness.clusters.database_cluster import CONFIGURATION
+from support.harness.clusters.cluster import SHAMIR, Cluster
+from support.harness.clusters.database_cluster import format_stanza
 from support.harness.polling import wait_until
-from support.servers.server import free_port
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
@@ -47,10 +47,9 @@ class Site:
 
 
 async def start_core(stack, directory, url, table):
-    storage = f'"postgresql" {{\n connection_url = "{url}"\n table = "{table}"\n path = "{directory}"\n}}'
-    ports = {"port": free_port(), "cluster_port": free_port()}
+    cluster = Cluster(directory, 1, SHAMIR, storage=format_stanza(url, table, path=str(directory / "copy")))
     path = directory.with_suffix(".hcl")
-    path.write_text(CONFIGURATION.format(storage=storage, host="127.0.0.1", seal="workers = 0", **ports))
+    path.write_text(cluster.configuration(cluster["n0"]) + "workers = 0\n")
     options = ServerOptions(config_paths=(str(path),))
     plan = load_server_plan(options, {})
     log = ServerLog(build_log_settings(plan.config), io.StringIO())

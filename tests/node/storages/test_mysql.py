@@ -1,8 +1,8 @@
 """`storage "mysql"` with Vault's stanzas, and what operators see of it."""
 
 import pytest
-from support.harness.clusters.cluster import SHAMIR
-from support.harness.clusters.database_cluster import DatabaseCluster, format_stanza
+from support.harness.clusters.cluster import SHAMIR, Cluster
+from support.harness.clusters.database_cluster import format_stanza
 from support.servers.server import free_port
 
 from strongroom_node.config.load import merge_sources
@@ -66,12 +66,8 @@ def test_diagnose_reports_unsafe_settings_and_an_unreachable_server(mariadb):
 
 @pytest.mark.integration
 def test_vaults_stanza_works_unchanged_and_vaults_table_is_untouched(tmp_path, mariadb):
-    class VaultConfigured(DatabaseCluster):
-        def configuration(self, node, *, joins=True):
-            default_stanza = f"storage {format_stanza(self.url, self.table)}"
-            return super().configuration(node).replace(default_stanza, VAULT_STANZA.replace("ADDRESS", mariadb.address))
-
-    cluster = VaultConfigured(tmp_path, mariadb.url, 1, SHAMIR)
+    storage = VAULT_STANZA.removeprefix("\nstorage ").replace("ADDRESS", mariadb.address)
+    cluster = Cluster(tmp_path, 1, SHAMIR, storage=storage)
     mariadb.sql("CREATE DATABASE IF NOT EXISTS vault", "CREATE TABLE vault.vault AS SELECT 'kept' AS vault_key")
     node = cluster["n0"]
     node.environment["PYTHONPROFILEIMPORTTIME"] = "1"

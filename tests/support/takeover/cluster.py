@@ -2,7 +2,6 @@
 
 import subprocess
 
-from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.server import BINARY, clean_environment
 
 
@@ -25,7 +24,7 @@ def start_on_hold(cluster, snapshot_file, shares, token, *flags):
     for node in cluster:
         cluster.start(node)
         cluster.unseal(node)
-    if not isinstance(cluster, DatabaseCluster):
+    if cluster.storage == "raft":
         cluster.wait(lambda: cluster.voters() == set(cluster.nodes), "all nodes vote")
     if len(cluster.nodes) > 1:
         cluster.verify_replicas()

@@ -1,7 +1,5 @@
-"""Three nodes with TLS, and an hvac application that uses them."""
+"""An hvac application that runs during a cutover."""
 
-import http.client
-import ssl
 import threading
 import time
 from contextlib import closing
@@ -9,61 +7,10 @@ from contextlib import closing
 import hvac
 import psycopg2
 import requests
-import trustme
-from support.harness.clusters.cluster import SHAMIR, Cluster, Node
 from support.harness.polling import wait_for
 from support.servers.databases.base import DATABASE
 
 ROUND_INTERVAL_SECONDS = 1.0
-
-TLS_SETTINGS = """tls_cert_file = "{directory}/crt.pem"
-  tls_key_file = "{directory}/key.pem"
-  proxy_protocol_behavior = "allow_authorized"
-  proxy_protocol_authorized_addrs = "127.0.0.1"
-"""
-
-
-def write_certificates(directory, *other_hosts):
-    """Write `ca.pem`, and the nodes' `crt.pem` and `key.pem`."""
-    ca = trustme.CA()
-    leaf = ca.issue_cert("127.0.0.1", *other_hosts)
-    ca.cert_pem.write_to_path(directory / "ca.pem")
-    leaf.cert_chain_pems[0].write_to_path(directory / "crt.pem")
-    leaf.private_key_pem.write_to_path(directory / "key.pem")
-
-
-class TLSNode(Node):
-    @property
-    def address(self):
-        return f"https://{self.host}:{self.port}"
-
-    def create_connection(self, seconds):
-        context = ssl.create_default_context(cafile=self.folder.parents[1] / "ca.pem")
-        return http.client.HTTPSConnection(self.host, self.port, timeout=seconds, context=context)
-
-
-class TLSOnlyCluster(Cluster):
-    """Nodes of either product with Shamir's seal. The certificates are in the parent of `directory`."""
-
-    def __init__(self, directory, **options):
-        super().__init__(directory, seal=SHAMIR, **options)
-
-    def create_node(self, *arguments, **options):
-        return TLSNode(*arguments, **options)
-
-    def configuration(self, node, *, joins=True):
-        directory = self.folder.parent
-        text = super().configuration(node, joins=joins).replace("http://", "https://")
-        text = text.replace("retry_join { ", f'retry_join {{\n leader_ca_cert_file = "{directory}/ca.pem"\n')
-        return text.replace("tls_disable     = true\n", TLS_SETTINGS.format(directory=directory))
-
-    def unseal(self, node):
-        """Submit the shares and wait, because a joining Vault node is still sealed when it responds."""
-        self.wait(lambda: self.health(node) != 501, f"{node.name} was invited")
-        for share in self.shares[: self.plan[1]]:
-            response = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
-            assert response.status == 200, response
-        self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} is unsealed")
 
 
 def can_log_in(postgres, username, password):

@@ -5,15 +5,15 @@ import re
 from pathlib import Path
 
 import pytest
-import trustme
 from playwright.sync_api import expect
 from support.harness.clients.browser import API
-from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.clusters.cluster import get_root_ca
+from support.harness.clusters.kv_cluster import running_tls_cluster
 
 
 @pytest.fixture(scope="session")
 def ca():
-    return trustme.CA()
+    return get_root_ca()
 
 
 @pytest.fixture(scope="session")
@@ -22,18 +22,10 @@ def ca_pem(ca):
 
 
 @pytest.fixture(scope="session")
-def tls_api(browser, ca, ca_pem, tmp_path_factory):
+def tls_api(browser, ca_pem, tmp_path_factory):
     """The root token and a standby. All tests share the cluster, so each creates its own namespace."""
-    cluster = SecuredNodes(tmp_path_factory.mktemp("connect"), more="ui = true\n")
-    issued = ca.issue_cert("127.0.0.1")
-    issued.cert_chain_pems[0].write_to_path(cluster.folder / "crt.pem")
-    issued.private_key_pem.write_to_path(cluster.folder / "key.pem")
-    try:
-        cluster.bootstrap()
-        port = cluster.ports[list(cluster).index(cluster.standbys()[0])]
-        yield API(f"https://127.0.0.1:{port}", cluster.token, ca_pem=ca_pem)
-    finally:
-        cluster.close()
+    with running_tls_cluster(tmp_path_factory.mktemp("connect"), extra="ui = true\n") as cluster:
+        yield API(f"https://127.0.0.1:{cluster.standbys()[0].tls_port}", cluster.token, ca_pem=ca_pem)
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """The story of `support.suites.company` with the Connect pages of 0.5.0 and of today, behind HAProxy with TLS."""
 
-import http.client
-import ssl
 import time
 from contextlib import closing, contextmanager
 from types import SimpleNamespace
@@ -9,25 +7,17 @@ from types import SimpleNamespace
 import pytest
 from playwright.sync_api import expect
 from support.harness.clusters.balancers import running_haproxy
-from support.harness.clusters.cluster import BINARY, Node
-from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.clusters.cluster import BINARY, STATIC_SEAL, Node
+from support.harness.clusters.kv_cluster import KVCluster
 from support.servers.released import RELEASE_COMMITS, unpack
 from support.suites.company import SETUPS, TEAMS, Company, running_issuer
-
-
-class Balancer(Node):
-    def create_connection(self, seconds):
-        port, context = self.tls
-        return http.client.HTTPSConnection("localhost", port, timeout=seconds, context=context)
 
 
 @contextmanager
 def running_balancer(cluster, directory):
     """Run HAProxy with the configuration of `deploy/`. Its health checks allow for a busy machine."""
-    endpoints = [f"127.0.0.1:{port}" for port in cluster.ports]
-    with running_haproxy(directory, endpoints, replacements={"inter 2s": "inter 5s"}) as haproxy:
-        tls = (haproxy.port, ssl.create_default_context(cadata=cluster.ca))
-        balancer = Balancer("balancer", directory, haproxy.port, 0, tls=tls)
+    with running_haproxy(directory, cluster.tls_endpoints, replacements={"inter 2s": "inter 5s"}) as haproxy:
+        balancer = Node("balancer", directory, haproxy.port, 0, context=cluster.create_tls_context())
         cluster.wait(lambda: cluster.health(balancer) is not None, "the balancer responds")
         yield balancer
 
@@ -91,7 +81,8 @@ def sharing_tab(open_tab, companies):
 @pytest.mark.timeout(900)
 def test_companies_upgrade_three_nodes_and_offboard_a_person_after_a_failover(tmp_path, open_tab):
     clock = SimpleNamespace(now=time.time, advance=time.sleep)  # the report compares whole seconds
-    with closing(SecuredNodes(tmp_path / "nodes", more="ui = true\n")) as cluster, running_issuer() as issuer:
+    cluster = KVCluster(tmp_path / "nodes", seal=STATIC_SEAL, tls="optional", extra="ui = true\n")
+    with closing(cluster), running_issuer() as issuer:
         cluster.binary = unpack(tmp_path, RELEASE_COMMITS["0.5.0"])
         cluster.bootstrap()
         cluster.wait(lambda: cluster.format() == 5, "the release has raised the format")

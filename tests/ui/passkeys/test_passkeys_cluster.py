@@ -3,22 +3,18 @@
 import pytest
 from support.harness.clients.browser import API
 from support.harness.clients.passkey_user import PasskeyUser, create_method, enforce
-from support.harness.clusters.tls_cluster import running_tls_cluster
+from support.harness.clusters.kv_cluster import running_tls_cluster
 
 
 @pytest.fixture
 def cluster(browser, tmp_path):
-    with running_tls_cluster(tmp_path, "ui = true\n") as started:
+    with running_tls_cluster(tmp_path, extra="ui = true\n") as started:
         started.wait(lambda: started.format() >= 5, "the storage format of passkeys")
         yield started
 
 
-def format_origin(cluster, node):
-    return f"https://localhost:{cluster.get_tls_port(node)}"
-
-
 def connect(cluster, node, namespace=""):
-    return API(format_origin(cluster, node), cluster.token, namespace, cluster.ca_file.read_text())
+    return API(node.tls_address, cluster.token, namespace, cluster.ca_file.read_text())
 
 
 def start_login(api, name, method_id):
@@ -37,7 +33,7 @@ def validate(api, method_id, request_id, assertion):
 def test_passkey_works_through_a_standby_and_a_failover_and_wrong_assertions_are_rejected(open_tab, cluster, tmp_path):
     leader, (standby, other) = cluster.leader(), cluster.standbys()
     team = connect(cluster, standby).create_namespace()
-    method = create_method(team, format_origin(cluster, standby), format_origin(cluster, leader))
+    method = create_method(team, standby.tls_address, leader.tls_address)
     enforce(team, method)
     ann, bo = (PasskeyUser(open_tab(team.address, ignore_https_errors=True), team, name) for name in ("ann", "bo"))
     for user in (bo, ann):
@@ -50,7 +46,7 @@ def test_passkey_works_through_a_standby_and_a_failover_and_wrong_assertions_are
     ann.omit_verification(is_omitted=False)
     bo_keys = start_login(team, "bo", method)[1]["allowCredentials"]
     rejected["not enrolled"] = bo.sign(options | {"allowCredentials": bo_keys})
-    ann.page.goto(f"{format_origin(cluster, other)}/ui/")
+    ann.page.goto(f"{other.tls_address}/ui/")
     rejected["origin"] = ann.sign(options)
     for reason, assertion in rejected.items():
         status, errors = validate(team, method, request_id, assertion)

@@ -5,7 +5,6 @@ import json
 import re
 import shutil
 import socket
-import ssl
 import subprocess
 import sys
 import tempfile
@@ -19,6 +18,7 @@ from types import SimpleNamespace
 import pytest
 from support.harness.clients.agents import agent_process
 from support.harness.clusters.balancers import running_haproxy
+from support.harness.clusters.cluster import SHAMIR, Cluster
 from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
@@ -26,7 +26,7 @@ from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment, free_port
 from support.takeover.catch_up import held_node
 from support.takeover.cluster import start_on_hold
-from support.takeover.cutover import TLSOnlyCluster, can_log_in, write_certificates
+from support.takeover.cutover import can_log_in
 from support.takeover.servers import API, Source, retry
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -89,10 +89,10 @@ class Site:
         self.directory, self.enter = directory, stack.enter_context
         self.vault = find_program("vault", "vault")
         self.offline = self.enter(create_offline_environment())
-        write_certificates(directory)
         self.postgres = self.enter(running_postgres())
-        self.old = self.enter(closing(TLSOnlyCluster(directory / "old", binary=self.vault, environment=self.offline)))
-        self.new = self.enter(closing(TLSOnlyCluster(directory / "new", environment=self.offline)))
+        options = {"seal": SHAMIR, "tls": "required", "environment": self.offline}
+        self.old = self.enter(closing(Cluster(directory / "old", binary=self.vault, **options)))
+        self.new = self.enter(closing(Cluster(directory / "new", **options)))
         self.admin_socket = self.enter(tempfile.TemporaryDirectory()) + "/haproxy.sock"
         self.old.bootstrap()
         self._start_haproxy()
@@ -101,11 +101,11 @@ class Site:
 
     def connect(self, address):
         api = API(address, "vault").with_token(self.old.token)
-        api.tls = ssl.create_default_context(cafile=self.directory / "ca.pem")
+        api.tls = self.old.create_tls_context()
         return api
 
     def _start_haproxy(self):
-        directory = self.directory
+        directory = self.old.folder
         (directory / "vault.pem").write_text((directory / "crt.pem").read_text() + (directory / "key.pem").read_text())
         (file := directory / "guide.cfg").write_text(CONFIGURATION)
         replacements = {"/etc/ssl": str(directory), "/run/haproxy.sock": self.admin_socket, ":8199": f":{free_port()}"}
@@ -147,6 +147,7 @@ class Site:
         (self.directory / "secret-id").write_text(
             self.api.post("auth/approle/role/agent/secret-id")["data"]["secret_id"]
         )
+        shutil.copy(self.old.ca_file, self.directory / "ca.pem")
         config = Path(shutil.copy(Path(__file__).with_name("cutover_agent.hcl"), self.directory))
         return self.enter(agent_process(config, binary=self.vault, VAULT_ADDR=self.api.address, **self.offline))
 
@@ -164,7 +165,7 @@ class Site:
             stop_every_vault_node() {{ kill -KILL {pids}; }}
         """
         addresses = {"OLD": self.old.leader().address, "NEW": self.new.standbys()[0].address}
-        client = {"VAULT_TOKEN": self.old.token, "VAULT_CACERT": str(self.directory / "ca.pem")}
+        client = {"VAULT_TOKEN": self.old.token, "VAULT_CACERT": str(self.old.ca_file)}
         return subprocess.run(
             [shutil.which("bash"), "-c", functions + SCRIPT.replace("/run/haproxy.sock", self.admin_socket)],
             cwd=self.directory,

@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import ssl
 import subprocess
 import time
 from contextlib import ExitStack, closing
@@ -12,13 +11,14 @@ from pathlib import Path
 import pytest
 from support.harness.clients.agents import agent_process
 from support.harness.clusters.balancers import running_haproxy
+from support.harness.clusters.cluster import SHAMIR, Cluster
 from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.server import BINARY, clean_environment, create_offline_environment
 from support.servers.terraform import Terraform
-from support.takeover.cutover import HvacApplication, TLSOnlyCluster, can_log_in, write_certificates
+from support.takeover.cutover import HvacApplication, can_log_in
 from support.takeover.servers import API, retry
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
@@ -34,19 +34,17 @@ class Site:
         self.directory, self._enter = directory, stack.enter_context
         self._vault = find_program("vault", "vault")
         self._offline = self._enter(create_offline_environment())
-        write_certificates(directory)
         self.postgres = self._enter(running_postgres())
-        self.old = self._enter(
-            closing(TLSOnlyCluster(directory / "old", binary=self._vault, environment=self._offline))
-        )
-        self.new = self._enter(closing(TLSOnlyCluster(directory / "new", environment=self._offline)))
+        options = {"seal": SHAMIR, "tls": "required", "environment": self._offline}
+        self.old = self._enter(closing(Cluster(directory / "old", binary=self._vault, **options)))
+        self.new = self._enter(closing(Cluster(directory / "new", **options)))
         for old, new in zip(self.old, self.new, strict=True):
             new.port, new.cluster_port = old.port, old.cluster_port
-        self.balancer = self._enter(running_haproxy(directory, [f"127.0.0.1:{node.port}" for node in self.old]))
+        self.balancer = self._enter(running_haproxy(directory, self.old.tls_endpoints))
         self.old.bootstrap()
         self.new.token, self.new.shares = self.old.token, self.old.shares
         self.api = API(self.balancer.address, "vault").with_token(self.old.token)
-        self.api.tls = ssl.create_default_context(cafile=directory / "ca.pem")
+        self.api.tls = self.old.create_tls_context()
         retry(lambda: self.api.get("sys/mounts"))
         self.terraform = self._apply_terraform()
         self.api.post("database/rotate-root/shop")
@@ -55,7 +53,7 @@ class Site:
     def _apply_terraform(self):
         (directory := self.directory / "terraform").mkdir()
         shutil.copy(Path(__file__).with_name("cutover.tf"), directory)
-        ca_file = str(self.directory / "ca.pem")
+        ca_file = str(self.old.ca_file)
         provider = {"VAULT_ADDR": self.api.address, "VAULT_TOKEN": self.api.token, "VAULT_CACERT": ca_file}
         terraform = Terraform.initialize(directory, self._offline | provider)
         login = {"address": self.postgres.address, "username": ADMIN, "password": ADMIN_PASSWORD}
@@ -67,12 +65,13 @@ class Site:
         return self.api.post(f"auth/approle/role/{role}/secret-id")["data"]["secret_id"]
 
     def start_application(self):
-        arguments = self.api.address, self.directory / "ca.pem", self.postgres, "app", self._create_secret_id("app")
+        arguments = self.api.address, self.old.ca_file, self.postgres, "app", self._create_secret_id("app")
         return self._enter(closing(HvacApplication(*arguments)))
 
     def start_agent(self):
         (self.directory / "role-id").write_text("agent")
         (self.directory / "secret-id").write_text(self._create_secret_id("agent"))
+        shutil.copy(self.old.ca_file, self.directory / "ca.pem")
         config = Path(shutil.copy(Path(__file__).with_name("cutover_agent.hcl"), self.directory))
         return self._enter(agent_process(config, binary=self._vault, VAULT_ADDR=self.api.address, **self._offline))
 

@@ -1,39 +1,27 @@
 """`sys/drill` and `operator drill` on real clusters over TLS, on both storages."""
 
 import contextlib
-import ipaddress
 import json
 import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from cryptography import x509
 from support.harness.clusters.cluster import Cluster, Node, NoResponse
 from support.harness.clusters.database_cluster import DatabaseCluster
 from support.harness.manual import drop_progress
 from support.harness.node import running_node
 from support.harness.raft_node import running_raft_node
-from support.samples.certificates import SERVER, SampleCA
 from support.servers.server import BINARY, clean_environment, free_port, stop
 
 from strongroom_node.cli.commands.drill import POLICY
 
 BALANCER = Path(__file__).parents[4] / "demo" / "balancer.py"
 MOUNT = "strongroom-drill/"
-TLS_LISTENER = """
-listener "tcp" {{
-  address         = "127.0.0.1:{port}"
-  cluster_address = "127.0.0.1:{cluster_port}"
-  tls_cert_file   = "{folder}/server.pem"
-  tls_key_file    = "{folder}/server.key"
-}}
-"""
 NO_GAP_LIMIT = "-max-gap=5m"  # a busy machine decides the gaps
 
 
@@ -42,13 +30,7 @@ class Stage:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.ports = {node.name: free_port() for node in cluster}
         self.token = ""
-        ca = SampleCA(now=time.time())
-        names = [x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
-        issued = ca.issue("nodes", names=names, usages=(SERVER,))
-        for name, text in {"ca.pem": ca.pem, "server.pem": issued.pem, "server.key": issued.key_pem}.items():
-            (cluster.folder / name).write_text(text)
         plain_configuration = cluster.configuration
 
         def configuration(node: Node, *, joins: bool = True) -> str:
@@ -56,13 +38,12 @@ class Stage:
             text = text.replace(f'api_addr      = "{node.address}"', f'api_addr = "{self.address(node)}"')
             for kind in ("postgresql", "mysql"):
                 text = text.replace(f'storage "{kind}" {{', f'storage "{kind}" {{\n  node_id = "{node.name}"')
-            port = self.ports[node.name]
-            return text + TLS_LISTENER.format(port=port, cluster_port=node.cluster_port, folder=cluster.folder)
+            return text
 
         cluster.configuration = configuration
 
     def address(self, node: Node) -> str:
-        return f"https://127.0.0.1:{self.ports[node.name]}"
+        return f"https://127.0.0.1:{node.tls_port}"
 
     def request(self, method: str, path: str, body=None):
         """Send a request with the root token, and retry it through elections."""
@@ -109,7 +90,8 @@ class Stage:
     def run_balancer(self) -> Iterator[str]:
         """Run a round-robin balancer without health checks, which keeps passing requests to a silent node."""
         port = free_port()
-        process = subprocess.Popen([sys.executable, BALANCER, f"--listen={port}", *map(str, self.ports.values())])
+        ports = [str(node.tls_port) for node in self.cluster]
+        process = subprocess.Popen([sys.executable, BALANCER, f"--listen={port}", *ports])
 
         def is_listening() -> bool:
             with socket.socket() as probe:
@@ -127,10 +109,10 @@ def stage(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Stage]:
     extra = "raw_storage_endpoint = true\nworkers = 0\n"
     if request.param == "raft":
         # Elections after 0.9 to 1.8 s: a busy machine alone must not change the leader.
-        cluster = Cluster(tmp_path, extra=extra, environment={"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "3"})
+        cluster = Cluster(tmp_path, extra=extra, tls="optional", environment={"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "3"})
     else:
         url = request.getfixturevalue("postgres" if request.param == "postgresql" else "mariadb").url
-        cluster = DatabaseCluster(tmp_path, url, table=f"drill_{uuid4().hex}", extra=extra)
+        cluster = DatabaseCluster(tmp_path, url, table=f"drill_{uuid4().hex}", extra=extra, tls="optional")
     stage = Stage(cluster)
     try:
         cluster.bootstrap()

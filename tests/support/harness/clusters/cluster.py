@@ -13,9 +13,11 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
+import trustme
 from support.servers.server import BINARY, ServerDidNotStart, clean_environment, exits_within, free_port, stop
 
 STATIC_SEAL = 'seal "static" {{\n  current_key_id = "k1"\n  current_key    = "{key}"\n}}\n'
@@ -24,23 +26,38 @@ SHAMIR = ""
 PATIENT = {"VAULT_RAFT_PERFORMANCE_MULTIPLIER": "5"}
 SECONDS_MAX = 120.0
 PAUSE_SECONDS = 0.02
+CERTIFICATE_AGE = timedelta(days=90)  # the expiry alert compares the remaining time with the whole lifetime
 
 CONFIGURATION = """
-storage "raft" {{
-  path    = "{data}"
-  node_id = "{name}"
-  autopilot_update_interval = "{autopilot}"
-{joins}}}
-listener "tcp" {{
-  address         = "{host}:{port}"
-  cluster_address = "{host}:{cluster_port}"
-  tls_disable     = true
-}}
-api_addr      = "http://{host}:{port}"
-cluster_addr  = "https://{host}:{advertised_port}"
+storage {storage}
+{listeners}api_addr      = "{node.address}"
+cluster_addr  = "https://{node.host}:{advertised_port}"
 disable_mlock = true
 {seal}
 """
+RAFT_STORAGE = """\
+"raft" {{
+  path    = "{node.data}"
+  node_id = "{node.name}"
+  autopilot_update_interval = "{autopilot}"
+{joins}{node.raft_settings}}}"""
+LISTENER = """listener "tcp" {{
+  address         = "{node.host}:{port}"
+  cluster_address = "{node.host}:{node.cluster_port}"
+{settings}}}
+"""
+PLAIN_SETTINGS = "  tls_disable     = true\n"
+TLS_SETTINGS = """  tls_cert_file   = "{folder}/crt.pem"
+  tls_key_file    = "{folder}/key.pem"
+  proxy_protocol_behavior         = "allow_authorized"
+  proxy_protocol_authorized_addrs = "{balancer_host}"
+"""
+
+
+@functools.cache
+def get_root_ca() -> trustme.CA:
+    """Return the CA of all clusters in this process, so that a client can move from one cluster to another."""
+    return trustme.CA()
 
 
 @dataclass(frozen=True)
@@ -82,14 +99,23 @@ class Node:
     host: str = "127.0.0.1"
     prefix: tuple[str, ...] = ()  # a command prefix, such as `ip netns exec`
     extra: str = ""  # configuration that only this node has
-    tls: tuple[int, ssl.SSLContext] | None = None  # the port and client context of a TLS listener, for a drill's load
+    context: ssl.SSLContext | None = None  # for clients, if `port` itself has TLS
+    tls: tuple[int, ssl.SSLContext] | None = None  # the port and client context of a second listener with TLS
     relay_port: int = 0  # advertised in place of the cluster port
     raft_settings: str = ""  # more lines for the storage stanza
     binary: Path | None = None  # in place of the cluster's
 
     @property
     def address(self) -> str:
-        return f"http://{self.host}:{self.port}"
+        return f"{'https' if self.context else 'http'}://{self.host}:{self.port}"
+
+    @property
+    def tls_port(self) -> int:
+        return self.tls[0] if self.tls else self.port
+
+    @property
+    def tls_address(self) -> str:
+        return f"https://localhost:{self.tls_port}"
 
     @property
     def data(self) -> Path:
@@ -110,6 +136,8 @@ class Node:
         return self.process.pid
 
     def create_connection(self, seconds: float) -> http.client.HTTPConnection:
+        if self.context:
+            return http.client.HTTPSConnection(self.host, self.port, timeout=seconds, context=self.context)
         return http.client.HTTPConnection(self.host, self.port, timeout=seconds)
 
     def request(
@@ -138,7 +166,11 @@ class Node:
 
 
 class Cluster:
-    """Nodes n0, n1, ... below a directory. `found` forms a cluster of voters from them."""
+    """Nodes n0, n1, ... below a directory. `bootstrap` forms a cluster from them.
+
+    `storage` is "raft", "file", or a database's stanza from `database_cluster.py`. If `tls` is "required", each node's
+    listener has TLS; if it is "optional", a second listener has. That listener also accepts the PROXY protocol.
+    """
 
     def __init__(
         self,
@@ -150,8 +182,15 @@ class Cluster:
         binary: Path = BINARY,
         autopilot: str = "200ms",
         environment: Mapping[str, str] | None = None,
+        *,
+        storage: str = "raft",
+        tls: Literal["off", "optional", "required"] = "off",
     ) -> None:
         self.folder = folder
+        self.storage = storage
+        self.tls = tls
+        self.ca_file = folder / "ca.pem"
+        self.balancer_host = "127.0.0.1"  # may send a PROXY header
         self.binary = binary
         self.environment = environment or {}  # of each node
         self.plan = plan  # shares and threshold, where the seal needs some
@@ -163,8 +202,29 @@ class Cluster:
         self.token = ""
         self.shares: list[str] = []
         self.recovery_shares: list[str] = []
+        if tls != "off":
+            folder.mkdir(parents=True, exist_ok=True)
+            self.issue_certificate()
         for _ in range(count):
             self.add()
+
+    def issue_certificate(self, days: int = 90) -> None:
+        """Write the certificate of all nodes' hosts, which an intermediate CA issues. It expires after `days`."""
+        now = datetime.now(UTC)
+        hosts = {"localhost", "127.0.0.1", *(node.host for node in self)}
+        intermediate = get_root_ca().create_child_ca()
+        leaf = intermediate.issue_cert(*hosts, not_before=now - CERTIFICATE_AGE, not_after=now + timedelta(days=days))
+        (self.folder / "crt.pem").write_bytes(b"".join(pem.bytes() for pem in leaf.cert_chain_pems))
+        leaf.private_key_pem.write_to_path(self.folder / "key.pem")
+        get_root_ca().cert_pem.write_to_path(self.ca_file)
+
+    def create_tls_context(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.ca_file)
+
+    @property
+    def tls_endpoints(self) -> list[str]:
+        """Return the `host:port` of each node for a load balancer."""
+        return [f"{node.host}:{node.tls_port}" for node in self]
 
     def add(self) -> Node:
         """Add a node without starting it."""
@@ -172,6 +232,10 @@ class Cluster:
         home = self.folder / name
         (home / "data").mkdir(mode=0o700, parents=True)
         node = self.create_node(name, home, free_port(), free_port(), environment=dict(self.environment))
+        if self.tls == "required":
+            node.context = self.create_tls_context()
+        elif self.tls == "optional":
+            node.tls = (free_port(), self.create_tls_context())
         self.nodes[name] = node
         return node
 
@@ -188,19 +252,27 @@ class Cluster:
 
     def configuration(self, node: Node, *, joins: bool = True) -> str:
         """Return the text of a node's configuration file."""
-        others = [other for other in self if other is not node] if joins else []
-        lines = "".join(f'  retry_join {{ leader_api_addr = "{other.address}" }}\n' for other in others)
+        listeners = {node.port: PLAIN_SETTINGS}
+        if self.tls != "off":  # replaces the plain listener, unless the node has a second port
+            listeners[node.tls_port] = TLS_SETTINGS.format(folder=self.folder, balancer_host=self.balancer_host)
         return CONFIGURATION.format(
-            data=node.folder / "data",
-            autopilot=self.autopilot,
-            name=node.name,
-            joins=lines + node.raft_settings,
+            node=node,
+            storage=self._format_storage(node, joins=joins),
+            listeners="".join(LISTENER.format(node=node, port=port, settings=text) for port, text in listeners.items()),
             advertised_port=node.relay_port or node.cluster_port,
-            host=node.host,
-            port=node.port,
-            cluster_port=node.cluster_port,
             seal=self.seal,
         )
+
+    def _format_storage(self, node: Node, *, joins: bool) -> str:
+        if self.storage == "file":
+            return f'"file" {{ path = "{node.data}" }}'
+        if self.storage != "raft":
+            node.environment.setdefault("STATE_DIRECTORY", str(node.data))  # as from systemd, for the node's copy
+            return self.storage
+        others = [other for other in self if other is not node] if joins else []
+        ca = f' leader_ca_cert_file = "{self.ca_file}"' if node.context else ""
+        lines = "".join(f'  retry_join {{ leader_api_addr = "{other.address}"{ca} }}\n' for other in others)
+        return RAFT_STORAGE.format(node=node, autopilot=self.autopilot, joins=lines)
 
     def start(self, node: Node, *, joins: bool = True) -> None:
         """Start a node and wait until it responds."""
@@ -263,8 +335,15 @@ class Cluster:
     # --- forming the cluster
 
     def bootstrap(self, stabilization: str = "0s") -> None:
-        """Initialize the first node, start all others, and wait until all are voters."""
+        """Start and unseal all nodes, and initialize the first. With Raft, wait until all are voters."""
         first, *others = self
+        if self.storage != "raft":  # no join is needed
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(self.start, self))
+            self.initialise(first)
+            for node in others:
+                self.unseal(node)
+            return
         self.start(first, joins=False)
         self.initialise(first)
         body = {"server_stabilization_time": stabilization}
@@ -298,7 +377,10 @@ class Cluster:
         for share in self.shares[: self.plan[1]]:
             response = node.request("PUT", "sys/unseal", {"key": share}, seconds=60)
             assert response.status == 200, response
-        assert not response.body["sealed"], response
+        if response.body["sealed"] and self.binary.name == "vault":  # a joining Vault node responds before it unseals
+            self.wait(lambda: self.health(node) in {200, 429}, f"{node.name} is unsealed")
+        else:
+            assert not response.body["sealed"], response
 
     # --- requests and status
 
@@ -361,7 +443,10 @@ class Cluster:
     def verify_replicas(self, token: str = "") -> None:
         """Assert that the stores of all nodes match, and that no node has ever reported corruption."""
         node = self.running()[0]
-        environment = clean_environment(node.folder, {"VAULT_ADDR": node.address, "VAULT_TOKEN": token or self.token})
+        variables = {"VAULT_ADDR": node.address, "VAULT_TOKEN": token or self.token}
+        if node.context:
+            variables["VAULT_CACERT"] = str(self.ca_file)
+        environment = clean_environment(node.folder, variables)
         command = [BINARY, "operator", "raft", "verify", "-timeout=30s"]
 
         def do_all_match() -> bool:
@@ -396,22 +481,13 @@ def _is_stopped(thread: Path) -> bool:
 
 
 @contextmanager
-def running_cluster(
-    folder: Path,
-    count: int = 3,
-    seal: str = STATIC_SEAL,
-    extra: str = "",
-    plan: tuple[int, int] = (3, 2),
-    binary: Path = BINARY,
-    autopilot: str = "200ms",
-    environment: Mapping[str, str] | None = None,
-) -> Iterator[Cluster]:
-    """Run a cluster of voters until the block exits.
+def running_cluster(folder: Path, count: int = 3, *arguments: Any, **options: Any) -> Iterator[Cluster]:
+    """Run a bootstrapped `Cluster` until the block exits.
 
     Several nodes are then killed: in a graceful shutdown, the last one waits two seconds for a quorum to store its
     usage counters. `make coverage` accepts that delay, because a killed process writes no coverage data.
     """
-    cluster = Cluster(folder, count, seal, extra, plan, binary, autopilot, environment)
+    cluster = Cluster(folder, count, *arguments, **options)
     try:
         cluster.bootstrap()
         yield cluster

@@ -2,31 +2,18 @@
 
 import json
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
 
-from support.harness.clusters.cluster import STATIC_SEAL, Cluster, Node
+from support.harness.clusters.cluster import STATIC_SEAL, Cluster
 from support.servers.databases.mariadb import running_mariadb
 from support.servers.databases.mysql import running_mysql
 from support.servers.databases.mysql_server import MySQLServer, parse_storage_url
 from support.servers.databases.postgres import Postgres, running_postgres
 
-CONFIGURATION = """
-storage {storage}
-listener "tcp" {{
-  address         = "{host}:{port}"
-  cluster_address = "{host}:{cluster_port}"
-  tls_disable     = true
-}}
-api_addr      = "http://{host}:{port}"
-cluster_addr  = "https://{host}:{cluster_port}"
-disable_mlock = true
-{seal}
-"""
-
 DATABASES = ("postgresql", "mysql", "mariadb")
+TABLE = "vault_kv_store"
 
 
 def running_database(name: str, *, is_durable: bool = False) -> AbstractContextManager[Postgres | MySQLServer]:
@@ -50,47 +37,30 @@ def build_storage_settings(url: str, table: str) -> tuple[str, dict[str, Any]]:
     return "postgresql", {"connection_url": url, "table": table}
 
 
-def format_stanza(url: str, table: str, **more: str) -> str:
+def format_stanza(url: str, table: str = TABLE, **more: str) -> str:
     """Return the label and body of a storage stanza."""
     kind, settings = build_storage_settings(url, table)
     lines = "".join(f"  {name} = {json.dumps(value)}\n" for name, value in (settings | more).items())
     return f'"{kind}" {{\n{lines}}}'
 
 
+@contextmanager
+def running_storage(name: str) -> Iterator[str]:
+    """Yield a `Cluster`'s `storage` for "raft", "file" or one of `DATABASES`, whose server runs meanwhile."""
+    if name in DATABASES:
+        with running_database(name) as database:
+            yield format_stanza(database.url)
+    else:
+        yield name
+
+
 class DatabaseCluster(Cluster):
-    """Nodes n0, n1, ... of one database. Each keeps its copy in the folder that systemd would give it."""
+    """A `Cluster` on the database at `url`."""
 
     def __init__(
-        self,
-        folder: Path,
-        url: str,
-        count: int = 3,
-        seal: str = STATIC_SEAL,
-        table: str = "vault_kv_store",
-        **more: Any,
+        self, folder: Path, url: str, count: int = 3, seal: str = STATIC_SEAL, table: str = TABLE, **more: Any
     ) -> None:
-        super().__init__(folder, count, seal, **more)
-        self.url = url
-        self.table = table
-
-    def configuration(self, node: Node, *, joins: bool = True) -> str:
-        node.environment.setdefault("STATE_DIRECTORY", str(node.folder / "data"))
-        return CONFIGURATION.format(
-            storage=format_stanza(self.url, self.table),
-            host=node.host,
-            port=node.port,
-            cluster_port=node.cluster_port,
-            seal=self.seal,
-        )
-
-    def bootstrap(self, stabilization: str = "0s") -> None:
-        """Start all nodes and initialize the first. No join is needed."""
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(self.start, self))
-        first, *others = self
-        self.initialise(first)
-        for node in others:
-            self.unseal(node)
+        super().__init__(folder, count, seal, storage=format_stanza(url, table), **more)
 
 
 @contextmanager

@@ -1,12 +1,12 @@
 """A `Cluster` with KV at `kv/`, whose nodes send the root token by default."""
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from support.harness.clusters.cluster import SHAMIR, Cluster, Node, Reply
+from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL, Cluster, Node, Reply
 
 
 @dataclass
@@ -72,3 +72,8 @@ def running_kv_cluster(folder: Path, count: int = 3, seal: str = SHAMIR, **optio
         yield cluster
     finally:
         cluster.close()
+
+
+def running_tls_cluster(folder: Path, **options: Any) -> AbstractContextManager[KVCluster]:
+    """Run three nodes that auto-unseal, and have a second listener with TLS."""
+    return running_kv_cluster(folder, seal=STATIC_SEAL, tls="optional", **options)

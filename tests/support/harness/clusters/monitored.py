@@ -9,7 +9,8 @@ import urllib.request
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.harness.clusters.secured_nodes import SecuredNodes
+from support.harness.clusters.cluster import PLAIN_SETTINGS, STATIC_SEAL
+from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.faults.tiny_disk import tiny_disks
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 from support.servers.debian import package
@@ -18,13 +19,15 @@ from support.servers.server import free_port
 MONITORING = Path(__file__).resolve().parents[4] / "deploy" / "monitoring"
 
 
-class MonitoredNodes(SecuredNodes):
+class MonitoredNodes(KVCluster):
     """Nodes whose listeners serve metrics without a token, as `prometheus.yml` expects."""
 
+    def __init__(self, folder, extra=""):
+        super().__init__(folder, seal=STATIC_SEAL, extra=extra, tls="optional")
+
     def configuration(self, node, *, joins=True):
-        text, plain = super().configuration(node, joins=joins), "  tls_disable     = true\n"
-        assert plain in text
-        return text.replace(plain, f"{plain}  telemetry {{ unauthenticated_metrics_access = true }}\n")
+        telemetry = "  telemetry { unauthenticated_metrics_access = true }\n"
+        return super().configuration(node, joins=joins).replace(PLAIN_SETTINGS, PLAIN_SETTINGS + telemetry)
 
 
 class Prometheus:

@@ -6,8 +6,8 @@ import httpx2
 import pytest
 from support.harness.clients.scim import register_cluster_client
 from support.harness.clusters.cluster import Cluster
+from support.harness.clusters.kv_cluster import running_tls_cluster
 from support.harness.clusters.sites import DR, running_sites
-from support.harness.clusters.tls_cluster import running_tls_cluster
 from support.harness.inline_auth import JWT_ROLE, sign_jwt
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -51,7 +51,7 @@ def test_scim2_tester_reports_no_error_through_a_standby_in_a_namespace(cluster)
     cluster.root(cluster.leader(), "PUT", "sys/namespaces/team")
     token = register_cluster_client(cluster, "team/")
     with httpx2.Client(
-        base_url=f"https://localhost:{cluster.get_tls_port(cluster.standbys()[0])}/v1/team/identity/scim/v2",
+        base_url=f"{cluster.standbys()[0].tls_address}/v1/team/identity/scim/v2",
         headers={"Authorization": f"Bearer {token}"},
         verify=ssl.create_default_context(cafile=cluster.ca_file),
         trust_env=False,
