@@ -86,7 +86,13 @@ async def _serve_node(
     registration_tasks = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, node.shutdown_requested.set)
-    loop.add_signal_handler(signal.SIGHUP, log.reopen)  # the default action would kill the process
+    reload_requested = asyncio.Event()
+
+    def defer_reload() -> None:
+        log.reopen()
+        reload_requested.set()  # the node may already serve requests, with the configuration that it read earlier
+
+    loop.add_signal_handler(signal.SIGHUP, defer_reload)
     try:
         registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
         unseal_key = await start_unless_stopped(node)
@@ -97,6 +103,8 @@ async def _serve_node(
             tuning.tune_interpreter()
             notify(READY)  # systemd's sd_notify
             _print_banner(node, unseal_key, root_token, certificates)
+            if reload_requested.is_set():
+                _reload_node(node)
             await node.shutdown_requested.wait()
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)

@@ -254,21 +254,25 @@ async def test_start_unless_stopped_returns_the_result_or_raises_the_error():
 
 
 HANGUP_WHILE_STARTING = """
-import asyncio, os, signal
+import asyncio, os, pathlib, signal
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.server import start
 
-async def starting(node):
+async def start_after_hangup(node):
+    pathlib.Path("extra.hcl").write_text('log_level = "error"')
     os.kill(os.getpid(), signal.SIGHUP)
-    await asyncio.sleep(0)
-    print("still there")
+    unseal_key = await node.start()
+    asyncio.get_running_loop().call_soon(lambda: print("level:", node.config.log_level))
+    node.shutdown_requested.set()
+    return unseal_key
 
-start.start_unless_stopped = starting
-raise SystemExit(start.run(ServerOptions(dev=True, dev_listen_address="127.0.0.1:0")))
+start.start_unless_stopped = start_after_hangup
+raise SystemExit(start.run(ServerOptions(config_paths=("extra.hcl",), dev=True, dev_listen_address="127.0.0.1:0")))
 """
 
 
-def test_sighup_during_startup_does_not_kill_the_server(tmp_path):
+def test_sighup_during_startup_reloads_the_configuration_once_the_server_is_ready(tmp_path):
+    (tmp_path / "extra.hcl").write_text('log_level = "info"')
     command = [sys.executable, "-c", HANGUP_WHILE_STARTING]
     process = subprocess.run(
         command,
@@ -279,4 +283,4 @@ def test_sighup_during_startup_does_not_kill_the_server(tmp_path):
         timeout=SECONDS_MAX,
         check=False,
     )
-    assert (process.returncode, "still there" in process.stdout) == (0, True), process.stderr
+    assert (process.returncode, "level: error" in process.stdout) == (0, True), process.stdout + process.stderr
