@@ -4,17 +4,14 @@ import asyncio
 import contextlib
 import itertools
 import json
-import sys
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from drills.history import History, Operation, Outcome, Violation
 from support.harness.clusters.cluster import Cluster, Node
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "demo"))
-from balancer import Balancer
+from demo.balancer import Balancer
 
 REQUEST_SECONDS_MAX = 20.0
 PAUSE_SECONDS = 0.002
