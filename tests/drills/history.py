@@ -60,7 +60,7 @@ class History:
             by_key.setdefault(operation.key, []).append(operation)
         for key, operations in by_key.items():
             _check_versions(key, operations, final.get(key, {}))
-            _check_real_time(operations)
+            check_real_time(operations)
 
 
 def _check_versions(key: str, operations: list[Operation], final: dict[int, int]) -> None:
@@ -88,7 +88,7 @@ def _check_versions(key: str, operations: list[Operation], final: dict[int, int]
         raise Violation(f"{key} has {last} versions, but {len(happened)} writes were acknowledged")
 
 
-def _check_real_time(operations: list[Operation]) -> None:
+def check_real_time(operations: list[Operation]) -> None:
     """Check that no operation sees an older version than one that completed before it started."""
     done = [o for o in operations if o.outcome is Outcome.DONE]
     by_end = sorted(done, key=lambda o: o.ended_at)

@@ -12,15 +12,18 @@ import traceback
 from collections.abc import Sequence
 from pathlib import Path
 
+from drills.robustness import model
+from drills.robustness.disk import Ext4Disk
 from drills.robustness.runner import run_schedule
-from drills.robustness.schedule import KINDS, SHORT_KINDS, draw_schedule, format_schedule
-from drills.robustness.site import PLANTS
-from support.harness.faults.tiny_disk import TinyDisk, Unmountable
+from drills.robustness.schedule import DISK_KINDS, KINDS, Round, draw_schedule, draw_short_schedule, format_schedule
+from drills.robustness.site import list_plants
+from support.harness.faults.tiny_disk import Unmountable
+from support.pytest_plugins.skips import is_skip_allowed
+from support.servers.debian import fetch
 
 
-def run_seed(seed: int, kinds: Sequence[str], plant: str) -> bool:
+def run_seed(seed: int, schedule: Sequence[Round], options: argparse.Namespace) -> bool:
     """Return whether a seed passes. If not, print how to repeat it, and keep its logs."""
-    schedule = draw_schedule(seed, kinds)
     folder = Path(tempfile.mkdtemp(prefix=f"strongroom-robustness-{seed}-"))
     started_at = time.monotonic()
 
@@ -32,27 +35,30 @@ def run_seed(seed: int, kinds: Sequence[str], plant: str) -> bool:
 
     log(f"seed {seed} in {folder}")
     try:
-        counts = run_schedule(schedule, seed, folder, log, plant)
+        record = run_schedule(schedule, seed, folder, log, options.plant)
     except Exception:
-        options = f"--seed {seed}" + f" --plant {plant}" * bool(plant) + f" --only {' '.join(kinds)}" * (kinds != KINDS)
+        arguments = [f"--seed {seed}", *["--short"] * options.short]
+        arguments += [f"--{name} {' '.join(values)}" for name in ("only", "plant") if (values := vars(options)[name])]
         log(f"seed {seed} FAILED\n{traceback.format_exc()}\n{format_schedule(schedule)}")
-        log(f'the logs are in {folder}; repeat with: make robustness ARGS="{options}"')
+        log(f'the logs are in {folder}; repeat with: make robustness ARGS="{" ".join(arguments)}"')
         return False
-    log(f"seed {seed} passed in {time.monotonic() - started_at:.0f} s; acknowledged: {dict(counts)}")
+    log(f"acknowledged: {dict(record.count_acknowledged())}")
+    log(f"longest wait: {model.check_service(record):.1f} s; peaks in MiB: {model.check_usage(record)}")
+    log(f"seed {seed} passed in {time.monotonic() - started_at:.0f} s")
     shutil.rmtree(folder)
     return True
 
 
-def list_possible_kinds(plant: str) -> tuple[str, ...]:
-    reasons = {"upgrade": "a plant applies only to this version"} if plant else {}
+def find_obstacles(kinds: Sequence[str]) -> dict[str, str]:
+    """Return the kinds that this user or machine cannot run, with the reasons."""
+    disk_kinds = [kind for kind in kinds if kind in DISK_KINDS]
     with tempfile.TemporaryDirectory() as folder:
         try:
-            TinyDisk(Path(folder), 1).close()
+            if disk_kinds:
+                Ext4Disk(Path(folder, "disk"), 16).close()
         except Unmountable as error:
-            reasons["full-disk"] = str(error)
-    for kind, reason in reasons.items():
-        print(f"LEFT OUT: {kind}: {reason}")
-    return tuple(kind for kind in KINDS if kind not in reasons)
+            return dict.fromkeys(disk_kinds, str(error))
+    return {}
 
 
 def main() -> int:
@@ -60,19 +66,33 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="the first seed (default: random)")
     parser.add_argument("--minutes", type=float, default=0, help="start the following seeds until then")
     selection = parser.add_mutually_exclusive_group()
-    selection.add_argument("--short", dest="only", action="store_const", const=SHORT_KINDS, help="run one round")
+    selection.add_argument("--short", action="store_true", help="run one round")
     selection.add_argument("--only", nargs="+", choices=KINDS, help="draw only these faults and actions")
-    plants = sorted(path.name for path in PLANTS.iterdir())
-    parser.add_argument("--plant", choices=plants, help="put a bug into the nodes, which must fail the run")
+    parser.add_argument(
+        "--plant", nargs="+", default=(), choices=list_plants(), help="put bugs into the nodes, which must fail the run"
+    )
     options = parser.parse_args()
-    kinds = options.only or list_possible_kinds(options.plant)
-    if not draw_schedule(options.seed, kinds):
+    draw = draw_short_schedule if options.short else draw_schedule
+    # A plant applies only to this version.
+    kinds = options.only or [kind for kind in KINDS if kind != "upgrade" or not options.plant]
+    drawn_kinds = {step.kind for steps in draw(options.seed, kinds) for step in steps}
+    if not drawn_kinds:
         parser.error("--only needs at least one action, such as step-down")
+    if isinstance(reason := fetch("haproxy"), str):
+        sys.exit(f"HAProxy is missing: {reason}")
+    obstacles = find_obstacles(sorted(drawn_kinds))
+    for kind, reason in obstacles.items():
+        print(f"LEFT OUT: {kind}: {reason}")
+    kinds = [kind for kind in kinds if kind not in obstacles]
+    if not all(map(is_skip_allowed, obstacles.values())):
+        sys.exit("CI=true does not allow these to be left out")
+    if not any(draw(options.seed, kinds)):
+        sys.exit("no action is left")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the nodes, which have their own sessions
     deadline = time.monotonic() + 60 * options.minutes
     failed_seeds = []
     for seed in itertools.count(options.seed):
-        if not run_seed(seed, kinds, options.plant):
+        if not run_seed(seed, draw(seed, kinds), options):
             failed_seeds.append(seed)
         if time.monotonic() >= deadline:
             break

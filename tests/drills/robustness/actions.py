@@ -6,11 +6,13 @@ import re
 import signal
 import subprocess
 import time
+from contextlib import closing
 from pathlib import Path
 
 from drills.history import Violation
+from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.model import Rewind, Span
-from drills.robustness.site import DEADLINE_SECONDS, Site
+from drills.robustness.site import DEADLINE_SECONDS, RAFT, Site
 from drills.robustness.traffic import TRANSIT_KEY, Traffic
 from drills.upgrades import LIMIT, SCHEDULE
 from support.harness.clusters.cluster import STATIC_SEAL, Node
@@ -18,8 +20,8 @@ from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
 
-RAFT = "sys/storage/raft"
 FENCED_STATUS = 530
+BACKLOG_TOKENS = 1100  # at 60 KiB each, a replay that reused no page would take a store above the model's limit
 
 
 class Actions:
@@ -67,6 +69,7 @@ class Actions:
         site.nodes[site.spare.name] = site.spare
         site.start(site.spare)
         site.wait_until_serving()
+        site.balancer.replace_node(node, site.spare)
         body = {"server_id": node.name}
         site.wait(
             lambda: node.name not in site.servers() or site.call_once("POST", f"{RAFT}/remove-peer", body),
@@ -99,19 +102,40 @@ class Actions:
         site.lost = {node.name for node in lost}
         for node in lost:
             site.kill(node)
+            site.balancer.block_clients(node)
         site.stop(survivor)
         with self._traffic.paused():
-            site.fabric.backend_ports[:] = [survivor.tls[0]]
             peers = [{"id": survivor.name, "address": f"{survivor.host}:{survivor.relay_port}"}]
             (survivor.data / "peers.json").write_text(json.dumps(peers))
             self._record.rewinds.append(Rewind(keeps_until, time.monotonic()))
             site.start(survivor)
-        self._traffic.wait_for_writes()
+        self._traffic.wait_until_served()
         site.start_together(lost)
         site.wait(lambda: all(site.health(node) == FENCED_STATUS for node in lost), "the lost nodes are fenced")
         site.lost = set()
-        self._traffic.wait_for_writes()
+        for node in lost:
+            site.balancer.admit_clients(node)
+        self._traffic.wait_until_served()
         self._replace_disks(lost)
+
+    def run_backlog(self, _node: Node) -> None:
+        """Follow a replica check with many entries, which the nodes replay after a power failure."""
+        site = self._site
+        site.compare_replicas()
+        client = KeepAliveEndpoint.create("backlog", site.leader())
+
+        def create_token() -> bool:
+            return self._traffic.send(client, "POST", "auth/token/create", {"policies": ["default"]})[0].status == 200
+
+        with closing(client):
+            for _ in range(BACKLOG_TOKENS):
+                site.wait(create_token, "a token is created")
+
+    def run_blackout(self, _node: Node) -> None:
+        """Cut the power of all nodes during the traffic, and start them. Nothing may be lost."""
+        nodes = list(self._site)
+        self._site.cut_power(nodes)
+        self._site.start_together(nodes)
 
     def run_await_archive(self, _node: Node) -> None:
         """Wait until the backup is reported to have all earlier writes."""

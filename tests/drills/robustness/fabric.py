@@ -1,4 +1,4 @@
-"""The loopback network of a run: a link for each pair of nodes, and the load balancer. It has its own thread."""
+"""The loopback network of a run: a link for each pair of nodes. It has its own thread."""
 
 import asyncio
 import math
@@ -7,7 +7,6 @@ from collections.abc import Coroutine, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 
-from drills.load import Balancer
 from support.harness.clusters.cluster import Node
 from support.servers.loopback import LoopbackServer
 from support.servers.relay import ShapedRelay
@@ -21,14 +20,13 @@ class Link(ShapedRelay):
 
 
 class Fabric:
-    """Create it before the nodes start. The load balancer uses the current contents of `backend_ports`."""
+    """Create it before the nodes start."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
-        self.backend_ports = [node.tls[0] for node in nodes]
-        self.balancer = Balancer(self.backend_ports)
         self._links = {(source.name, target.name): Link(target.cluster_port) for source in nodes for target in nodes}
         self._names_by_host: dict[str, str] = {}
         self._isolated: set[str] = set()
+        self._closed_pairs: list[set[str]] = []
         self._servers = AsyncExitStack()
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
@@ -44,14 +42,25 @@ class Fabric:
     def set_isolated(self, node: Node, *, is_isolated: bool) -> None:
         """Hold or release all traffic between a node and its peers. Clients still reach the node."""
         self._isolated = self._isolated | {node.name} if is_isolated else self._isolated - {node.name}
-        for names, link in self._links.items():
-            self._loop.call_soon_threadsafe(link.passes.set if self._isolated.isdisjoint(names) else link.passes.clear)
+        self._update_links()
+
+    def set_closed(self, first: Node, second: Node, *, is_closed: bool) -> None:
+        """Hold or release the traffic between two nodes."""
+        (self._closed_pairs.append if is_closed else self._closed_pairs.remove)({first.name, second.name})
+        self._update_links()
+
+    def are_connected(self, first: str, second: str) -> bool:
+        return self._isolated.isdisjoint((first, second)) and {first, second} not in self._closed_pairs
 
     def shape_links(self, node: Node, round_trip_seconds: float = 0.0, bytes_per_second: float = math.inf) -> None:
         for names, link in self._links.items():
             if node.name in names:
                 link.round_trip_seconds = round_trip_seconds
                 link.bytes_per_second = bytes_per_second
+
+    def _update_links(self) -> None:
+        for names, link in self._links.items():
+            self._loop.call_soon_threadsafe(link.passes.set if self.are_connected(*names) else link.passes.clear)
 
     def _run(self, coroutine: Coroutine) -> None:
         asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
@@ -62,8 +71,6 @@ class Fabric:
             self._names_by_host[host] = node.name
             node.relay_port = free_port()
             await self._servers.enter_async_context(LoopbackServer(partial(self._route, node.name), node.relay_port))
-        await self.balancer.start()
-        self._servers.push_async_callback(self.balancer.stop)
 
     async def _route(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         source = self._names_by_host.get(writer.get_extra_info("peername")[0], target)

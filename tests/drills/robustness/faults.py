@@ -1,23 +1,35 @@
-"""The faults of a schedule. Each is a generator that injects its fault, yields, and heals it."""
+"""The faults of a schedule. Each is a generator that injects its fault, yields, and heals it.
+
+A fault that a node notices only after a delay yields that many seconds. It lasts until all clients are served after them.
+"""
 
 import ctypes
+import json
 import random
-import shutil
-import struct
+import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from drills.clocks import CLOCK_FILE, HOUR
-from drills.history import Outcome
+from drills.clocks import HOUR
+from drills.history import Operation, Outcome
 from drills.links.slow_links import NARROW_BYTES_PER_SECOND
 from drills.load import MOUNT
-from drills.robustness.site import DISK_MEBIBYTES, Site
+from drills.robustness.copies import running_copies
+from drills.robustness.damage import damage_secret
+from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
 from drills.slow_disks import HUNG_SECONDS, delay_syncs
 from support.harness.clusters.cluster import Node
-from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file, flip_after, overwrite
+from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file, flip_after
 
+MONTH = 30 * 24 * HOUR
+WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, two until it closes connections
+HUNG_DISK_SECONDS = 7.0  # the deadline of a sync, and two more until the node closes connections
+PROBE_ROUND_TRIP_SECONDS = 0.4  # in half of this, even a busy machine completes a write and sends a read
+PROBE_CLIENTS = 6
+PROBES_PER_CLIENT = 2
 LARGE_SECRET_BYTES = 300_000
 BURST_CLIENTS = 48
 BURST_REQUESTS = 200
@@ -37,6 +49,11 @@ class Faults:
         yield
         self._site.start(node)
 
+    def inject_power_failure(self, node: Node, _rng: random.Random) -> Iterator[None]:
+        self._site.cut_power([node])
+        yield
+        self._site.start(node)
+
     def inject_pause(self, node: Node, _rng: random.Random) -> Iterator[None]:
         self._site.pause(node)
         yield
@@ -44,26 +61,37 @@ class Faults:
 
     def inject_partition(self, node: Node, _rng: random.Random) -> Iterator[None]:
         self._site.fabric.set_isolated(node, is_isolated=True)
-        yield
-        # Read the latest write on the isolated node, however slow its own reader is.
-        latest = next(o for o in reversed(self._traffic.record.operations) if o.is_write and o.outcome is Outcome.DONE)
-        self._traffic.read_register(self._site.endpoints[node.name], latest.key)
+        healing = threading.Event()
+        with ThreadPoolExecutor(1) as thread:
+            probe = thread.submit(self._read_missed_write, node, healing)
+            try:
+                yield
+            finally:
+                healing.set()
+        probe.result()
         self._site.fabric.set_isolated(node, is_isolated=False)
+
+    def inject_standby_link(self, _node: Node, _rng: random.Random) -> Iterator[None]:
+        """Close only the link between the standbys. If one of them is elected, the other loses its leader."""
+        leader = self._site.leader()
+        standbys = [node for node in self._site if node is not leader]
+        self._site.fabric.set_closed(*standbys, is_closed=True)
+        yield
+        self._site.fabric.set_closed(*standbys, is_closed=False)
 
     def inject_full_disk(self, node: Node, rng: random.Random) -> Iterator[None]:
         disk = self._site.disks[node.name]
-        disk.resize((shutil.disk_usage(node.data).used >> 20) + 80)  # the node is still allocating space
         disk.fill(rng.choice((0, 20_000)))
         # Small writes fit into space that the node has already allocated.
         self._traffic.send(self._site.front, "POST", f"{MOUNT}/data/large", {"data": {"v": "x" * LARGE_SECRET_BYTES}})
         yield
         disk.empty()
-        disk.resize(DISK_MEBIBYTES)
 
-    def inject_hung_disk(self, node: Node, rng: random.Random) -> Iterator[None]:
+    def inject_hung_disk(self, node: Node, rng: random.Random) -> Iterator[float]:
+        is_lasting = rng.random() < 0.75
         delay_syncs(HUNG_SECONDS, node)
-        yield
-        if rng.random() < 0.75:
+        yield HUNG_DISK_SECONDS * is_lasting
+        if is_lasting:
             self._site.wait(lambda: self._site.health(node) not in {200, 429}, f"{node.name} fails its health check")
         delay_syncs(0, node)
 
@@ -81,15 +109,61 @@ class Faults:
         yield
         self._site.start(node)
 
+    def inject_corrupt_running(self, node: Node, rng: random.Random) -> Iterator[None]:
+        """Damage a running node, and wait until it has repaired itself. It keeps its vote throughout."""
+        site = self._site
+        # Without its checkpoint, it needs a majority of other nodes for the repair.
+        has_peers = all(each in site.available and site.fabric.are_connected(node.name, each.name) for each in site)
+        lost_part = rng.choice(("", "journal", "checkpoint") if has_peers else ("",))
+        log_length = len(node.log)
+        site.damaged.add(node.name)
+        damage_secret(site, node, lost_part, rng)
+        site.call("POST", f"{RAFT}/verify")
+        site.wait(lambda: "quarantine released" in node.log[log_length:], f"{node.name} is repaired")
+        yield
+
+    def inject_stale_peers_json(self, node: Node, _rng: random.Random) -> Iterator[None]:
+        """Start a node that has missed writes with a `peers.json` that lists only itself. It keeps its clients."""
+        site = self._site
+        site.stop(node)
+        self._traffic.wait_until_served()
+        file = node.data / "peers.json"
+        file.write_text(json.dumps([{"id": node.name, "address": f"{node.host}:{node.relay_port}"}]))
+        site.start(node)
+        site.wait(lambda: _read_conflict(node) == "quorum_not_lost", f"{node.name} rejects the recovery")
+        yield
+        site.stop(node)
+        file.unlink()
+        site.start(node)
+
+    def inject_copied_nodes(self, _node: Node, _rng: random.Random) -> Iterator[None]:
+        """Start copies of all machines at new addresses. A copy that is healthy gets clients too."""
+        site = self._site
+
+        def stays_out(copy: Node) -> bool:
+            if site.health(copy) in {200, 429}:
+                self._write_and_read(copy, site.front)
+            return _read_conflict(copy) == "duplicate_node"
+
+        with running_copies(site) as copies:
+            site.wait(lambda: all(list(map(stays_out, copies))), "the copies stay out")
+            yield
+
     def inject_slow_link(self, node: Node, rng: random.Random) -> Iterator[None]:
+        self._probe_read_index(node, rng)
         self._site.fabric.shape_links(node, rng.uniform(0.03, 0.15), NARROW_BYTES_PER_SECOND)
         yield
         self._site.fabric.shape_links(node)
 
-    def inject_clock_step(self, node: Node, rng: random.Random) -> Iterator[None]:
-        overwrite(node.folder / CLOCK_FILE, 0, struct.pack("=q", rng.choice((-HOUR, -60, 60, HOUR))))
-        yield
-        overwrite(node.folder / CLOCK_FILE, 0, struct.pack("=q", 0))
+    def inject_clock_step(self, node: Node, rng: random.Random) -> Iterator[float]:
+        return self._shift_clock(node, rng.choice((-HOUR, -60, 60, HOUR)), 0)
+
+    def inject_clock_ahead(self, _node: Node, rng: random.Random) -> Iterator[float]:
+        """Move the clock of the active node, which does the scheduled work, past every TTL and yearly rotation."""
+        return self._shift_clock(self._site.leader(), rng.randrange(13 * MONTH, 24 * MONTH), WRONG_CLOCK_SECONDS)
+
+    def inject_clock_behind(self, node: Node, rng: random.Random) -> Iterator[float]:
+        return self._shift_clock(node, -rng.randrange(2 * MONTH, 12 * MONTH), WRONG_CLOCK_SECONDS)
 
     def inject_burst(self, node: Node, _rng: random.Random) -> Iterator[None]:
         """Send a fixed number of reads without pacing, each with a TLS handshake."""
@@ -110,6 +184,51 @@ class Faults:
         yield
         _exchange(bucket, moved)
         self._site.bucket = bucket
+
+    def _shift_clock(self, node: Node, seconds: int, detection_seconds: float) -> Iterator[float]:
+        self._site.shift_clock(node, seconds)
+        yield detection_seconds
+        self._site.shift_clock(node, -seconds)
+
+    def _read_missed_write(self, node: Node, healing: threading.Event) -> None:
+        """Read on an isolated node what the others write next, however slow its own reader is."""
+        operations = self._traffic.record.operations
+        isolated_at = time.monotonic()
+
+        def find_latest_write() -> Operation:
+            return next(o for o in reversed(operations) if o.is_write and o.outcome is Outcome.DONE)
+
+        while not healing.wait(POLL_INTERVAL_SECONDS) and find_latest_write().started_at < isolated_at:
+            pass
+        self._traffic.read_register(self._site.endpoints[node.name], find_latest_write().key)
+
+    def _write_and_read(self, writer: Node, reader: Node) -> None:
+        key = self._traffic.list_registers()[0]
+        if self._traffic.write_register(writer, key):
+            self._traffic.read_register(reader, key)
+
+    def _probe_read_index(self, slow_node: Node, rng: random.Random) -> None:
+        """Write, and read on a standby while the response to its earlier request for a read index is on a slow link."""
+        site = self._site
+        leader = site.leader()
+        standby = slow_node if slow_node is not leader else next(node for node in site if node is not leader)
+        site.fabric.shape_links(standby, PROBE_ROUND_TRIP_SECONDS)
+
+        def probe(delays: list[float]) -> None:
+            for seconds in delays:
+                time.sleep(seconds)
+                self._write_and_read(site.endpoints[leader.name], site.endpoints[standby.name])
+
+        delays = [
+            [rng.uniform(0, PROBE_ROUND_TRIP_SECONDS) for _ in range(PROBES_PER_CLIENT)] for _ in range(PROBE_CLIENTS)
+        ]
+        with ThreadPoolExecutor(PROBE_CLIENTS) as clients:
+            list(clients.map(probe, delays))
+        site.fabric.shape_links(standby)
+
+
+def _read_conflict(node: Node) -> str | None:
+    return node.request("GET", "sys/health").body.get("cluster_conflict")
 
 
 def _exchange(first: Path, second: Path) -> None:

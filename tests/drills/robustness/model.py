@@ -5,14 +5,39 @@ has access, a ciphertext decrypts. All times are of one monotonic clock.
 """
 
 import math
+import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from drills.history import History, Operation, Outcome, Violation
+from drills.history import History, Operation, Outcome, Violation, check_real_time
 
 FACT_KINDS = ("secret", "token", "ciphertext")
 ACKNOWLEDGED_PER_ROUND_MIN = {"write": 10, "read": 5, "revocation": 1, "observation": 5} | dict.fromkeys(FACT_KINDS, 1)
+
+SERVICE_SECONDS_MAX = 25.0
+"""The longest wait of a client while a healthy majority is connected, rounded up from this sequence:
+
+- 5 s until a node fails its health check: the deadline of a sync, or of a read index.
+- 8.2 s until HAProxy removes it: an interval of 2 s, and two checks that time out after 3 s, 0.2 s apart.
+- 7 s until a request times out that has reached the node just before.
+- 3 s for the next request to wait for an election, with a `performance_multiplier` of 5.
+"""
+
+STORE_BYTES_MAX = 48 << 20
+"""16 MiB for the records of a run, and 32 MiB for the pages that a replica check pins.
+
+The clients write at most 20 entries a second, each of which adds 50 KiB during a check. A check waits 12 s for a node
+that does not respond, and a node keeps its state for 20 s more if the active node then fails.
+"""
+
+DIRECTORY_BYTES_MAX = 3 * STORE_BYTES_MAX + (256 << 20)
+"""The manual's rule for the size of a node's volume."""
+
+MEMORY_BYTES_MAX = 256 << 20
+"""Half of the 512 MiB in which the manual fits a node with two workers. These nodes have none."""
+
+_DIFFERENCE = re.compile(r"replicas differ.*")
 
 
 @dataclass(frozen=True)
@@ -54,6 +79,23 @@ class Rewind:
         return request.started_at > self.discards_from and request.ended_at < self.completed_at
 
 
+@dataclass(frozen=True)
+class Sample:
+    """A short interval. `seconds` omits the time for which a busy machine gave a node no CPU."""
+
+    ended_at: float
+    seconds: float
+    waiting_clients: Collection[str]  # not served in it, although the cluster had a healthy majority
+
+
+@dataclass(frozen=True)
+class Usage:
+    node_name: str
+    store_bytes: int
+    directory_bytes: int
+    memory_bytes: int
+
+
 @dataclass
 class Record:
     """The append-only record of a run. Clients use new registers after each rewind, because versions then repeat."""
@@ -64,6 +106,8 @@ class Record:
     rewinds: list[Rewind] = field(default_factory=list)
     acknowledged_ids: list[str] = field(default_factory=list)
     commits: list[tuple[int, float]] = field(default_factory=list)  # a write's log index and start time
+    samples: list[Sample] = field(default_factory=list)
+    usages: list[Usage] = field(default_factory=list)
 
     def count_acknowledged(self) -> Counter[str]:
         counts = Counter("write" if o.is_write else "read" for o in self.operations if o.outcome is Outcome.DONE)
@@ -78,12 +122,32 @@ class Record:
         return max([rewound_at, *(started_at for commit, started_at in self.commits if commit <= index)])
 
 
+def has_connected_majority(
+    members: Collection[str], healthy: Collection[str], are_connected: Callable[[str, str], bool]
+) -> bool:
+    """Return whether a healthy member could lead: with those that it reaches, it is a majority."""
+    return any(2 * sum(a == b or are_connected(a, b) for b in healthy) > len(members) for a in healthy)
+
+
+def check_run_so_far(record: Record) -> None:
+    """Apply the rules that need no final state, and therefore hold while requests are in flight."""
+    for operations in _group_by_key(record.operations).values():
+        check_real_time(operations)
+    check_facts(record)
+    check_service(record)
+    check_usage(record)
+
+
+def _group_by_key(operations: Sequence[Operation]) -> dict[str, list[Operation]]:
+    by_key = defaultdict(list)
+    for operation in operations:
+        by_key[operation.key].append(operation)
+    return by_key
+
+
 def check_registers(record: Record, final: Mapping[str, tuple[int, int]]) -> None:
     """Check linearizability, and each register's `final` version and value."""
-    by_key = defaultdict(list)
-    for operation in record.operations:
-        by_key[operation.key].append(operation)
-    for key, operations in by_key.items():
+    for key, operations in _group_by_key(record.operations).items():
         version, value = final.get(key, (0, 0))
         rewinds = [rewind for rewind in record.rewinds if rewind.completed_at > operations[0].started_at]
         values = {version: value} if version else {}
@@ -123,16 +187,51 @@ def _is_in_effect(write: Span, read: Span, rewinds: Sequence[Rewind]) -> bool:
     return write.ended_at < read.started_at and not any(rewind.may_discard(write) for rewind in rewinds)
 
 
+def check_service(record: Record) -> float:
+    """Check that a healthy majority served every client in time, and return the longest wait."""
+    waits: dict[str, float] = {}
+    longest_seconds = 0.0
+    for sample in record.samples:
+        waits = {client: waits.get(client, 0) + sample.seconds for client in sample.waiting_clients}
+        longest_seconds = max([longest_seconds, *waits.values()])
+        if late_clients := [client for client, seconds in waits.items() if seconds > SERVICE_SECONDS_MAX]:
+            raise Violation(
+                f"not served for {SERVICE_SECONDS_MAX:.0f} s although a healthy majority is connected:"
+                f" {', '.join(late_clients)}, at {sample.ended_at:.1f}"
+            )
+    return longest_seconds
+
+
+def check_usage(record: Record) -> dict[str, int]:
+    """Check each node's disk and memory use, and return the peaks in MiB."""
+    peaks = {}
+    for name, limit in (("store", STORE_BYTES_MAX), ("directory", DIRECTORY_BYTES_MAX), ("memory", MEMORY_BYTES_MAX)):
+        size, node_name = max(((getattr(u, f"{name}_bytes"), u.node_name) for u in record.usages), default=(0, ""))
+        if size > limit:
+            raise Violation(f"the {name} of {node_name} has grown to {size >> 20} MiB, above {limit >> 20} MiB")
+        peaks[name] = size >> 20
+    return peaks
+
+
 def check_audit(record: Record, audited_ids: Collection[str]) -> None:
     if missing := [request_id for request_id in record.acknowledged_ids if request_id not in audited_ids]:
         raise Violation(f"{len(missing)} acknowledged requests are not audited: {missing[:10]}")
 
 
-def check_replicas(states: Mapping[str, str], logs: Mapping[str, str]) -> None:
-    """Check the result of a replica check, and that no earlier one has repaired a difference. Both are by member."""
+def check_replicas(states: Mapping[str, str], members: Collection[str]) -> None:
+    """Check the result of a replica check."""
+    if any(states.get(name) != "match" for name in members):
+        raise Violation(f"replicas differ: {states}")
+
+
+def check_differences(logs: Mapping[str, str], damaged: Collection[str]) -> None:
+    """Check that the replica checks in the nodes' `logs` found no difference but that of a `damaged` node."""
     for name, log in logs.items():
-        if states.get(name) != "match" or "replicas differ" in log:
-            raise Violation(f"replicas differ or have differed, see the log of {name}: {states}")
+        for line in _DIFFERENCE.findall(log):
+            corrupt = set(re.findall(r"(\w+):corrupt", line))
+            disputed = set(re.findall(r"(\w+):disputed", line))
+            if corrupt.difference(damaged) or (corrupt | disputed).isdisjoint(damaged):
+                raise Violation(f"{name} has logged: {line}")
 
 
 def check_coverage(record: Record, round_count: int) -> None:

@@ -3,33 +3,42 @@
 import itertools
 import random
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from drills.history import Violation
 from drills.robustness import model
-from drills.robustness.actions import RAFT, Actions
+from drills.robustness.actions import Actions
+from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.faults import Faults
+from drills.robustness.monitor import Monitor
 from drills.robustness.schedule import OUTAGES, ROLES, Round, Step
 from drills.robustness.site import RequestFailed, Site
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
+from support.servers.released import PREVIOUS, RELEASE_COMMITS
+
+RELEASES = (PREVIOUS, [*RELEASE_COMMITS.values()][-1])
+"""Upgrades start from the last release with an earlier storage format or, for an odd seed, from the latest release."""
 
 
 def run_schedule(
-    schedule: Sequence[Round], seed: int, folder: Path, log: Callable[[str], None], plant: str = ""
-) -> Counter[str]:
-    """Return the numbers of acknowledged requests, or raise Violation. The logs and the history stay in `folder`."""
+    schedule: Sequence[Round], seed: int, folder: Path, log: Callable[[str], None], plants: Collection[str] = ()
+) -> model.Record:
+    """Return what was seen, or raise Violation. The logs and the history stay in `folder`."""
     kinds = {step.kind for steps in schedule for step in steps}
     with ExitStack() as closing:
-        site = Site(folder, closing, kinds, plant)
+        site = Site(folder, closing, kinds, plants, RELEASES[seed % 2] if "upgrade" in kinds else "")
         site.bootstrap()
         traffic = Traffic(site, seed)
         closing.callback(_save_record, traffic.record, folder / "history.log")
         closing.callback(traffic.close)
         traffic.start()
+        monitor = Monitor(site, traffic)
+        monitor.start()
+        closing.callback(monitor.close)
         runner = Runner(site, traffic, closing, log)
         has_backups = bool(kinds & {"recover", "bucket-outage"})
         if has_backups:
@@ -38,16 +47,17 @@ def run_schedule(
             log(f"round {number} of {len(schedule)}")
             runner.run_round(steps)
         log("final checks")
+        monitor.close()
         traffic.close()
         if has_backups:
             runner.actions.run_await_archive(site.leader())
         runner.check_final_state()
         model.check_coverage(traffic.record, len(schedule))
-        return traffic.record.count_acknowledged()
+        return traffic.record
 
 
 class Runner:
-    """Advances by requests, never by time: a slow machine makes a run longer, but not weaker."""
+    """A step ends when the clients have been served, so a slow machine makes a run longer, but not weaker."""
 
     def __init__(self, site: Site, traffic: Traffic, closing: ExitStack, log: Callable[[str], None]) -> None:
         self.actions = Actions(site, traffic)
@@ -57,35 +67,44 @@ class Runner:
         self._record = traffic.record
         self._closing = closing
         self._log = log
-        self._active_faults: dict[tuple[str, str], Iterator[None]] = {}
+        self._active_faults: dict[tuple[str, str], Iterator[float | None]] = {}
+        self._checked_log_lengths: Counter[str] = Counter()
 
     def run_round(self, steps: Round) -> None:
         site = self._site
         site.wait_until_serving()
+        self._traffic.spread_connections()
         leader = site.leader()
         nodes = dict(zip(ROLES, sorted(site, key=lambda node: node is not leader), strict=True))
         quota = self._record.count_acknowledged() + Counter(model.ACKNOWLEDGED_PER_ROUND_MIN)
         for step in steps:
             self._log(f"  {step}: {nodes[step.role].name}")
-            self._run_step(step, nodes[step.role])
-            self._traffic.wait_for_writes(has_quorum=len(site.outages) < 2)
-            model.check_facts(self._record)
+            detection_seconds = self._run_step(step, nodes[step.role])
+            if site.has_healthy_majority:
+                self._traffic.wait_until_served(detection_seconds or 0)
+            else:
+                self._traffic.attempt_writes()
         site.wait_until_serving()
         site.wait(lambda: self._record.count_acknowledged() >= quota, "requests of every kind are acknowledged")
         with self._traffic.paused():
             self._check_facts(itertools.product(site, self._traffic.sentinels))
             self._check_registers()
+        if site.damaged:
+            self._check_replicas()
+        self._check_logs()
+        site.damaged.clear()
 
     def check_final_state(self) -> None:
         site = self._site
         self._check_facts(zip(itertools.cycle(site), self._record.facts))
         self._check_registers()
-        model.check_replicas(
-            site.wait(self._compare_replicas, "all replicas are compared"), {n.name: n.log for n in site}
-        )
+        self._check_replicas()
+        self._check_logs()
+        model.check_run_so_far(self._record)
         site.wait(self._is_audited, "the audit devices have all records")
 
-    def _run_step(self, step: Step, node: Node) -> None:
+    def _run_step(self, step: Step, node: Node) -> float | None:
+        """Return what a new fault yields."""
         method = f"{step.verb}_{step.kind.replace('-', '_')}"
         outage = {node.name} if step.kind in OUTAGES else set()
         if step.verb == "inject":
@@ -93,20 +112,26 @@ class Runner:
             fault = getattr(self._faults, method)(node, random.Random(step.variant))
             self._active_faults[step.kind, step.role] = fault
             self._closing.callback(fault.close)
-            next(fault)
-        elif step.verb == "heal":
+            return next(fault)
+        if step.verb == "heal":
             next(self._active_faults.pop((step.kind, step.role)), None)
             self._site.outages -= outage
         else:
             self._site.wait_until_serving()
-            self._check_facts(itertools.product(self._site.available, self._traffic.sentinels))
+            self._check_facts(itertools.product(self._site.list_connected(), self._traffic.sentinels))
             getattr(self.actions, method)(node)
+        return None
 
     def _check_facts(self, probes: Iterator[tuple[Node, model.Fact]]) -> None:
         site = self._site
         traffic = self._traffic
-        for node, fact in probes:
-            site.wait(partial(traffic.observe, site.endpoints[node.name], fact), f"{node.name} reads {fact.name}")
+        endpoints = {node.name: KeepAliveEndpoint.create(node.name, node) for node in site}
+        try:
+            for node, fact in probes:
+                site.wait(partial(traffic.observe, endpoints[node.name], fact), f"{node.name} reads {fact.name}")
+        finally:
+            for endpoint in endpoints.values():
+                endpoint.close()
         model.check_facts(self._record)
 
     def _check_registers(self) -> None:
@@ -117,15 +142,15 @@ class Runner:
         final = {key: site.wait(partial(traffic.read_register, endpoint, key), f"{key} is read") for key in keys}
         model.check_registers(self._record, final)
 
-    def _compare_replicas(self) -> dict[str, str] | None:
-        site = self._site
-        path = f"{RAFT}/verify"
-        after_index = site.call_once("POST", path).data["after_index"]
-        site.wait(lambda: not site.call_once("GET", path).data["in_progress"], "the replica check is complete")
-        result = site.call_once("GET", path).data
-        states = {name: node["state"] for name, node in result["nodes"].items()}
-        is_conclusive = result["index"] > after_index and {"unreachable", "unverified"}.isdisjoint(states.values())
-        return states if is_conclusive else None
+    def _check_replicas(self) -> None:
+        model.check_replicas(self._site.compare_replicas(), self._site.nodes)
+
+    def _check_logs(self) -> None:
+        """Check what the nodes have logged since the last call."""
+        logs = {node.name: node.log[self._checked_log_lengths[node.name] :] for node in self._site.machines}
+        logs = {name: log[: log.rfind("\n") + 1] for name, log in logs.items()}  # the last line may be incomplete
+        self._checked_log_lengths.update({name: len(log) for name, log in logs.items()})
+        model.check_differences(logs, self._site.damaged)
 
     def _is_audited(self) -> bool:
         try:
@@ -136,4 +161,5 @@ class Runner:
 
 
 def _save_record(record: model.Record, path: Path) -> None:
-    path.write_text("".join(f"{entry}\n" for entry in (*record.rewinds, *record.operations, *record.observations)))
+    entries = (*record.rewinds, *record.operations, *record.observations, *record.samples, *record.usages)
+    path.write_text("".join(f"{entry}\n" for entry in entries))

@@ -1,22 +1,41 @@
 """Draw a schedule of overlapping faults and operator actions from a seed. No I/O."""
 
 import random
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Literal
 
 ROLES = ("leader", "standby-1", "standby-2")  # as of the start of a round
 CORRUPTIONS = ("corrupt-keys", "corrupt-file")
-OUTAGES = ("kill", "pause", "partition", "full-disk", "hung-disk", *CORRUPTIONS)
+OUTAGES = ("kill", "power-failure", "pause", "partition", "full-disk", "hung-disk", *CORRUPTIONS, "stale-peers-json")
 """Faults that take a node out of the quorum."""
-DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage")
+IMPAIRMENTS = ("corrupt-running", "clock-ahead", "clock-behind", "standby-link")
+"""Faults that leave every node its vote, but are scheduled like outages, because an action may need the node."""
+UNIQUE_OUTAGES = ("corrupt-file", "stale-peers-json", "standby-link")
+"""Not drawn twice for a round. For example, two of three journals may hold the only copies of a write."""
+DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage", "copied-nodes")
+"""Faults that any action must tolerate."""
+RELEASE_FAULTS = (
+    "kill",
+    "pause",
+    "partition",
+    "full-disk",
+    "hung-disk",
+    "slow-link",
+    "clock-step",
+    "burst",
+    "bucket-outage",
+)
+"""The faults that the earlier releases of an upgrade tolerate too."""
 QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node")
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
-ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover")
+ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout")
 UPGRADE_ACTIONS = ("upgrade", "rollback", "complete-upgrade")
-KINDS = (*OUTAGES, *DEGRADATIONS, *ACTIONS, "upgrade")
-SHORT_KINDS = ("kill", "partition", "corrupt-keys", "slow-link", "restore")
-PREPARATIONS = {"restore": "save-snapshot", "recover": "await-archive"}
+KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, "backlog", "upgrade")
+DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
+"""The kinds that need a mounted disk, and therefore root."""
+PREPARATIONS = {"restore": "save-snapshot", "recover": "await-archive", "blackout": "backlog"}
 
 
 @dataclass(frozen=True)
@@ -38,21 +57,41 @@ Round = tuple[Step, ...]
 def draw_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
     """Return one round for each action in `kinds`. Each round starts and ends without a fault."""
     rng = random.Random(seed)
-    outages = [kind for kind in OUTAGES if kind in kinds]
-    degradations = _deal(rng, [kind for kind in DEGRADATIONS if kind in kinds])
     rounds = []
     if "upgrade" in kinds:
-        # The previous release does not repair corruption.
-        deck = _deal(rng, [kind for kind in outages if kind not in CORRUPTIONS])
-        rounds += [_draw_round(rng, action, deck, degradations) for action in UPGRADE_ACTIONS]
+        rounds += _draw_rounds(rng, UPGRADE_ACTIONS, [kind for kind in RELEASE_FAULTS if kind in kinds])
     actions = [kind for kind in ACTIONS if kind in kinds]
-    rng.shuffle(actions)
-    deck = _deal(rng, outages)
-    return rounds + [_draw_round(rng, action, deck, degradations) for action in actions]
+    rounds += _draw_rounds(rng, rng.sample(actions, len(actions)), kinds)
+    return [_select_steps(steps, kinds) for steps in rounds]
+
+
+def draw_short_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
+    """Return one round that reaches the journal's syncs, both repairs and the read index. The seed selects the nodes."""
+    rng = random.Random(seed)
+    target, isolated, corrupt = rng.sample(ROLES, len(ROLES))
+    slow = rng.choice(ROLES)
+    steps = (
+        ("run", "save-snapshot", target),
+        ("inject", "corrupt-running", target),
+        ("heal", "corrupt-running", target),
+        ("inject", "slow-link", slow),
+        ("inject", "partition", isolated),
+        ("inject", "corrupt-keys", corrupt),
+        ("heal", "corrupt-keys", corrupt),
+        ("run", "restore", target),
+        ("heal", "partition", isolated),
+        ("heal", "slow-link", slow),
+        ("run", "blackout", target),
+    )
+    return [_select_steps([Step(*step, rng.getrandbits(32)) for step in steps], kinds)]
 
 
 def format_schedule(schedule: Sequence[Round]) -> str:
     return "\n".join(f"{number:2}. {', '.join(map(str, steps))}" for number, steps in enumerate(schedule, 1))
+
+
+def _select_steps(steps: Sequence[Step], kinds: Collection[str]) -> Round:
+    return tuple(step for step in steps if step.kind in kinds or step.kind not in KINDS)
 
 
 def _deal(rng: random.Random, kinds: Sequence[str]) -> Iterator[str]:
@@ -61,8 +100,21 @@ def _deal(rng: random.Random, kinds: Sequence[str]) -> Iterator[str]:
         yield from rng.sample(kinds, len(kinds))
 
 
-def _draw_round(rng: random.Random, action: str, outages: Iterator[str], degradations: Iterator[str]) -> Round:
-    def inject(roles: Sequence[str], deck: Iterator[str]) -> list[Step]:
+def _draw_rounds(rng: random.Random, actions: Sequence[str], kinds: Collection[str]) -> list[Round]:
+    outages = [kind for kind in (*OUTAGES, *IMPAIRMENTS) if kind in kinds]
+    counts = [rng.randint(1, 2) for _ in actions]
+    while sum(counts) < len(outages) and 1 in counts:
+        counts[rng.choice([number for number, count in enumerate(counts) if count == 1])] = 2
+    deck = _deal(rng, outages)
+    degradations = _deal(rng, [kind for kind in DEGRADATIONS if kind in kinds])
+    return [
+        _draw_round(rng, action, list(islice(deck, count)), degradations)
+        for action, count in zip(actions, counts, strict=True)
+    ]
+
+
+def _draw_round(rng: random.Random, action: str, outages: Sequence[str], degradations: Iterator[str]) -> Round:
+    def inject(roles: Sequence[str], deck: Iterable[str]) -> list[Step]:
         return [Step("inject", kind, role, rng.getrandbits(32)) for role, kind in zip(roles, deck, strict=False)]
 
     def heal(faults: Sequence[Step]) -> list[Step]:
@@ -70,9 +122,10 @@ def _draw_round(rng: random.Random, action: str, outages: Iterator[str], degrada
 
     target, *victims = rng.sample(ROLES, len(ROLES))
     degraded = inject([rng.choice(ROLES)], degradations)
-    down = inject(victims[: rng.randint(1, 2)], outages)
-    if [fault.kind for fault in down] == ["corrupt-file"] * 2:
-        down.pop()  # two of three journals may hold the only copies of a write
+    # After another outage, `peers.json` would be a real recovery.
+    down = inject(victims, sorted(outages, key=lambda kind: kind != "stale-peers-json"))
+    if len(down) == 2 and down[0].kind == down[1].kind in UNIQUE_OUTAGES:
+        down.pop()
     lasting = [rng.choice(down)] if down and action in QUORUM_ACTIONS else []
     preparation = [Step("run", PREPARATIONS[action], target)] if action in PREPARATIONS else []
     return (

@@ -1,13 +1,15 @@
 """The cluster of a run: three members and a spare, whose clocks, disks and links can fail."""
 
-import http.client
 import json
+import os
 import re
 import shutil
+import signal
+import struct
 import time
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -15,28 +17,33 @@ from drills import upgrades
 from drills.clocks import CLOCK_FILE
 from drills.history import Violation
 from drills.preload import compile_library
+from drills.robustness import model
+from drills.robustness.balancer import LISTENER_SETTINGS, LoadBalancer
+from drills.robustness.disk import Ext4Disk
+from drills.robustness.endpoints import Endpoint
 from drills.robustness.fabric import Fabric
+from drills.robustness.schedule import DISK_KINDS
 from drills.slow_disks import DELAY_FILE
 from drills.stage import Drill
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, NoResponse, Reply
-from support.harness.faults.tiny_disk import TinyDisk
+from support.harness.faults.corruption import edit_marker, overwrite
+from support.servers.released import PREVIOUS
+from support.servers.server import BINARY
 
 DEADLINE_SECONDS = 180.0  # for conditions that take a few seconds on an idle machine
 POLL_INTERVAL_SECONDS = 0.2
-DISK_MEBIBYTES = 4096  # a restore needs over 1 GiB of free space; a tmpfs takes only the memory that is used
+DISK_MEBIBYTES = 4096  # a restore needs over 1 GiB of free space; the image is sparse
 PLANTS = Path(__file__).with_name("plants")
+RAFT = "sys/storage/raft"
 ID_HEADER = "x-robustness-id"
 ID_PATTERN = re.compile(r"request-\d+")
 
 T = TypeVar("T")
 
 
-class Endpoint(Node):
-    """The TLS port of a node or of the load balancer."""
-
-    def create_connection(self, seconds: float) -> http.client.HTTPConnection:
-        return http.client.HTTPSConnection("localhost", self.tls[0], timeout=seconds, context=self.tls[1])
+def list_plants() -> list[str]:
+    return sorted(path.stem.replace("_", "-") for path in PLANTS.glob("*.py") if path.stem != "sitecustomize")
 
 
 class RequestFailed(Exception):
@@ -44,60 +51,109 @@ class RequestFailed(Exception):
 
 
 class Site(Cluster):
-    """Iterates over the members. `outages` names those that a fault has taken out, and `lost` those without clients."""
+    """Iterates over the members. It starts with the commit `release`, or else with this version and its `plants`."""
 
-    def __init__(self, folder: Path, closing: ExitStack, kinds: Collection[str], plant: str = "") -> None:
+    def __init__(
+        self, folder: Path, closing: ExitStack, kinds: Collection[str], plants: Collection[str] = (), release: str = ""
+    ) -> None:
         super().__init__(folder, 4, autopilot="500ms", environment=PATIENT | {"VAULT_WORKERS": "0"})
         self.patience = DEADLINE_SECONDS
         self.machines = list(self)
         self.outages: set[str] = set()
+        """The members that a fault has taken out of the quorum."""
         self.lost: set[str] = set()
-        self.disks: dict[str, TinyDisk] = {}
+        """The former members that `peers.json` has left out. They have no clients."""
+        self.damaged: set[str] = set()
+        """The members whose replicas may differ in this round."""
+        self.failure: Exception | None = None
+        """Set by another thread to end the run."""
+        self.disks: dict[str, Ext4Disk] = {}
         self.bucket = folder / "bucket"
         self.bucket.mkdir()
         self.extra = f'snapshot_dirs = ["{self.bucket}"]\naudit_file_dirs = ["{folder}"]\n'
         self._spooled_ids: set[str] = set()
-        add_audited_tls_listeners(Drill(self, 1))
-        if "upgrade" in kinds:
-            upgrades.prepare_previous(Drill(self, 1))
-            self.extra += upgrades.LIMIT
+        add_audited_tls_listeners(Drill(self, 1), LISTENER_SETTINGS)
+        if release:
+            upgrades.prepare(Drill(self, 1), release)
+            self.extra += upgrades.LIMIT * (release == PREVIOUS)
+        if plants:
+            self.environment |= {"PYTHONPATH": str(PLANTS), "DRILL_PLANTS": " ".join(plants)}
         libraries = " ".join(str(compile_library(name, folder)) for name in ("clock", "disk", "source"))
         for node in self:
             node.extra = node.extra.replace(str(node.folder), str(folder))  # a failover must not replace the device
-            node.raft_settings = "  trailing_logs = 40\n"  # so that a node may need a snapshot after an outage
-            node.environment["LD_PRELOAD"] = libraries
+            node.raft_settings = "  trailing_logs = 100\n"  # a node needs a snapshot after five seconds of writes
+            node.environment |= {**self.environment, "LD_PRELOAD": libraries}
             for variable, name in (("DRILL_CLOCK", CLOCK_FILE), ("DRILL_DISK", DELAY_FILE)):
                 (node.folder / name).write_bytes(bytes(8))
                 node.environment[variable] = str(node.folder / name)
-            if plant:
-                node.environment["PYTHONPATH"] = str(PLANTS / plant)
-            if "full-disk" in kinds:
-                self.disks[node.name] = TinyDisk(node.data, DISK_MEBIBYTES)
+            if DISK_KINDS.intersection(kinds):
+                self.disks[node.name] = Ext4Disk(node.data, DISK_MEBIBYTES)
                 closing.callback(self.disks[node.name].close)
         self.fabric = Fabric(self.machines)
         closing.callback(self.fabric.close)
         closing.callback(self.close, is_graceful=False)
         self.endpoints = {node.name: Endpoint(node.name, folder, 0, 0, tls=node.tls) for node in self}
-        self.front = Endpoint("balancer", folder, 0, 0, tls=(self.fabric.balancer.port, self["n0"].tls[1]))
         self.spare = self.nodes.pop("n3")
+        self.balancer = LoadBalancer(self, closing)
+        self.front = Endpoint("balancer", folder, 0, 0, tls=(self.balancer.port, self["n0"].tls[1]))
 
     @property
     def available(self) -> list[Node]:
         return [node for node in self.running() if node.name not in self.outages | self.lost]
 
+    @property
+    def has_healthy_majority(self) -> bool:
+        """Return whether the faults leave a majority, whatever the nodes report. Safe on any thread."""
+        members = [node for node in self.machines if self.has_clients(node)]
+        healthy = [node.name for node in members if node.process and node.name not in self.outages]
+        return model.has_connected_majority([node.name for node in members], healthy, self.fabric.are_connected)
+
+    @property
+    def has_earlier_release(self) -> bool:
+        return any((node.binary or self.binary) != BINARY for node in self.machines if self.has_clients(node))
+
     def has_clients(self, node: Node) -> bool:
         return node.name in self.nodes and node.name not in self.lost
 
+    def bootstrap(self) -> None:
+        """Form the cluster. The nodes start together, because a start takes longer than a join."""
+        first, *others = self
+        with ThreadPoolExecutor() as threads:
+            starts = threads.map(self.start, others)
+            self.start(first, joins=False)
+            self.initialise(first)
+            self.call("POST", f"{RAFT}/autopilot/configuration", {"server_stabilization_time": "0s"})
+            list(starts)
+        self.wait_until_serving()
+
     def kill(self, node: Node) -> None:
-        self._require_no_exit()
+        self._require_no_exit(*self)
         super().kill(node)
         node.process = None
 
     def stop(self, node: Node) -> int:
-        self._require_no_exit()
+        self._require_no_exit(*self)
         status = super().stop(node)
         node.process = None
         return status
+
+    def cut_power(self, nodes: Collection[Node]) -> None:
+        """Stop the nodes at once, and discard all that they have not synced."""
+        for node in nodes:
+            self._require_no_exit(node)
+            os.killpg(node.pid, signal.SIGKILL)  # with its child processes
+        for node in nodes:
+            super().kill(node)
+            node.process = None
+        for node in nodes:
+            self.disks[node.name].cut_power()
+            with suppress(FileNotFoundError):  # the installation of a snapshot deletes it briefly
+                edit_marker(node.data, boot="before the power failure")
+
+    def shift_clock(self, node: Node, seconds: int) -> None:
+        file = node.folder / CLOCK_FILE
+        (offset,) = struct.unpack("=q", file.read_bytes())
+        overwrite(file, 0, struct.pack("=q", offset + seconds))
 
     def start_together(self, nodes: Collection[Node]) -> None:
         with ThreadPoolExecutor() as threads:
@@ -124,7 +180,9 @@ class Site(Cluster):
         deadline = time.monotonic() + (seconds or self.patience)
         last_error = ""
         while True:
-            self._require_no_exit()
+            self._require_no_exit(*self)
+            if self.failure:
+                raise self.failure
             try:
                 if result := condition():
                     return result
@@ -136,7 +194,9 @@ class Site(Cluster):
             time.sleep(POLL_INTERVAL_SECONDS)
 
     def leader(self) -> Node:
-        return self.wait(lambda: next((n for n in self.available if self.health(n) == 200), None), "a node is active")
+        return self.wait(
+            lambda: next((n for n in self.available if self._find_role(n) == "active"), None), "a node is active"
+        )
 
     def call_once(self, method: str, path: str, body: Any = None) -> Reply:
         """Send an operator's request to the active node. Raises RequestFailed or NoResponse."""
@@ -157,20 +217,48 @@ class Site(Cluster):
         self.wait(ensure_mounted, f"{path} is mounted")
 
     def servers(self) -> dict[str, dict[str, Any]]:
-        servers = self.call("GET", "sys/storage/raft/configuration").data["config"]["servers"]
+        servers = self.call("GET", f"{RAFT}/configuration").data["config"]["servers"]
         return {server["node_id"]: server for server in servers}
 
+    def list_connected(self) -> list[Node]:
+        """Return the available nodes that reach the active node."""
+        leader = self.leader()
+        return [node for node in self.available if self.fabric.are_connected(node.name, leader.name)]
+
+    def compare_replicas(self) -> dict[str, str]:
+        """Run checks until one includes all members, and return their states."""
+        path = f"{RAFT}/verify"
+
+        def compare() -> dict[str, str] | None:
+            after_index = self.call_once("POST", path).data["after_index"]
+            self.wait(lambda: not self.call_once("GET", path).data["in_progress"], "the replica check is complete")
+            result = self.call_once("GET", path).data
+            states = {name: node["state"] for name, node in result["nodes"].items()}
+            is_complete = {"unreachable", "unverified"}.isdisjoint(states.values())
+            return states if result["index"] > after_index and is_complete else None
+
+        return self.wait(compare, "all replicas are compared")
+
     def wait_until_serving(self) -> None:
-        """Wait until all members are voters, and each one without an outage serves reads."""
+        """Wait until all members are voters, and each one without an outage serves reads, if it reaches the leader."""
         for node in self.available:
             self.wait(lambda node=node: self._is_serving(node), f"{node.name} serves")
         self.wait(lambda: self.voters() == set(self.nodes), "all members vote")
 
     def _is_serving(self, node: Node) -> bool:
-        is_healthy = self.health(node) in {200, 429}
-        return is_healthy and node.request("GET", "auth/token/lookup-self", token=self.token).status == 200
+        if self._find_role(node) and node.request("GET", "auth/token/lookup-self", token=self.token).status == 200:
+            return True
+        return node not in self.list_connected()
 
-    def _require_no_exit(self) -> None:
-        for node in self:
+    def _find_role(self, node: Node) -> str:
+        """Return "active", "standby", or "" for an unhealthy node. One that only has a wrong clock still serves."""
+        with suppress(NoResponse):
+            health = node.request("GET", "sys/health", seconds=2)
+            if health.status in {200, 429} or health.body.get("clock_wrong"):
+                return "standby" if health.body["standby"] else "active"
+        return ""
+
+    def _require_no_exit(self, *nodes: Node) -> None:
+        for node in nodes:
             if node.process is not None and not node.is_running:
                 raise Violation(f"{node.name} exited by itself:\n{node.log[-1000:]}")

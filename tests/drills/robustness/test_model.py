@@ -1,11 +1,12 @@
 """Each check of the model fails for its violation, and passes for the nearest correct record."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 from drills.history import Operation, Outcome, Violation
 from drills.robustness import model
-from drills.robustness.model import FACT_KINDS, Fact, Observation, Record, Rewind, Span
+from drills.robustness.model import FACT_KINDS, Fact, Observation, Record, Rewind, Sample, Span, Usage
 
 RESTORE = Rewind(keeps_until=10, discards_from=20, completed_at=30)
 RECOVERY = Rewind(keeps_until=10, completed_at=30)
@@ -86,18 +87,77 @@ def test_acknowledged_request_needs_an_audit_record():
         model.check_audit(record, {"a", "c"})
 
 
+@pytest.mark.parametrize(("states", "message"), [({"n0": "match"}, ""), ({"n0": "corrupt"}, "differ"), ({}, "differ")])
+def test_replicas_must_match(states, message):
+    with expect(message):
+        model.check_replicas(states, ["n0"])
+
+
 @pytest.mark.parametrize(
-    ("states", "log", "message"),
+    ("nodes", "damaged", "message"),
     [
-        ({"n0": "match"}, "", ""),
-        ({"n0": "corrupt"}, "", "differ"),
-        ({}, "", "differ"),
-        ({"n0": "match"}, "replicas differ", "differ"),
+        ("n0:match,n1:match,n2:corrupt", [], "replicas differ"),
+        ("n0:match,n1:match,n2:corrupt", ["n2"], ""),
+        ("n0:match,n1:match,n2:corrupt", ["n1"], "replicas differ"),
+        ("n0:match,n1:corrupt,n2:corrupt", ["n2"], "replicas differ"),
+        ("n0:unreachable,n1:disputed,n2:disputed", ["n2"], ""),
+        ("n0:unreachable,n1:disputed,n2:disputed", ["n0"], "replicas differ"),
     ],
 )
-def test_replicas_must_match_without_a_repair(states, log, message):
+def test_only_a_damaged_replica_may_have_differed(nodes, damaged, message):
     with expect(message):
-        model.check_replicas(states, {"n0": log})
+        model.check_differences({"n0": f"started\nreplicas differ: index=7 nodes={nodes}\n", "n1": ""}, damaged)
+
+
+@pytest.mark.parametrize(
+    ("members", "healthy", "closed_links", "has_majority"),
+    [
+        ("abc", "ab", [], True),
+        ("abc", "a", [], False),
+        ("abc", "abc", ["bc"], True),
+        ("abc", "ab", ["bc"], True),
+        ("abc", "bc", ["bc"], False),
+        ("abcd", "ab", [], False),
+        ("a", "a", [], True),
+        ("a", "", [], False),
+    ],
+)
+def test_majority_needs_healthy_members_that_one_of_them_reaches(members, healthy, closed_links, has_majority):
+    def are_connected(*names):
+        return "".join(sorted(names)) not in closed_links
+
+    assert model.has_connected_majority(members, healthy, are_connected) is has_majority
+
+
+@pytest.mark.parametrize(
+    ("intervals", "message"),
+    [
+        ([(20, "a"), (5, "a")], ""),
+        ([(20, "a"), (5.1, "a")], "healthy majority is connected: a,"),
+        ([(20, "ab"), (1, "b"), (20, "ab")], "healthy majority is connected: b,"),
+        ([(20, "a"), (1, ""), (20, "a")], ""),
+        ([(20, "a"), (0, "a"), (6, "a")], "not served"),
+    ],
+)
+def test_each_client_is_served_in_time_however_well_the_others_are(intervals, message):
+    samples = [Sample(100 * number, seconds, clients) for number, (seconds, clients) in enumerate(intervals)]
+    with expect(message):
+        model.check_run_so_far(Record(samples=samples))
+
+
+@pytest.mark.parametrize("resource", ["store", "directory", "memory"])
+def test_usage_may_not_exceed_its_limit_even_briefly(resource):
+    at_limits = Usage("n1", model.STORE_BYTES_MAX, model.DIRECTORY_BYTES_MAX, model.MEMORY_BYTES_MAX)
+    model.check_run_so_far(Record(usages=[at_limits]))
+    above = replace(at_limits, **{f"{resource}_bytes": getattr(at_limits, f"{resource}_bytes") + 1})
+    with expect(f"the {resource} of n1 has grown"):
+        model.check_run_so_far(Record(usages=[above, at_limits]))
+
+
+def test_stale_read_is_found_without_the_final_state():
+    model.check_run_so_far(Record([write(1, 1), read(2, 3)]))  # the second write is in flight
+    with expect("not linearizable"):
+        model.check_run_so_far(Record([write(1, 1), write(2, 3), read(1, 5)]))
 
 
 def test_run_with_too_few_acknowledged_requests_fails():

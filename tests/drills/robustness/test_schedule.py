@@ -1,6 +1,17 @@
 """A schedule depends only on its seed, covers everything, and demands only what the cluster promises."""
 
-from drills.robustness.schedule import KINDS, OUTAGES, QUORUM_ACTIONS, draw_schedule
+import pytest
+from drills.robustness.schedule import (
+    DISK_KINDS,
+    IMPAIRMENTS,
+    KINDS,
+    OUTAGES,
+    QUORUM_ACTIONS,
+    RELEASE_FAULTS,
+    UPGRADE_ACTIONS,
+    draw_schedule,
+    draw_short_schedule,
+)
 
 SEEDS = range(50)
 
@@ -14,15 +25,30 @@ def test_each_seed_has_every_fault_and_action():
         assert {step.kind for steps in draw_schedule(seed) for step in steps} >= set(KINDS)
 
 
-def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need():
-    overlaps = set()
+@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule])
+def test_kinds_that_need_root_can_be_left_out(draw):
+    kinds = {step.kind for steps in draw(1) for step in steps}
+    remaining = {step.kind for steps in draw(1, set(KINDS) - DISK_KINDS) for step in steps}
+    assert remaining == kinds - DISK_KINDS - {"backlog"} != kinds
+
+
+def test_upgrade_has_only_faults_that_the_earlier_release_tolerates():
     for steps in (steps for seed in SEEDS for steps in draw_schedule(seed)):
+        if any(step.kind in UPGRADE_ACTIONS for step in steps):
+            assert {step.kind for step in steps if step.verb == "inject"} <= set(RELEASE_FAULTS)
+
+
+@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule])
+def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw):
+    overlaps = set()
+    for steps in (steps for seed in SEEDS for steps in draw(seed)):
         faults = set()
         for step in steps:
-            down = [role for kind, role in faults if kind in OUTAGES]
+            down = [role for kind, role in faults if kind in OUTAGES + IMPAIRMENTS]
             overlaps.add((step.verb, len(down)))
             if step.verb == "inject":
                 assert step.role not in down
+                assert not (down and step.kind == "stale-peers-json")
                 faults.add((step.kind, step.role))
             elif step.verb == "heal":
                 faults.remove((step.kind, step.role))

@@ -1,6 +1,7 @@
 """Clients that write, read, revoke and encrypt over TLS, and record what they see.
 
-Most use the load balancer. One reader stays with each node, because a health check would hide a node's stale reads.
+Half of them keep a connection open through the load balancer, and a quarter open one for each request. The others are
+readers that stay with one node each, because a health check would hide that node's stale reads.
 """
 
 import base64
@@ -16,12 +17,13 @@ from typing import Any
 
 from drills.history import Operation, Outcome
 from drills.load import MOUNT, REJECTION_STATUSES, UNKNOWN_WORDS, parse_read
+from drills.robustness.endpoints import Endpoint, KeepAliveEndpoint
 from drills.robustness.model import Fact, Observation, Record, Span
-from drills.robustness.site import ID_HEADER, Endpoint, Site
+from drills.robustness.site import ID_HEADER, Site
 from support.harness.clusters.cluster import Node, NoResponse, Reply
 
 REGISTERS = 3
-WRITE_INTERVAL_SECONDS = 0.15
+WRITE_INTERVAL_SECONDS = 0.25  # five clients write, and the model's limit of a store assumes their rate
 READ_INTERVAL_SECONDS = 0.3
 REQUEST_TIMEOUT_SECONDS = 7.0  # a node without a leader responds after five seconds
 WRITES_PER_STEP = 8
@@ -40,63 +42,88 @@ class Traffic:
     def __init__(self, site: Site, seed: int) -> None:
         self.record = Record()
         self.sentinels: list[Fact] = []
+        self.latest_successes: dict[str, Span] = {}
+        """By client of the load balancer."""
+        self.is_paused = False
         self._site = site
         self._rng = random.Random(seed)
         self._numbers = itertools.count(1)
         self._probes: dict[str, tuple] = {}  # by fact: the request that tests it
-        self._healthy: dict[int, bool] = {}
+        self._kept: list[KeepAliveEndpoint] = []
+        self._direct = {node.name: KeepAliveEndpoint.create(node.name, node) for node in site.machines}
         self._clients: list[tuple[Future, threading.Lock]] = []
         self._threads = ThreadPoolExecutor(32)
         self._stopping = threading.Event()
-        self._is_paused = False
 
     def start(self) -> None:
         self._configure()
         site = self._site
-        write = partial(self.write_register, site.front)
         changes = itertools.cycle((self._create_secret, self._encrypt, self._create_token, self._create_revoked_token))
-
-        def change() -> None:
-            next(changes)()
-
-        clients = [(client, WRITE_INTERVAL_SECONDS) for client in (write, write, change)]
-        clients.append((partial(self._read, site.front), READ_INTERVAL_SECONDS))
+        self._start_balanced_client("creator", lambda _front: next(changes)(), site.front, WRITE_INTERVAL_SECONDS)
+        for name, request, interval_seconds in (
+            ("writer", self.write_register, WRITE_INTERVAL_SECONDS),
+            ("reader", self._read, READ_INTERVAL_SECONDS),
+        ):
+            self._start_balanced_client(name, request, site.front, interval_seconds)
+            for number, _ in enumerate(site):
+                endpoint = KeepAliveEndpoint.create(f"keep-alive {name} {number}", site.front)
+                self._kept.append(endpoint)
+                self._start_balanced_client(endpoint.name, request, endpoint, interval_seconds)
         for node in site.machines:
-            clients += [
-                (partial(poll, node), READ_INTERVAL_SECONDS) for poll in (self._read_directly, self._check_health)
-            ]
-        for client, interval_seconds in clients:
-            lock = threading.Lock()
-            self._clients.append((self._threads.submit(self._repeat, client, interval_seconds, lock), lock))
+            self._start_client(partial(self._read_directly, node), READ_INTERVAL_SECONDS)
 
     def close(self) -> None:
         self._stopping.set()
         self._threads.shutdown()
+        for endpoint in (*self._kept, *self._direct.values()):
+            endpoint.close()
         for future, _ in self._clients:
             future.result()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Wait for the requests in flight, and send no others during the block."""
-        self._is_paused = True
+        self.is_paused = True
+        for name in self._site.outages:
+            self._direct[name].abort()  # its read would take five seconds to fail
         with ExitStack() as locks:
             for _, lock in self._clients:
                 locks.enter_context(lock)
             yield
-        self._is_paused = False
+        self.is_paused = False
 
-    def wait_for_writes(self, *, has_quorum: bool = True) -> None:
-        """Wait until new writes are acknowledged or, without a quorum, have been attempted."""
+    def spread_connections(self) -> None:
+        """Give each node a writer and a reader with an open connection, so that every fault hits both."""
+        site = self._site
+
+        def wait_for_connections(count: int) -> None:
+            site.wait(lambda: site.balancer.count_connections() == [count] * 3, f"each node has {count} connections")
+
+        site.wait(lambda: len(site.balancer.count_connections()) == 3, "the load balancer uses all nodes")
+        with self.paused():
+            for endpoint in self._kept:
+                endpoint.close()
+            wait_for_connections(0)
+            for endpoint in self._kept:
+                endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to the node with the fewest connections
+            wait_for_connections(2)
+
+    def wait_until_served(self, after_seconds: float = 0.0) -> None:
+        """Wait for new writes, and until each client of the load balancer is served at least `after_seconds` from now."""
         since = time.monotonic()
         offset = len(self.record.operations)
 
-        def has_enough() -> bool:
-            outcomes = [o.outcome for o in self.record.operations[offset:] if o.is_write and o.started_at > since]
-            if has_quorum:
-                return outcomes.count(Outcome.DONE) >= WRITES_PER_STEP
-            return len(outcomes) >= ATTEMPTS_WITHOUT_QUORUM
+        def is_served() -> bool:
+            writes = [o for o in self.record.operations[offset:] if o.is_write and o.outcome is Outcome.DONE]
+            has_writes = sum(write.started_at > since for write in writes) >= WRITES_PER_STEP
+            return has_writes and all(s.started_at > since + after_seconds for s in self.latest_successes.values())
 
-        self._site.wait(has_enough, "writes are served")
+        self._site.wait(is_served, "all clients are served")
+
+    def attempt_writes(self) -> None:
+        """Write to the nodes that are left without a quorum. The load balancer may no longer use them."""
+        endpoints = [self._site.endpoints[node.name] for node in self._site.available]
+        list(self._threads.map(self.write_register, endpoints * ATTEMPTS_WITHOUT_QUORUM))
 
     def send(self, endpoint: Endpoint, method: str, path: str, body: Any = None, token: str = "") -> tuple[Reply, Span]:
         request_id = f"request-{next(self._numbers)}"
@@ -109,8 +136,9 @@ class Traffic:
             self.record.acknowledged_ids.append(request_id)
         return reply, Span(started_at, time.monotonic())
 
-    def write_register(self, endpoint: Endpoint) -> None:
-        key = self._rng.choice(self.list_registers())
+    def write_register(self, endpoint: Endpoint, key: str = "") -> bool:
+        """Return whether the write was acknowledged."""
+        key = key or self._rng.choice(self.list_registers())
         value = next(self._numbers)
         reply, span = self.send(endpoint, "POST", f"{MOUNT}/data/{key}", {"data": {"v": value}})
         operation = Operation(key, True, endpoint.name, span.started_at, span.ended_at, value=value)
@@ -122,6 +150,7 @@ class Traffic:
         elif reply.status in REJECTION_STATUSES or (reply.status == 503 and UNKNOWN_WORDS not in reply.errors):
             operation.outcome = Outcome.REJECTED
         self.record.operations.append(operation)
+        return reply.status == 200
 
     def read_register(self, endpoint: Endpoint, key: str) -> tuple[int, int] | None:
         """Return the version and value, or None after an error."""
@@ -161,27 +190,39 @@ class Traffic:
         creators = (self._create_secret, self._encrypt, self._create_token, self._create_revoked_token)
         self.sentinels = [denied, *(site.wait(create, "a sentinel is created") for create in creators)]
 
+    def _start_balanced_client(
+        self, name: str, request: Callable[[Endpoint], object], endpoint: Endpoint, interval_seconds: float
+    ) -> None:
+        """Start a client whose waits the model limits. `request` returns a true value if it was served."""
+
+        def run_request() -> None:
+            started_at = time.monotonic()
+            if request(endpoint):
+                self.latest_successes[name] = Span(started_at, time.monotonic())
+            elif isinstance(endpoint, KeepAliveEndpoint) and self._site.has_earlier_release:
+                endpoint.close()  # up to 0.6.0, a failed node keeps its connections
+
+        self.latest_successes[name] = Span(0, 0)
+        self._start_client(run_request, interval_seconds)
+
+    def _start_client(self, client: Callable[[], object], interval_seconds: float) -> None:
+        lock = threading.Lock()
+        self._clients.append((self._threads.submit(self._repeat, client, interval_seconds, lock), lock))
+
     def _repeat(self, client: Callable[[], object], interval_seconds: float, lock: threading.Lock) -> None:
         while not self._stopping.wait(interval_seconds):
             with lock:
-                if not self._is_paused:
+                if not self.is_paused:
                     client()
-
-    def _check_health(self, node: Node) -> None:
-        site = self._site
-        self._healthy[node.tls[0]] = site.has_clients(node) and site.health(node) in {200, 429}
-        ports = [each.tls[0] for each in site.machines if site.has_clients(each)]
-        site.fabric.backend_ports[:] = [port for port in ports if self._healthy.get(port)] or ports
 
     def _read_directly(self, node: Node) -> None:
         if self._site.has_clients(node):
-            self._read(self._site.endpoints[node.name])
+            self._read(self._direct[node.name])
 
-    def _read(self, endpoint: Endpoint) -> None:
+    def _read(self, endpoint: Endpoint) -> bool:
         if self._rng.random() < 0.5:
-            self.read_register(endpoint, self._rng.choice(self.list_registers()))
-        else:
-            self.observe(endpoint, self._rng.choice(self.sentinels + self.record.facts[-RECENT_FACTS:]))
+            return self.read_register(endpoint, self._rng.choice(self.list_registers())) is not None
+        return self.observe(endpoint, self._rng.choice(self.sentinels + self.record.facts[-RECENT_FACTS:]))
 
     def _add_fact(self, kind: str, name: str, span: Span, *probe: object) -> Fact:
         self._probes[name] = probe
