@@ -16,7 +16,21 @@ from support.servers.server import free_port
 class Link(ShapedRelay):
     """The connections that one node has opened to another."""
 
-    forward = ShapedRelay._pass_both_ways
+    def __init__(self, target_port: int) -> None:
+        super().__init__(target_port)
+        self._writers: set[asyncio.StreamWriter] = set()
+
+    async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._writers.add(writer)
+        try:
+            await self._pass_both_ways(reader, writer)
+        finally:
+            self._writers.remove(writer)
+
+    def close_connections(self) -> None:
+        """Close the source's end of each connection. The target learns of that only once traffic passes."""
+        for writer in self._writers:
+            writer.transport.abort()
 
 
 class Fabric:
@@ -45,8 +59,15 @@ class Fabric:
         self._update_links()
 
     def set_closed(self, first: Node, second: Node, *, is_closed: bool) -> None:
-        """Hold or release the traffic between two nodes."""
-        (self._closed_pairs.append if is_closed else self._closed_pairs.remove)({first.name, second.name})
+        """Close or open the link between two nodes. A closed link holds the traffic of new connections."""
+        pair = (first.name, second.name)
+        if is_closed:
+            self._closed_pairs.append(set(pair))
+            # A relay responds to TCP keepalives, so an idle connection would never time out as it does at a firewall.
+            for names in (pair, pair[::-1]):
+                self._loop.call_soon_threadsafe(self._links[names].close_connections)
+        else:
+            self._closed_pairs.remove(set(pair))
         self._update_links()
 
     def are_connected(self, first: str, second: str) -> bool:

@@ -27,6 +27,7 @@ from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file
 MONTH = 30 * 24 * HOUR
 WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, two until it closes connections
 HUNG_DISK_SECONDS = 7.0  # the deadline of a sync, and two more until the node closes connections
+CLOSED_LINK_SECONDS = 7.0  # a peer counts as unreachable after five, and a handshake times out after two
 PROBE_ROUND_TRIP_SECONDS = 0.4  # in half of this, even a busy machine completes a write and sends a read
 PROBE_CLIENTS = 6
 PROBES_PER_CLIENT = 2
@@ -71,12 +72,12 @@ class Faults:
         probe.result()
         self._site.fabric.set_isolated(node, is_isolated=False)
 
-    def inject_standby_link(self, _node: Node, _rng: random.Random) -> Iterator[None]:
+    def inject_standby_link(self, _node: Node, _rng: random.Random) -> Iterator[float]:
         """Close only the link between the standbys. If one of them is elected, the other loses its leader."""
         leader = self._site.leader()
         standbys = [node for node in self._site if node is not leader]
         self._site.fabric.set_closed(*standbys, is_closed=True)
-        yield
+        yield CLOSED_LINK_SECONDS
         self._site.fabric.set_closed(*standbys, is_closed=False)
 
     def inject_full_disk(self, node: Node, rng: random.Random) -> Iterator[None]:
