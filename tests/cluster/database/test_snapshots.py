@@ -120,7 +120,7 @@ async def test_snapshot_interrupted_by_a_restore_is_retried(harness: DatabaseHar
     async def upload_during_restore(states, session, records, index, term):
         if not interrupted:
             interrupted.append(index)
-            leader.backend._close_read_views()  # as a store replacement does
+            leader.backend._close_read_views("the store was replaced")
         return await upload(states, session, records, index, term)
 
     monkeypatch.setattr(DatabaseSnapshots, "upload", upload_during_restore)
