@@ -30,7 +30,7 @@ from support.servers.slapd import Directory, running_slapd
 from strongroom_node.auth.userpass import passwords
 from strongroom_node.sdk.internal import entry_points
 
-pytest.register_assert_rewrite("support.suites.client_suite", "support.suites.import_suite")
+pytest.register_assert_rewrite(*(f"support.suites.{name}_suite" for name in ("client", "import", "object_store")))
 
 # Wall-clock deadlines fail on a busy machine, not on a slow function.
 settings.register_profile("default", deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -50,8 +50,8 @@ def test_recording_matches_the_binary(reference, tmp_path):
     assert load_recording(reference) == read_names(reference, tmp_path)
 
 
-def test_vaults_mfa_flag_satisfies_mfa_methods(dev_server, unique, tmp_path):
-    name, root = unique("mfa"), SyncClient(Settings(dev_server.address), dev_server.token)
+def test_vaults_mfa_flag_satisfies_mfa_methods(dev_server, tmp_path):
+    name, root = "mfa-flag", SyncClient(Settings(dev_server.address), dev_server.token)
     root.call("PUT", f"secret/data/{name}", {"data": {"k": "v"}})
     policy = f'path "secret/data/{name}" {{ capabilities = ["read"]\n mfa_methods = ["{name}"] }}'
     root.call("PUT", f"sys/policies/acl/{name}", {"policy": policy})

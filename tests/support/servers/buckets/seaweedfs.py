@@ -122,8 +122,10 @@ def running_s3() -> Iterator[S3Server]:
 
 
 def _accepts_writes(server: S3Server) -> bool:
+    """Write to two buckets. The second write takes over ten seconds, after which a client would have retried it."""
     try:
-        server.call("put_object", Bucket=server.create_bucket(), Key="ready", Body=bytes(4096))
+        for _ in range(2):
+            server.call("put_object", Bucket=server.create_bucket(), Key="ready", Body=bytes(4096))
     except (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError):
         return False
     return True
