@@ -51,8 +51,17 @@ async def test_latest_scheduled_file_outlives_unscheduled_ones(tmp_path, cause):
 @pytest.mark.parametrize("bucket", [None, S3Bucket()])
 @pytest.mark.parametrize(
     ("days", "retained"),
-    [([1, 1.1, 1.2], 3), ([1, 1.5, 2], 3), ([1, 1.5, 2, 3], 2), ([1, 2, 32, 2.1], 4), ([1, 8, 15, 22, 29], 3)],
-    ids=["unscheduled", "next interval", "expired", "wrong clock", "always late"],
+    [
+        ([1, 1.1, 1.2], 3),
+        ([1, 1.5, 2], 3),
+        ([1, 1.5, 2, 3], 2),
+        ([1, 2, 32, 2.1], 4),
+        ([41, 42, 12, 42.1], 4),
+        ([1, 2, 32, 2.1, 33], 5),
+        ([41, 42, 12, 42.1, 43.2], 4),
+        ([1, 8, 15, 22, 29], 3),
+    ],
+    ids=["unscheduled", "next interval", "expired", "ahead", "behind", "ahead twice", "corrected", "always late"],
 )
 def test_only_snapshots_that_end_an_interval_count_toward_retain(bucket, days, retained):
     schedule = SnapshotSchedule(interval=DAY, retain=2, bucket=bucket)

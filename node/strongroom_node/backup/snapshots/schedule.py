@@ -253,14 +253,17 @@ def record_snapshot(
         earlier_names = status.local_names or (status.url.rpartition("/")[2],)  # version 0.5 records only the latest
         status = replace(status, local_names=(*earlier_names, file_name)[-schedule.retained_count :])
     interval_start = status.scheduled_at or status.started_at
-    is_within_interval = not is_scheduled and 0 <= started_at - interval_start < schedule.interval
+    if is_scheduled or started_at - interval_start >= schedule.interval:
+        interval_start = started_at
+    elif started_at < interval_start:
+        interval_start = 0.0  # the clock stepped back, so this snapshot is not late, and excuses no late successor
     return replace(
         status,
         consecutive_errors=0,
         error="",
         attempted_at=started_at,
         started_at=started_at,
-        scheduled_at=interval_start if is_within_interval else started_at,
+        scheduled_at=interval_start,
         url=url,
         verified_at=0.0,
         verified_result="",
