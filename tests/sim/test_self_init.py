@@ -13,7 +13,7 @@ def run_schedules(seeds, election_type=BootstrapElection):
             raise Violation(f"seed {seed}: {error}") from error
 
 
-@pytest.mark.parametrize("count", [50, pytest.param(20_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [50, pytest.param(20_000, marks=[pytest.mark.slow, pytest.mark.timeout(1800)])])
 def test_nodes_form_exactly_one_cluster_despite_kills_partitions_and_lost_disks(count):
     run_schedules(range(count))
 

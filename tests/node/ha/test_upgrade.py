@@ -217,7 +217,7 @@ async def test_active_node_is_unsafe_to_stop_while_its_standby_cannot_reach_the_
     ):
         active = cluster.leader()
         async with Relay(database.port) as relay:
-            cluster.url = database.url.replace(database.address, relay.address)
+            cluster.storage = cluster.storage.replace(database.address, relay.address)
             standby = cluster.add()
             standby.binary = binary
             await asyncio.to_thread(cluster.start, standby)

@@ -106,6 +106,6 @@ def assert_generated_match(ours: Path, reference: Path, server: Server, seeds: r
         if with_failures and not isinstance(result, bytes):
             expected, actual = run_agent(reference, server, [case]).error, normalize_error(str(result))
             # The reference shows computed values, garbles percent signs, and quotes the panics of Go's runtime.
-            if "[redacted]" in actual or re.search("%|: runtime error: slice|: reflect: call", expected):
+            if "[redacted]" in actual or re.search("%|: runtime error: (make)?slice|: reflect: call", expected):
                 expected, actual = expected.partition(" at <")[0], actual.partition(" at <")[0]
             assert actual == expected, (case, actual, expected)
