@@ -47,7 +47,7 @@ async def accept_tls(
     client: socket.socket, connection: asyncio.Protocol, context: ssl.SSLContext, settings: ListenerSettings
 ) -> None:
     """Do what `connect_accepted_socket` does with `ssl`. Raises OSError if the handshake fails."""
-    loop = asyncio.get_running_loop()
+    loop: Any = asyncio.get_running_loop()  # in uvloop's stubs, `Loop` is not an asyncio loop
     handshake_seconds, shutdown_seconds = settings.tls_timeouts
     timeouts: dict[str, Any] = {"ssl_handshake_timeout": handshake_seconds, "ssl_shutdown_timeout": shutdown_seconds}
     if not isinstance(loop, Loop):  # a listener that runs outside a server's process
@@ -57,7 +57,7 @@ async def accept_tls(
     protocol = SSLProtocol(loop, connection, context, handshake, server_side=True, **timeouts)
     _release_pages(protocol.get_buffer(0))
     limited_protocol: Any = _LimitedTLSProtocol(protocol)
-    transport = None
+    transport: Any = None
     try:
         transport, _ = await loop.connect_accepted_socket(lambda: limited_protocol, client)
         await handshake
