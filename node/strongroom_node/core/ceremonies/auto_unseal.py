@@ -68,6 +68,7 @@ class AutoUnsealer:
         self._unseal_barrier = unseal_barrier
         self._clock = clock
         self._retry_tasks = LoopSupervisor()
+        self._is_stopped = False
         self._logged_migration_pending: bool | None = None
 
     async def start(self, sleep: Sleep = asyncio.sleep) -> None:
@@ -78,6 +79,8 @@ class AutoUnsealer:
         recovery keys can unseal, a seal with the wrong key leaves the node sealed instead.
         """
         await self._retry_tasks.stop()
+        if self._is_stopped:
+            return
         self.is_finished = False
         try:
             async with asyncio.timeout(FIRST_ATTEMPT_TIMEOUT_SECONDS):
@@ -103,7 +106,8 @@ class AutoUnsealer:
         self.failure = None
 
     async def stop(self) -> None:
-        """Stop retrying."""
+        """Stop for good, because the node shuts down. A later `start` does nothing."""
+        self._is_stopped = True
         self.mark_unsealed()
         await self._retry_tasks.stop()
 

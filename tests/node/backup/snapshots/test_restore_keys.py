@@ -115,6 +115,14 @@ async def test_forced_restore_names_the_keys_that_change(node, change, message):
     assert message in (await node.request("update", SNAPSHOT + "-force", upload=Body(archive))).warnings[0]
 
 
+async def test_stopping_node_does_not_auto_unseal_after_a_key_change(node):
+    """Such an unseal would run while the node leaves its cluster, and the shutdown would wait for it forever."""
+    seal_manager = node.core.seal_manager
+    await seal_manager.stop_auto_unseal()
+    await seal_manager.seal_after_key_change()
+    assert seal_manager.is_sealed
+
+
 async def test_rejection_of_a_foreign_snapshot_says_that_this_seal_opens_it(node, tmp_path):
     async with running_raft_node(tmp_path / "other", seal=create_static_seals("main")) as other:
         message = str(await node.expect_error("update", SNAPSHOT, upload=Body(await save(other))))
