@@ -31,6 +31,8 @@ def run_ci(directory, make, *stages, **variables):
     shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
     (directory / "make").write_text(make)
     (directory / "make").chmod(0o755)
+    for program in ("buildah", "chromium", "debootstrap", "valgrind"):  # so that no stage installs them
+        (directory / program).symlink_to(shutil.which("true"))
     environment = {"PATH": f"{directory}:{os.environ['PATH']}", **variables}
     command = [directory / ".ci" / "run", *stages]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
@@ -56,14 +58,17 @@ def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_p
     ]
 
 
+def test_check_selects_the_tests_of_the_unit_stage(tmp_path):
+    output = run_ci(tmp_path, '#!/bin/sh\necho "$*"\n', "check").stdout
+    assert re.findall(r"(?m)^lint\b|--stage=\w+", output) == ["lint", "--stage=unit"]
+
+
 @pytest.fixture(scope="module")
 def make_calls(tmp_path_factory):
     """Return the arguments of each call of `make` by the gate and the long stages."""
     calls = tmp_path_factory.mktemp("calls") / "make"
     for stages in ((), ("long",)):
         directory = tmp_path_factory.mktemp("ci")
-        for program in ("buildah", "chromium", "debootstrap", "valgrind"):
-            (directory / program).symlink_to(shutil.which("true"))
         assert run_ci(directory, f'#!/bin/sh\necho "$*" >> {calls}\n', *stages).returncode == 0
     return calls.read_text().splitlines()
 
