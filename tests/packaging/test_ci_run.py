@@ -63,6 +63,12 @@ def test_check_selects_the_tests_of_the_unit_stage(tmp_path):
     assert re.findall(r"(?m)^lint\b|--stage=\w+", output) == ["lint", "--stage=unit"]
 
 
+def test_stages_fail_if_their_lane_exits_before_they_complete(tmp_path):
+    result = run_ci(tmp_path, '#!/bin/sh\ntest "$1" != instructions || rm run/ci/instructions.time\n')
+    assert result.returncode == 1
+    assert result.stdout.endswith(" s: instructions site\n")
+
+
 @pytest.fixture(scope="module")
 def make_calls(tmp_path_factory):
     """Return the arguments of each call of `make` by the gate and the long stages."""
