@@ -44,6 +44,7 @@ def test_summary_names_each_test_that_passed_only_on_a_rerun(tmp_path, broken, v
     lines = {line for line in result.stdout.partition("== summary\n")[2].splitlines() if "a.py" in line}
     assert lines == {"passed only on a rerun: a.py::test_one[x]", f"{verdict}: a.py::test_two"}
     assert result.returncode == bool(broken)
+    assert result.stdout.endswith(" s: rerun-interop-stage\n" if broken else " s\n")
 
 
 def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_path):
