@@ -61,9 +61,8 @@ def run(options: ServerOptions) -> int:
         process_memory.disable_core_dumps()
     pid_file = PidFile(plan.config.pid_file)
     try:
-        pid_file.write()
         with log_deprecated_names(), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            return runner.run(_serve_node(options, plan, log, certificates))
+            return runner.run(_serve_node(options, plan, log, certificates, pid_file))
     except (StorageError, ConfigInvalid, TLSInvalid, OSError) as error:
         return _report_failure(f"error starting the server: {_format_error(error)}")
     finally:
@@ -75,17 +74,10 @@ def run(options: ServerOptions) -> int:
 
 
 async def _serve_node(
-    options: ServerOptions, plan: ServerPlan, log: ServerLog, certificates: DevCertificates | None
+    options: ServerOptions, plan: ServerPlan, log: ServerLog, certificates: DevCertificates | None, pid_file: PidFile
 ) -> int:
     loop = asyncio.get_running_loop()
     log.capture_loop_exceptions(loop)
-    for notice in plan.loaded.notices:
-        _log.warning(str(notice))
-    root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
-    node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
-    registration_tasks = LoopSupervisor()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, node.shutdown_requested.set)
     reload_requested = asyncio.Event()
 
     def defer_reload() -> None:
@@ -93,6 +85,14 @@ async def _serve_node(
         reload_requested.set()  # the node may already serve requests, with the configuration that it read earlier
 
     loop.add_signal_handler(signal.SIGHUP, defer_reload)
+    pid_file.write()  # only now, because without a handler a SIGHUP to this PID would kill the process
+    for notice in plan.loaded.notices:
+        _log.warning(str(notice))
+    root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
+    node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
+    registration_tasks = LoopSupervisor()
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, node.shutdown_requested.set)
     try:
         registrations = dict(create_publishers(node.config, create_state_reader(node.core), os.environ))
         unseal_key = await start_unless_stopped(node)
@@ -109,6 +109,7 @@ async def _serve_node(
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
     finally:
+        loop.add_signal_handler(signal.SIGHUP, log.reopen)  # a reload would use components that have stopped
         await registration_tasks.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:

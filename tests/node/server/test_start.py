@@ -253,29 +253,39 @@ async def test_start_unless_stopped_returns_the_result_or_raises_the_error():
         await start_unless_stopped(failing)
 
 
-HANGUP_WHILE_STARTING = """
-import asyncio, os, pathlib, signal
+HANGUP_BEFORE_STEP = """
+import asyncio, os, pathlib, signal, sys
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.server import start
 
-async def start_after_hangup(node):
-    pathlib.Path("extra.hcl").write_text('log_level = "error"')
-    os.kill(os.getpid(), signal.SIGHUP)
+def hang_up_before(name):
+    step = getattr(start.ServerNode, name)
+    def hang_up(node, *arguments):
+        pathlib.Path("extra.hcl").write_text('log_level = "error"')
+        os.kill(int(pathlib.Path("pid").read_text()), signal.SIGHUP)
+        return step(node, *arguments)
+    setattr(start.ServerNode, name, hang_up)
+
+async def start_and_stop(node):
+    global started_node
+    started_node = node
     unseal_key = await node.start()
-    asyncio.get_running_loop().call_soon(lambda: print("level:", node.config.log_level))
     node.shutdown_requested.set()
     return unseal_key
 
-start.start_unless_stopped = start_after_hangup
-raise SystemExit(start.run(ServerOptions(config_paths=("extra.hcl",), dev=True, dev_listen_address="127.0.0.1:0")))
+hang_up_before(sys.argv[1])
+start.start_unless_stopped = start_and_stop
+status = start.run(ServerOptions(config_paths=("extra.hcl",), dev=True, dev_listen_address="127.0.0.1:0"))
+print("level:", started_node.config.log_level)
+raise SystemExit(status)
 """
 
 
-def test_sighup_during_startup_reloads_the_configuration_once_the_server_is_ready(tmp_path):
-    (tmp_path / "extra.hcl").write_text('log_level = "info"')
-    command = [sys.executable, "-c", HANGUP_WHILE_STARTING]
+@pytest.mark.parametrize(("step", "level"), [("__init__", "error"), ("start", "error"), ("stop", "info")])
+def test_sighup_reloads_the_configuration_of_a_starting_server_but_not_of_a_stopping_one(tmp_path, step, level):
+    (tmp_path / "extra.hcl").write_text('log_level = "info"\npid_file = "pid"')
     process = subprocess.run(
-        command,
+        [sys.executable, "-c", HANGUP_BEFORE_STEP, step],
         cwd=tmp_path,
         env=clean_environment(tmp_path),
         capture_output=True,
@@ -283,4 +293,4 @@ def test_sighup_during_startup_reloads_the_configuration_once_the_server_is_read
         timeout=SECONDS_MAX,
         check=False,
     )
-    assert (process.returncode, "level: error" in process.stdout) == (0, True), process.stdout + process.stderr
+    assert (process.returncode, f"level: {level}" in process.stdout) == (0, True), process.stdout + process.stderr
