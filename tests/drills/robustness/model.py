@@ -37,6 +37,8 @@ DIRECTORY_BYTES_MAX = 3 * STORE_BYTES_MAX + (256 << 20)
 MEMORY_BYTES_MAX = 256 << 20
 """Half of the 512 MiB in which the manual fits a node with two workers. These nodes have none."""
 
+USAGE_BYTES_MAX = {"store": STORE_BYTES_MAX, "directory": DIRECTORY_BYTES_MAX, "memory": MEMORY_BYTES_MAX}
+
 _DIFFERENCE = re.compile(r"replicas differ.*")
 
 
@@ -205,7 +207,7 @@ def check_service(record: Record) -> float:
 def check_usage(record: Record) -> dict[str, int]:
     """Check each node's disk and memory use, and return the peaks in MiB."""
     peaks = {}
-    for name, limit in (("store", STORE_BYTES_MAX), ("directory", DIRECTORY_BYTES_MAX), ("memory", MEMORY_BYTES_MAX)):
+    for name, limit in USAGE_BYTES_MAX.items():
         size, node_name = max(((getattr(u, f"{name}_bytes"), u.node_name) for u in record.usages), default=(0, ""))
         if size > limit:
             raise Violation(f"the {name} of {node_name} has grown to {size >> 20} MiB, above {limit >> 20} MiB")
@@ -235,8 +237,13 @@ def check_differences(logs: Mapping[str, str], damaged: Collection[str]) -> None
 
 
 def check_coverage(record: Record, round_count: int) -> None:
-    """Reject a run whose other checks passed only for lack of traffic."""
+    """Reject a run whose other checks passed only for lack of traffic or of measurements."""
     counts = record.count_acknowledged()
     for kind, minimum in ACKNOWLEDGED_PER_ROUND_MIN.items():
         if counts[kind] < minimum * round_count:
             raise Violation(f"too little was acknowledged to prove anything: {counts[kind]} of kind {kind}")
+    if not check_service(record):
+        raise Violation("no client's wait was measured while a healthy majority was connected")
+    for name in USAGE_BYTES_MAX:
+        if not any(getattr(usage, f"{name}_bytes") for usage in record.usages):  # a failed measurement is 0
+            raise Violation(f"no node's {name} was measured")

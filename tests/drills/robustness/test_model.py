@@ -160,10 +160,32 @@ def test_stale_read_is_found_without_the_final_state():
         model.check_run_so_far(Record([write(1, 1), write(2, 3), read(1, 5)]))
 
 
-def test_run_with_too_few_acknowledged_requests_fails():
+@pytest.fixture
+def sufficient_record():
     facts = [Fact(kind, kind, Span(1, 2), Span(3, 4)) for kind in FACT_KINDS]
-    record = Record([write(1, 1), read(1, 3)] * 10, facts, [Observation(facts[0], False, "n0", Span(5, 6))] * 5)
+    observations = [Observation(facts[0], False, "n0", Span(5, 6))] * 5
+    operations = [write(1, 1), read(1, 3)] * 10
+    record = Record(operations, facts, observations, samples=[Sample(1, 0.25, "a")], usages=[Usage("n0", 1, 1, 1)])
     model.check_coverage(record, 1)
-    record.operations[0] = write(1, 1, Outcome.UNKNOWN)
+    return record
+
+
+def test_run_with_too_few_acknowledged_requests_fails(sufficient_record):
+    sufficient_record.operations[0] = write(1, 1, Outcome.UNKNOWN)
     with expect("9 of kind write"):
-        model.check_coverage(record, 1)
+        model.check_coverage(sufficient_record, 1)
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"samples": [Sample(1, 0.25, "")]}, "wait"),
+        ({"samples": [Sample(1, 0, "a")]}, "wait"),
+        ({"usages": [Usage("n0", 0, 1, 1)]}, "store"),
+        ({"usages": [Usage("n0", 1, 0, 1)]}, "directory"),
+        ({"usages": [Usage("n0", 1, 1, 0)]}, "memory"),
+    ],
+)
+def test_run_fails_if_a_limited_quantity_was_never_measured(sufficient_record, changes, message):
+    with expect(f"{message} was measured"):
+        model.check_coverage(replace(sufficient_record, **changes), 1)
