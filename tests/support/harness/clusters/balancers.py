@@ -30,17 +30,23 @@ class HAProxy(Balancer):
         self.admin_port = free_port()
         self.server_names = [*SERVER_NAMES, *map(str, range(len(SERVER_NAMES) + 1, server_count + 1))][:server_count]
 
-    def block_clients(self) -> None:
-        self._run_for_each_server("disable server")
-        self._run_for_each_server("shutdown sessions server")
+    def block_clients(self, *server_names: str) -> None:
+        """Disable the named servers, or else all, and close their connections."""
+        self._change_servers("disable server", server_names)
+        self._change_servers("shutdown sessions server", server_names)
 
-    def admit_clients(self) -> None:
-        self._run_for_each_server("enable server")
+    def admit_clients(self, *server_names: str) -> None:
+        self._change_servers("enable server", server_names)
 
-    def _run_for_each_server(self, command: str) -> None:
+    def run_command(self, command: str) -> str:
+        """Send a command to the admin socket, and return its output."""
         with socket.create_connection(("127.0.0.1", self.admin_port)) as connection, connection.makefile() as output:
-            connection.sendall(("; ".join(f"{command} nodes/{name}" for name in self.server_names) + "\n").encode())
-            assert not output.read().strip()
+            connection.sendall(f"{command}\n".encode())
+            return output.read().strip()
+
+    def _change_servers(self, command: str, server_names: Sequence[str]) -> None:
+        output = self.run_command("; ".join(f"{command} nodes/{name}" for name in server_names or self.server_names))
+        assert not output, output
 
 
 @contextmanager
