@@ -102,7 +102,10 @@ class NamespaceUsage:
         """Merge and expire counters, and take a census if one is due. Called only after new counters were stored."""
         await self.counters.compact(self.last_reads.record)
         now = int(self._now())
-        last_census_time = max(self.censuses.list_times(), default=0)
+        # A census that a wrong clock has dated in the future must not delay the next one.
+        last_census_time = max(
+            (time for time in self.censuses.list_times() if time < now + INTERVAL_SECONDS), default=0
+        )
         if now < last_census_time + INTERVAL_SECONDS:
             return
         counts = await self.count_records(BACKGROUND_DELAY_FACTOR)

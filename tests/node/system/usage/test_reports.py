@@ -105,6 +105,14 @@ async def test_daily_growth_has_a_gap_for_a_day_without_stored_counts_and_omits_
         assert [point["secrets"] for point in series] == sizes
 
 
+async def test_censuses_continue_after_a_clock_that_was_ahead_is_corrected(node):
+    for name, seconds in (("a", 365 * DAY), ("b", -365 * DAY)):
+        await pass_time(node, seconds)
+        await write_secrets(node, name)
+        await pass_time(node, 0)
+    assert len(node.core.components.usage.censuses.list_times()) == 2
+
+
 async def test_scan_that_exceeds_its_deadline_is_reported_as_incomplete(node, monkeypatch):
     await log_in(node, "web")
     await pass_time(node, 0)

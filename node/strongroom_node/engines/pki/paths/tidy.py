@@ -225,7 +225,7 @@ def _find_expired_issuers(store: StorageView | Transaction, options: TidyOptions
 async def run_periodic_tidy(engine: PKIEngine) -> float:
     """Start auto-tidy if it is due, and continue a running operation. Return the time of the next run."""
     status, config = load_tidy_status(engine), load_auto_tidy_config(engine)
-    is_due = engine.now() - status.finish_time >= config.interval_duration
+    is_due = abs(engine.now() - status.finish_time) >= config.interval_duration  # a wrong clock may have dated it
     if config.enabled and status.state != _RUNNING and is_due:
         await start_tidy(engine, config.options)
     await continue_tidy(engine, PERIODIC_BUDGET_SECONDS)

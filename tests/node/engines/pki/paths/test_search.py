@@ -156,6 +156,17 @@ async def test_tidy_resumes_in_the_background_and_can_be_cancelled(ca_mount, iss
 
 
 @pytest.mark.parametrize("hierarchy", HIERARCHIES)
+async def test_auto_tidy_continues_after_a_clock_that_was_ahead_is_corrected(ca_mount, issue):
+    await ca_mount.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
+    ca_mount.clock.advance(365 * DAY)
+    await tidy.run_periodic_tidy(ca_mount.engine)
+    ca_mount.clock.advance(-365 * DAY)
+    await issue("a.example.com", 1)
+    ca_mount.clock.advance(9 * DAY)
+    await tidy.run_periodic_tidy(ca_mount.engine)
+    assert (await ca_mount.body("read", "tidy-status"))["cert_store_deleted_count"] == 1
+
+
 async def test_auto_tidy_runs_periodically_and_needs_at_least_one_tidy_operation_enabled(ca_mount, issue):
     await issue("a.example.com", 1)
     await ca_mount.request("update", "config/auto-tidy", {"enabled": True, "tidy_cert_store": True})
