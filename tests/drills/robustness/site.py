@@ -135,6 +135,8 @@ class Site(Cluster):
         self._require_no_exit(*self)
         status = super().stop(node)
         node.process = None
+        if status:
+            raise Violation(f"{node.name} did not shut down cleanly after SIGTERM: its exit status is {status}")
         return status
 
     def cut_power(self, nodes: Collection[Node]) -> None:
