@@ -83,7 +83,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: the seed of the faults")
     size = parser.add_mutually_exclusive_group()
     size.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
-    size.add_argument("--rest", action="store_true", help="run the drills that --short omits, once each")
+    size.add_argument("--rest", action="store_true", help="run the drills that --short omits, at their smallest")
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
@@ -108,7 +108,7 @@ def main() -> int:
     reports: dict[str, Report | str] = {}
     for name in options.drill:
         plan = DRILLS[name]
-        times = options.times or ((plan.short or 1) if options.short or options.rest else plan.times)
+        times = options.times or ((plan.short or plan.rest) if options.short or options.rest else plan.times)
         print(f"== {name} ({times} times, seed {options.seed})", file=sys.stderr, flush=True)
         began = time.monotonic()
         try:
