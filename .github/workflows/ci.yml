@@ -18,7 +18,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 120 }}
     container:
       image: debian:12 # the tests unpack Debian's servers, and the instruction budget is for its Python
       options: --init --privileged --shm-size=1g # some tests create network and mount namespaces
@@ -29,7 +29,7 @@ jobs:
         run: |
           apt-get update -qq
           apt-get install -y -qq --no-install-recommends build-essential bzip2 ca-certificates curl git iproute2 jq \
-            openssh-client openssl procps python3-dev python3-venv
+            nodejs npm openssh-client openssl procps python3-dev python3-venv systemd vim
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:
@@ -38,6 +38,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - uses: dtolnay/rust-toolchain@stable
+        if: github.event_name == 'schedule'
       - name: Run the gate
         if: github.event_name != 'schedule'
         run: .ci/run
