@@ -85,6 +85,12 @@ async def test_record_that_vault_serves_is_carried_and_its_adjustment_is_reporte
     assert "s3cret" not in str(node.report)
 
 
+async def test_kubernetes_role_keeps_its_name_for_the_name_template(tmp_path):
+    cases = [("kubernetes", "roles/a", POD | {"allowed_kubernetes_namespaces": ["*"]})]
+    async with taken_over(build_storage(cases), tmp_path, hold=True) as node:
+        assert (await node.request("read", "team/m0/roles/a")).data["name"] == "a"
+
+
 def test_omission_names_one_field_and_the_command_that_corrects_it(tmp_path):
     reasons = list_reasons(plan(build_storage(OMITTED), tmp_path))
     commands = {reason.rpartition(" with: ")[2] for reason in reasons.values()}

@@ -41,7 +41,8 @@ def convert(mount: SourceMount) -> None:
     for record in mount.scan("roles/"):
         with mount.item(f"roles/{record.name}", "roles") as item:
             role = _read_role(Corrections(mount, item), item.read_json(record), mount.conversion.now)
-            ROLES.put(item.tx, ROLES.key(build_request(roles.PATHS, "roles/{name}", {"name": record.name})), None, role)
+            request = build_request(roles.PATHS, "roles/{name}", {"name": record.name})
+            ROLES.put(item.tx, ROLES.key(request), None, replace(role, name=request.get("name")))
     omit_wal_entries(mount, "Name")
 
 
