@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.servers.conda import find_program
 from support.servers.debian import fetch
 from support.servers.image import built_image, missing
 
@@ -55,7 +56,7 @@ def image(chart):
 def test_helm_chart_pods_run_in_the_image(tmp_path, chart, image, values):
     """Run the command, probes and stop hook as user 100 on a read-only root."""
     root, environment = image
-    command = ["helm", "template", "vault", chart, "--namespace", "default", *VALUES[values]]
+    command = [find_program("helm", "helm"), "template", "vault", chart, "--namespace", "default", *VALUES[values]]
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     (tmp_path / "manifests.yml").write_text(done.stdout)

@@ -32,6 +32,9 @@ def pytest_collection_modifyitems(items):
         return name.startswith("test_legacy") if run[0] == UPGRADED_SOURCE else not name.startswith("test_legacy_")
 
     items[:] = filter(is_selected, items)
+    for item in items:
+        if "server" in item.fixturenames and get_run(item):
+            item.add_marker(pytest.mark.timeout(900))  # the first test of a run waits for all its estates
 
 
 @pytest.fixture(scope="session", params=RUNS)

@@ -14,7 +14,7 @@ CONTAINERFILE = PROJECT / "deploy" / "container" / "Containerfile"
 BASE = "docker.io/library/debian:13-slim"
 MIRROR = "http://deb.debian.org"
 SOURCES = {"debian": ("trixie", "trixie-updates"), "debian-security": ("trixie-security",)}
-PROGRAMS = ("buildah", "debootstrap", "helm", "ip", "nsenter", "unshare")
+PROGRAMS = ("buildah", "debootstrap", "ip", "nsenter", "unshare")
 
 
 def missing():
