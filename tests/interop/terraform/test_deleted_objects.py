@@ -10,10 +10,10 @@ import shutil
 from pathlib import Path
 
 import pytest
+from support.servers.terraform import NEED_VAULT_ENTERPRISE
 
 pytestmark = [pytest.mark.interop, pytest.mark.reference, pytest.mark.timeout(900)]
 
-NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshots"}
 CONFIGURATIONS = [
     path
     for path in sorted(Path(__file__).with_name("configurations").glob("*.tf"))

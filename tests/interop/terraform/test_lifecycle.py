@@ -4,12 +4,12 @@ import re
 from pathlib import Path
 
 import pytest
+from support.servers.terraform import NEED_VAULT_ENTERPRISE
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
 CONFIGURATIONS = sorted(Path(__file__).with_name("configurations").glob("*.tf"))
 
-NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshot_buckets", "snapshots"}
 
 CHANGED_ONLY_IN = {
     "vault_auth_backend": "mounts",

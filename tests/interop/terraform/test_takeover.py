@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 from support.handback.servers import Origin
-from support.servers.terraform import Terraform
+from support.servers.terraform import NEED_VAULT_ENTERPRISE, Terraform
 from support.takeover.servers import Source
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
 
-NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshots"}
 AFFECT_OTHERS = {"identity_mfa", "system"}
 """One enforces MFA for the others' logins. The other enables auditing, which makes Vault fail to read a RabbitMQ role."""
 CONFIGURATIONS = {path.stem: path for path in Path(__file__).with_name("configurations").glob("*.tf")}
@@ -50,6 +49,8 @@ def test_plan_is_empty_after_a_takeover(stems, offline_environment, output_direc
     with ExitStack() as stack:
         source = Source("vault_raft", output_directory, stack)
         provider = {"VAULT_ADDR": source.address, "VAULT_TOKEN": source.token, "VAULT_MAX_RETRIES": "0"}
+        if stems == AFFECT_OTHERS:  # while Vault replaces a rate limit, other requests get 500 "store is stopped"
+            provider["TF_CLI_ARGS_apply"] = "-parallelism=1"
         terraform = Terraform.initialize(tmp_path, offline_environment | provider)
         for changed in (False, True):
             terraform.variables = variables | {"changed": changed}
@@ -88,6 +89,7 @@ def test_plan_has_only_the_reported_omissions_and_tokens_after_a_handback(
         assert server.list_omitted("").keys() == {
             *("auth/cert/certs/full", "auth/mounts-after/", "identity/oidc/config"),
             "sys/policies/acl/tokens-reader/parameters",
+            *("pki-settings/config/acme/validation_cidrs", "ssh/roles/hosts/wildcards"),
             *(f"{role}/templates" for role in ("ssh/roles/hosts", "ssh/roles/users", "pki-certificates/roles/full")),
         }
         terraform.environment["VAULT_TOKEN"] = server.token

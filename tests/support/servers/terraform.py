@@ -12,6 +12,8 @@ from typing import Any
 
 from support.servers.conda import find_program, install_environment
 
+NEED_VAULT_ENTERPRISE = {"namespaces", "secrets_sync", "snapshot_buckets", "snapshots"}
+"""The configurations that Vault Community cannot apply."""
 RUN_TIMEOUT_SECONDS = 200
 CLI_CONFIGURATION = 'provider_installation {{\n  filesystem_mirror {{\n    path = "{mirror}"\n  }}\n}}\n'
 
