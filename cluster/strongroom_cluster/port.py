@@ -17,6 +17,7 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
+from strongroom_cluster.conditions import ConditionMonitor
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.membership import Members
@@ -158,6 +159,11 @@ class NodeStore(Protocol):
     @property
     def disk_watch(self) -> DiskWatch:
         """Return the watch that enforces the deadline of this node's disk operations."""
+        ...
+
+    @property
+    def conditions(self) -> ConditionMonitor:
+        """Return the detectors of this node's conditions. Higher layers add theirs."""
         ...
 
     @property

@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
+from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.fsm import StateMachine
@@ -119,6 +120,9 @@ class LocalStore:
         self._is_closed = False
         self.on_replaced: list[Callable[[], None]] = []
         self.quarantine = log.quarantine
+        self.conditions = ConditionMonitor()
+        self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
+        self.conditions.add_detector(Condition.QUARANTINED, lambda: self.quarantine.is_active)
         hooks = CheckerHooks(
             apply_entry=_apply_entry, on_repaired=self._on_repaired, get_store_generation=lambda: log.store_generation
         )

@@ -335,7 +335,7 @@ class SimNode:
         assert self.core is not None
         self.core.record_free_space(0 if "low" in self.full else 1 << 40)
         self.slow_disk.run_timers()
-        self.core.check_disk_health()
+        self.core.check_health()
         self._run_iteration()
         self.later(TIMINGS.tick_interval_seconds, self._tick)
 

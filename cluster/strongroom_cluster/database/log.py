@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
 from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
@@ -70,6 +71,9 @@ class DatabaseLog(NotifyingLog):
         super().__init__()
         self.is_blocked_by_full_disk = False
         """Whether this node lacks the disk space to apply new entries."""
+        self.conditions = ConditionMonitor()
+        self.conditions.add_detector(Condition.DISK_FULL, lambda: self.is_blocked_by_full_disk)
+        self.conditions.add_detector(Condition.QUARANTINED, lambda: copy.quarantine.is_active)
         self.leader: str | None = None
         """The leader's ID, as known to this node."""
         self.leader_address = ""

@@ -7,8 +7,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from strongroom_cluster.conditions import Condition
 from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.handover import DatabaseHandover
 from strongroom_cluster.database.history import DatabaseReader
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import LocalCopy, open_backend
@@ -84,7 +86,10 @@ class DatabaseStore:
         self.backend = files.backend
         self.log = log
         self.disk_watch = DiskWatch(lambda: bool(log.peer_addresses))
-        log.add_campaign_condition(lambda: not self.disk_watch.should_leave_service)
+        self.conditions = log.conditions
+        self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
+        self.handover = DatabaseHandover(log, self.disk_watch.health)
+        self._handover_task: asyncio.Task[None] | None = None
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
         self.barrier = Barrier(
             files.backend, self.group_commit, clock, lambda format_version: format_version <= database.format
@@ -109,7 +114,6 @@ class DatabaseStore:
         copy.on_replaced.append(self.group_commit.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
         self.quarantine = copy.quarantine
-        log.add_campaign_condition(lambda: not self.quarantine.is_active)
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,
@@ -190,6 +194,7 @@ class DatabaseStore:
         except ClusterError as error:
             raise StorageError(f"the database cannot be used: {error}") from error
         self._files.start_trimming_memory_map()
+        self._handover_task = asyncio.create_task(self.handover.run(), name="database handover")
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
@@ -221,6 +226,9 @@ class DatabaseStore:
         if self._is_closed:
             return
         self._is_closed = True
+        if self._handover_task is not None:
+            self._handover_task.cancel()
+            await asyncio.wait([self._handover_task])
         await self.leave()
         await self.log.close()
         self._reader.close()

@@ -6,7 +6,7 @@ not blame its disk for the time in which it could not run.
 
 from collections import deque
 from statistics import median_low
-from typing import Final, NamedTuple
+from typing import Final
 
 TICK_SECONDS: Final = 0.25
 """The resolution of all durations here. A shorter operation counts as instant."""
@@ -21,13 +21,6 @@ PROBE_INTERVAL_SECONDS: Final = 1.0
 """How often a node that has peers syncs a scratch file, so that it knows its disk's health without any request."""
 
 _SAMPLE_COUNT: Final = 5  # the median ignores two outliers, and follows a lasting change after three operations
-
-
-class DiskReport(NamedTuple):
-    """A disk's health, as nodes compare it."""
-
-    latency_seconds: float
-    is_hung: bool = False
 
 
 class DiskHealth:
@@ -49,9 +42,9 @@ class DiskHealth:
         return list(self._ages)
 
     @property
-    def report(self) -> DiskReport:
+    def latency_seconds(self) -> float:
         """Return the typical duration of recent operations, or the age of one in flight if that is greater."""
-        return DiskReport(max([median_low(self._durations), *self._ages.values()]), self.is_hung)
+        return max([median_low(self._durations), *self._ages.values()])
 
     def record_start(self, operation: str, age_seconds: float = 0.0) -> None:
         """Record that an operation is in flight, and has already taken `age_seconds`."""

@@ -8,7 +8,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.membership import Members, decode_stored_members, find_common_format
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.space import ClusterDiskStatus, assess_cluster_disks
+from strongroom_cluster.raft.disk.space import is_space_lacking
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.fence import GenerationFence
 from strongroom_cluster.raft.progress import FollowerProgress
@@ -22,8 +22,8 @@ class ClusterConfiguration:
     """The latest configuration in this node's log, and the peers that the node connects to as a result.
 
     `progress` is the leader's replication state for each peer. `connected` maps each reachable peer to the latest
-    format (the version of messages, log entries and records) that the peer can read. `cluster_disks` reports whether
-    the voters have the disk space to commit entries.
+    format (the version of messages, log entries and records) that the peer can read. `lacks_space` reports whether
+    the voters lack the disk space to commit entries.
     """
 
     def __init__(self, context: RaftContext, raft: SyncObjRaft) -> None:
@@ -35,7 +35,7 @@ class ClusterConfiguration:
         self.durable_indexes: dict[str, int] = {}  # the last committed entry that each peer is known to have on disk
         self.format_limit = LATEST_FORMAT  # the latest format that this node's settings allow
         self.peer_format_limit = LATEST_FORMAT  # the same for all other members
-        self.cluster_disks = ClusterDiskStatus()
+        self.lacks_space = False
         self.removed_peers: dict[str, tuple[str, float]] = {}  # address, and deadline to deliver its removal entry
         self.quorum_recovery = context.quorum_recovery
         self.removal_reported_by: set[str] = set()  # nodes reporting that this node is not a member
@@ -269,7 +269,7 @@ class ClusterConfiguration:
         """Recompute whether disk space allows commands to be committed. Call whenever that may have changed."""
         voters, progress = self.members.voters, self.progress
         peer_statuses = [progress[name].disk_status for name in voters if name in self.connected and name in progress]
-        self.cluster_disks = assess_cluster_disks(len(voters), self._context.space.disk_status, peer_statuses)
+        self.lacks_space = is_space_lacking(len(voters), self._context.space.disk_status, peer_statuses)
 
     def _reset_peer(self, name: str) -> None:
         self.removed_peers.pop(name, None)

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.disks.health import DiskHealth
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
@@ -206,8 +207,13 @@ class RaftContext:
     fenced_by_generation: int = 0
     save_fence: Callable[[int], bool] = lambda _generation: True
     syncobj_fixes: SyncObjFixes = ALL_SYNCOBJ_FIXES
+    conditions: ConditionMonitor = field(default_factory=ConditionMonitor)
     events: RaftEventLogger = field(init=False)
 
     def __post_init__(self) -> None:
-        """Create this node's event logger."""
+        """Create this node's event logger, and add the detectors for its disk and its store."""
         self.events = RaftEventLogger(self.name, now)
+        self.conditions.add_detector(Condition.DISK_LOW, lambda: self.space.is_low and not self.space.is_full)
+        self.conditions.add_detector(Condition.DISK_FULL, lambda: self.space.is_full)
+        self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_health.is_hung)
+        self.conditions.add_detector(Condition.QUARANTINED, lambda: self.quarantine.is_active)

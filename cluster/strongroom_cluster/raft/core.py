@@ -8,6 +8,7 @@ completion without blocking.
 from collections.abc import Callable
 from typing import assert_never
 
+from strongroom_cluster.conditions import Severity
 from strongroom_cluster.errors import FailStop, ProposalDiskFull, ProposalDiskHung, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.membership import Members, encode_members, require_single_change
@@ -19,11 +20,11 @@ from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.disk.journal import JournalWrite
 from strongroom_cluster.raft.disk.quorum_recovery import accept_missing_entries
 from strongroom_cluster.raft.disk.space import DiskConsumer, DiskStatus
-from strongroom_cluster.raft.disk_handover import DiskHandover
 from strongroom_cluster.raft.disk_monitor import DiskMonitor
 from strongroom_cluster.raft.elections import Elections
 from strongroom_cluster.raft.entries import EntryPipeline
 from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.handover import RaftHandover
 from strongroom_cluster.raft.leadership_transfer import LeadershipTransfer
 from strongroom_cluster.raft.log_matching import DeferredAck
 from strongroom_cluster.raft.replication.follower import FollowerReplication
@@ -48,6 +49,7 @@ class RaftCore:
         self.space = context.space
         self.disk_health = context.disk_health
         self.quarantine = context.quarantine
+        self.conditions = context.conditions
         self.events = context.events
         self.stats = context.stats
         self.wake = wake
@@ -63,7 +65,7 @@ class RaftCore:
         self.transfer = LeadershipTransfer(context, raft, configuration)
         self.elections = Elections(context, raft, configuration, self.transfer, deferred_ack)
         self.stalls = StallTolerance(context, raft, self.elections)
-        self.disk_handover = DiskHandover(context, raft, configuration, self.transfer, self.elections)
+        self.handover = RaftHandover(context, raft, configuration, self.transfer, self.elections)
         self.catchup = SnapshotCatchup(context, raft, configuration, self)
         self.restore_coordinator = RestoreCoordinator(context, raft, configuration, self)
         self.leader_replication = LeaderReplication(
@@ -134,9 +136,7 @@ class RaftCore:
     @property
     def lacks_space(self) -> bool:
         """Return whether this leader rejects commands for lack of disk space, locally or on too many followers."""
-        is_low_on_space = (
-            self.configuration.cluster_disks.lacks_space or self.entries.abandoned_index > self.raft.applied_index
-        )
+        is_low_on_space = self.configuration.lacks_space or self.entries.abandoned_index > self.raft.applied_index
         return is_low_on_space and self.raft.is_leader
 
     @property
@@ -242,7 +242,7 @@ class RaftCore:
                 self.reads.send_requests(now())
 
     def start_leadership_transfer(self, target: str | None = None, reason: str = "requested") -> str:
-        """Start a leadership transfer, by default to the most up-to-date voter, and return the target.
+        """Start a leadership transfer, by default to the healthiest voter, and return the target.
 
         Proposals are rejected until the transfer completes or times out. Raises ProposalRejected.
         """
@@ -353,11 +353,6 @@ class RaftCore:
             self.change_members(members, lambda _index: None)
         if self.transfer.successor is not None:
             self.transfer.send_timeout_now_if_ready(current_time)
-        elif self.disks.should_transfer_leadership(current_time):
-            if self.raft.is_established_leader:
-                self.start_leadership_transfer(reason="insufficient disk space")
-            elif self.space.is_full:
-                self.elections.step_down("no disk space for the first entry of the term")
 
     def take_next_write(self) -> JournalWrite | None:
         """Return the next journal write, or None. Call `on_synced` before requesting another."""
@@ -395,11 +390,11 @@ class RaftCore:
         if self.disks.record_free_space(free_bytes):
             self.wake()
 
-    def check_disk_health(self) -> None:
-        """Report the disk's health to the leader, or hand over because of it. Called before each tick's iteration."""
+    def check_health(self) -> None:
+        """Report this node's health to the leader, or hand over because of it. Called before each tick's iteration."""
         if self.failure is None:
             with self._fail_stop:
-                self.disk_handover.check()
+                self.handover.check()
 
     def on_snapshot_installed(self, index: int, term: int) -> None:
         """Reset the log after the state machine has installed a snapshot."""
@@ -431,7 +426,7 @@ class RaftCore:
             if self.reads.handle_fast_path(peer, message):
                 self.reads.send_requests(now())
             elif isinstance(message, wire.DiskHealthReport):
-                self.disk_handover.on_report(peer, message)  # the next tick acts on it
+                self.handover.on_report(peer, message)  # the next tick acts on it
             else:
                 self._dispatch_message(peer, message)
                 self.wake()
@@ -471,7 +466,7 @@ class RaftCore:
             case wire.PreVote():
                 self.elections.on_pre_vote(peer, message)
             case wire.TimeoutNow():
-                if self.configuration.is_voter and not self.space.is_full and not self.disk_health.is_hung:
+                if self.configuration.is_voter and self.conditions.read().severity < Severity.CORRUPT:
                     self.raft.handle_timeout_now(peer, message.term)
             case wire.SnapshotChunk():
                 if self.follower_replication.accept_leader(peer, message.term, message.round):

@@ -7,6 +7,7 @@ leadership transfer bypasses both checks.
 
 from typing import Final
 
+from strongroom_cluster.conditions import Severity
 from strongroom_cluster.errors import DiskTimedOut, JournalFull
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
@@ -24,9 +25,6 @@ _NEVER: Final = float("inf")
 
 RECOVERY_TERM_STEP: Final = 1_000_000
 """The terms that a quorum recovery skips: more than the lost nodes would use in three days of constant elections."""
-
-QUARANTINE_TIMEOUTS: Final = 3
-"""The election timeouts that other nodes get before a quarantined node campaigns."""
 
 # Reasons for losing leadership.
 REASON_NO_QUORUM: Final = "lost contact with a quorum"
@@ -177,9 +175,7 @@ class Elections:
             return
         if raft.election_deadline == _NEVER:
             raft.reset_election_timer()
-        can_write = not self._context.space.is_full and not self._context.disk_health.is_hung
-        if not can_write or self._is_held_by_quarantine():
-            # A node that cannot write cannot commit, so a node with a working disk should lead.
+        if (raft.is_transfer_target or raft.election_deadline < now()) and self._is_held_by_conditions():
             raft.is_transfer_target = False
             raft.reset_election_timer()
         elif self._context.journal.ack_watermark.has_missing_entries and not self._may_elect(self._context.journal.end):
@@ -214,17 +210,19 @@ class Elections:
         others = self._configuration.members.voters.keys() - {context.name}
         return context.journal.ack_watermark.may_elect(candidate, [self._voter_ends.get(name) for name in others])
 
-    def _is_held_by_quarantine(self) -> bool:
-        """Return whether this node leaves the election to nodes with a good store.
+    def _is_held_by_conditions(self) -> bool:
+        """Return whether this node leaves the election to healthier ones, for one timeout per level of severity.
 
-        If its log is the longest of a bare quorum, no other node can win. It then leads only to replicate its entries,
-        and hands over without becoming active.
+        If its log is the longest of a bare quorum, no other node can win. It then replicates its entries, and hands
+        over.
         """
-        context = self._context
-        return (
-            context.quarantine.is_active
-            and self._leaderless_seconds < QUARANTINE_TIMEOUTS * context.timings.election_timeout_seconds_max
-        )
+        severity = self._context.conditions.read().severity
+        if severity is Severity.UNABLE:
+            return True
+        if self._raft.is_transfer_target:
+            return severity is Severity.CORRUPT
+        delay_seconds = severity * self._context.timings.election_timeout_seconds_max
+        return len(self._configuration.members.voters) > 1 and self._leaderless_seconds < delay_seconds
 
     def _start_pre_vote(self) -> None:
         """Start a pre-vote. Responses count until the next election timeout."""

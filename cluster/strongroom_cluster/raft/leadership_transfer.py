@@ -1,11 +1,12 @@
 """Leadership transfer to another voter, which then does not have to wait for an election timeout."""
 
+from strongroom_cluster.conditions import Condition, NodeConditions
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.handover import can_take_over
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
-from strongroom_cluster.raft.disk.space import DiskStatus
 from strongroom_cluster.raft.events import RaftEvent
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
@@ -21,31 +22,32 @@ class LeadershipTransfer:
         self._started_at = 0.0
 
     def start(self, target: str | None, reason: str) -> str:
-        """Start a transfer and return its target, by default the most up-to-date voter. Raises ProposalRejected."""
+        """Start a transfer and return its target, by default the healthiest voter. Raises ProposalRejected."""
         if not self._raft.is_established_leader:
             raise ProposalRejected("this node is not the leader")
         progress = self._configuration.progress
         candidates = [name for name in self.list_candidates() if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
-        successor = max(candidates, key=lambda name: progress[name].match_index)
+        successor = min(candidates, key=lambda name: (progress[name].conditions.rank, -progress[name].match_index))
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor
         self._started_at = now()
         return successor
 
     def list_candidates(self) -> list[str]:
-        """Return the voters that could take over from this leader. A quarantined one reports its disk as hung."""
-        members, connected = self._configuration.members, self._configuration.connected
-        voters = {name: peer for name, peer in self._configuration.progress.items() if name in members.voters}
-        # A successor with a low disk is no gain for a leader that is low too, unless the leader's store is corrupt.
-        is_corrupt = self._context.quarantine.is_active or self._context.quarantine.has_mismatch
-        accepts_low_disk = is_corrupt or self._context.space.disk_status is DiskStatus.SUFFICIENT
-        worst_allowed_status = DiskStatus.LOW if accepts_low_disk else DiskStatus.SUFFICIENT
-        eligible = sorted(
-            name for name, peer in voters.items() if name in connected and peer.disk_status <= worst_allowed_status
+        """Return the voters that could take over from this leader."""
+        own = self._context.conditions.read()
+        if self._context.quarantine.has_mismatch:  # it serves as the last resort, which any other node ends
+            own = NodeConditions([Condition.QUARANTINED])
+        configuration = self._configuration
+        return sorted(
+            name
+            for name, peer in configuration.progress.items()
+            if name in configuration.members.voters
+            and name in configuration.connected
+            and can_take_over(own, peer.conditions)
         )
-        return [name for name in eligible if not voters[name].is_disk_hung]
 
     def send_timeout_now_if_ready(self, current_time: float) -> None:
         """Send TimeoutNow once the target has the entire log.

@@ -69,6 +69,7 @@ class RaftLog(NotifyingLog):
         self.on_heartbeat: Callable[[], None] = lambda: None
         """Called on each tick of a leader, and when a follower receives a heartbeat."""
         self.stats = context.stats
+        self.conditions = context.conditions
         self.core = RaftCore(context, self._wake)
         self._proposals = InFlightProposals(context, self.core)
         self._read_batcher = ReadIndexBatcher(context, self.core)
@@ -402,7 +403,7 @@ class RaftLog(NotifyingLog):
                 self.core.configuration.record_durable_indexes()
                 if self.core.raft.is_leader:
                     self.core.leader_replication.record_last_contact()
-            self.core.check_disk_health()
+            self.core.check_health()
             self._run_iteration()
             self._proposals.expire(current_time, is_disk_full=self._notifier.is_disk_full or self.core.space.is_full)
             self._schedule_tick(current_time)

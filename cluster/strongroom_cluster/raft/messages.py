@@ -11,6 +11,7 @@ import msgspec
 
 from strongroom_cluster import formats
 from strongroom_cluster.command import COMMAND_BYTES_MAX
+from strongroom_cluster.conditions import ConditionNames
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE, STAGE_ID_BYTES
 
@@ -187,10 +188,11 @@ class NotMember(_RaftMessage, frozen=True, tag=11):
 
 
 class DiskHealthReport(_RaftMessage, frozen=True, tag=15):
-    """A follower's periodic report on its disk. It affects only which node should lead, so it needs no term."""
+    """A follower's periodic report on its health. It affects only which node should lead, so it needs no term."""
 
     latency_milliseconds: Number
-    is_hung: bool
+    is_hung: bool  # for 0.6.0, which takes it to mean that the node cannot lead
+    conditions: ConditionNames = ()
 
 
 class GenerationStatus(_RaftMessage, frozen=True, tag=16):

@@ -7,8 +7,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from strongroom_cluster.disks.health import DiskReport
-from strongroom_cluster.raft.disk.space import DiskStatus
+from strongroom_cluster.conditions import HEALTHY, NodeConditions
+from strongroom_cluster.raft.disk.space import DISK_CONDITIONS, DiskStatus
 from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 
 # In-flight limit per follower: enough for a fast network, and no more than a slow one should queue.
@@ -102,8 +102,9 @@ class FollowerProgress:
     accepted_round: int = 0  # latest round that passed its consistency check
     probe_round: int = 0  # rejections from earlier rounds are already handled
     disk_status: DiskStatus = DiskStatus.SUFFICIENT  # its reported disk status
-    disk_report: DiskReport | None = None  # None until it reports its disk's health, which an older node never does
-    disk_reported_at: float = 0.0
+    reported_conditions: NodeConditions = HEALTHY
+    latency_seconds: float | None = None  # of its disk; None until it reports its health, which 0.5.0 never does
+    reported_at: float = 0.0
     snapshot: OutgoingSnapshot | None = None
     catchup_index: int = 0  # the index of its snapshot, until it has acknowledged all applied entries; otherwise 0
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # last index and size of each message
@@ -120,9 +121,10 @@ class FollowerProgress:
         return self.disk_status is DiskStatus.FULL
 
     @property
-    def is_disk_hung(self) -> bool:
-        """Return whether the follower has reported that its disk hangs, so that it cannot lead."""
-        return self.disk_report is not None and self.disk_report.is_hung
+    def conditions(self) -> NodeConditions:
+        """Return the follower's conditions. Its disk status comes with every response, and from every version."""
+        reported = self.reported_conditions - set(DISK_CONDITIONS.values())
+        return NodeConditions({*reported, DISK_CONDITIONS[self.disk_status]} if self.disk_status else reported)
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""

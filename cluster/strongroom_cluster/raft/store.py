@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
+from strongroom_cluster.conditions import Condition
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.errors import DiskTimedOut, JournalCorrupt, JournalFull
 from strongroom_cluster.forwarding.outcome import (
@@ -128,6 +129,7 @@ class RaftStore:
         self.backend = files.backend
         self.log = log
         self.disk_watch = log.disk_watch
+        self.conditions = log.conditions
         self._state_files = state_files
         self.group_commit = GroupCommit(log, describe_disk_shortage=self._describe_disk_shortage)
         self.barrier = Barrier(files.backend, self.group_commit, clock, lambda required: required <= log.members.format)
@@ -137,6 +139,7 @@ class RaftStore:
             settings.host, settings.port, transport, handle_forwarded, lambda node: node in log.members, log, guard
         )
         self.participation = Participation(log, transport, self.peer_connections, settings.timings, pending_recovery)
+        log.conditions.add_detector(Condition.CLUSTER_CONFLICT, lambda: bool(self.participation.conflict))
         log.on_heartbeat = self.peer_connections.report_heartbeat
         self.stages = components.stages  # restored snapshots that are staged to replace the store
         self.history = components.history

@@ -215,8 +215,8 @@ class ReplicaChecks:
             leader = replica.log.leader
             delay_max = _UNSENT_RETRY_SECONDS_MAX
             if replica.quarantine.is_active and leader == replica.node_id:
-                await replica.log.transfer_leadership()
-            elif leader is not None and self.is_supported:
+                leader = None  # it serves nothing, and hands over if it can
+            if leader is not None and self.is_supported:
                 leader_seen_at = time.monotonic()
                 with suppress(ClusterError):
                     await self._send(leader, CheckRequest(self._needed_after_index))

@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack, to_builtins
 
-from strongroom_cluster.disks.handover import PeerDisk
-from strongroom_cluster.disks.health import DiskReport
+from strongroom_cluster.conditions import Condition, ConditionNames, NodeConditions
+from strongroom_cluster.handover import NodeReport
 
 DISK_STATUSES: Final = ("ok", "low", "full")
 """The name of each `DiskStatus` value.
@@ -42,6 +42,19 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     is_disk_hung: bool | None = None
     format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
     are_reads_failing: bool | None = None  # for example in quarantine, or without a connection to the database
+    conditions: ConditionNames | None = None
+
+    def get_conditions(self) -> NodeConditions:
+        """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""
+        if self.conditions is not None:
+            return NodeConditions(self.conditions)
+        fields = {
+            Condition.DISK_LOW: self.disk_status == "low",
+            Condition.DISK_FULL: self.disk_status == "full",
+            Condition.DISK_HUNG: self.is_disk_hung,
+            Condition.READS_FAILING: self.are_reads_failing,
+        }
+        return NodeConditions(condition for condition, is_present in fields.items() if is_present)
 
 
 class _Report(NamedTuple):
@@ -98,15 +111,13 @@ class StatusTracker:
         """Return whether a node's latest echo lacked an entry that this node had applied over `seconds_max` before."""
         return bool((self.describe(node_id)["lag_seconds"] or 0) > seconds_max)
 
-    def list_peer_disks(self) -> dict[str, PeerDisk]:
-        """Return the disk health in the latest echo of each other node."""
-        disks = {}
-        for node_id, (status, reported_at, _) in self._reports.items():
-            latency_seconds = status.disk_latency_seconds
-            report = None if latency_seconds is None else DiskReport(latency_seconds, bool(status.is_disk_hung))
-            if node_id != self._node_id:
-                disks[node_id] = PeerDisk(report, self._monotonic() - reported_at)
-        return disks
+    def list_peer_reports(self) -> dict[str, NodeReport]:
+        """Return the health in the latest echo of each other node."""
+        return {
+            node_id: NodeReport(status.get_conditions(), status.disk_latency_seconds, self._monotonic() - reported_at)
+            for node_id, (status, reported_at, _) in self._reports.items()
+            if node_id != self._node_id
+        }
 
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
         """Return a node's disk status and lag, with None for what is unknown.

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth, DiskReport, get_deadline_seconds
+from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth, get_deadline_seconds
 
 
 def run_ticks(health, seconds, *, has_peers=True):
@@ -51,4 +51,4 @@ def test_latency_ignores_two_outliers(durations, latency_seconds):
     health = DiskHealth()
     for seconds in durations:
         run_operation(health, seconds)
-    assert health.report == DiskReport(latency_seconds)
+    assert health.latency_seconds == latency_seconds

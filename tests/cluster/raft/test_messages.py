@@ -24,7 +24,7 @@ SAMPLES = [
     wire.StagedSnapshotChunk(4, bytes(16), 0, b"part", False, 1),
     wire.StageAck(4, bytes(16), 4, False, False, 1),
     wire.StageCancel(4, bytes(16)),
-    wire.DiskHealthReport(3000, False),
+    wire.DiskHealthReport(3000, False, ("audit_failing",)),
     wire.GenerationStatus(1000, 1000, False),
 ]
 

@@ -1,7 +1,7 @@
 """Quarantined nodes in the simulator: they keep the quorum, but neither become active nor send their state."""
 
 import pytest
-from sim.fault_free import build_fault_free_world, leader, wait_for_leader
+from sim.fault_free import build_fault_free_world, wait_for_leader
 
 from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages as wire
@@ -31,10 +31,8 @@ def test_quarantined_node_with_the_longest_log_passes_it_on_without_becoming_act
         world.write()
         world.run_for(0.02)
     active.send = lambda _peer, _message: None
-    assert world.run_for(10, lambda: leader(world, [corrupt.name]) is not None)
-    assert not corrupt.core.may_propose
-    corrupt.core.start_leadership_transfer(good.name)
-    assert wait_for_leader(world, [good.name]).may_propose
+    assert world.run_for(10, lambda: good.core.may_propose)
+    assert (corrupt.core.stats.elections_won, corrupt.core.stats.proposed) == (1, 0)
 
 
 @pytest.mark.parametrize("position", [0, 1])

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
+from strongroom_cluster.conditions import Condition
+
 # The free space below which a leader rejects commands. It is several times what can be in flight: two commands, the
 # unacknowledged entries sent to a follower, and a journal segment.
 RESERVE_BYTES: Final = 64 << 20
@@ -27,9 +29,6 @@ _MARGIN_BYTES_MAX: Final = 16 << 20
 # Interval of write retries and free space checks: short enough for an operator who has just freed space, and long
 # enough to cost nothing.
 DISK_CHECK_INTERVAL_SECONDS: Final = 1.0
-
-# Delay before retrying a failed leadership transfer, because each attempt interrupts the active node.
-TRANSFER_RETRY_SECONDS: Final = 10.0
 
 
 def compute_reserved_disk_bytes(disk_bytes: int) -> int:
@@ -55,6 +54,9 @@ class DiskStatus(IntEnum):
     def from_wire(cls, value: int) -> "DiskStatus":
         """Convert the value in a message. An unknown value from a newer version means no space."""
         return cls(min(value, cls.FULL))
+
+
+DISK_CONDITIONS: Final = {DiskStatus.LOW: Condition.DISK_LOW, DiskStatus.FULL: Condition.DISK_FULL}
 
 
 @dataclass(slots=True)
@@ -104,14 +106,6 @@ class DiskSpace:
         return self.is_low is not was_low
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterDiskStatus:
-    """The cluster's disk status as the leader sees it. `lacks_space` means that commands should be rejected."""
-
-    lacks_space: bool = False
-    has_quorum_without_leader: bool = False  # the other voters can commit without this node
-
-
 def describe_disk_shortage(name: str, local: DiskSpace, peer_statuses: Mapping[str, DiskStatus]) -> str:
     """Describe how much space must be free on which nodes, for clients whose writes are rejected.
 
@@ -132,11 +126,11 @@ def _round_up_to_mib(size: int) -> int:
     return -(-size >> 20)
 
 
-def assess_cluster_disks(voter_count: int, local: DiskStatus, peer_statuses: Iterable[DiskStatus]) -> ClusterDiskStatus:
-    """Assess the cluster's disks for a leader. `peer_statuses` are those of the other reachable voters."""
+def is_space_lacking(voter_count: int, local: DiskStatus, peer_statuses: Iterable[DiskStatus]) -> bool:
+    """Return whether a leader rejects commands. `peer_statuses` are those of the other reachable voters."""
     majority = voter_count // 2 + 1
     statuses = list(peer_statuses)
     peers_with_space = statuses.count(DiskStatus.SUFFICIENT)
     has_local_space = local is DiskStatus.SUFFICIENT
     lacks_quorum_with_space = peers_with_space + has_local_space < majority <= len(statuses) + 1
-    return ClusterDiskStatus(not has_local_space or lacks_quorum_with_space, peers_with_space >= majority)
+    return not has_local_space or lacks_quorum_with_space

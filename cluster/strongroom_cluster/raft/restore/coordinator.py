@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, Protocol
 import structlog
 from msgspec import structs
 
+from strongroom_cluster.conditions import Condition
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
@@ -218,7 +219,8 @@ class RestoreCoordinator:
 
     def _is_receiving(self, peer: str, current_time: float) -> bool:
         contact_cutoff = current_time - SILENT_HEARTBEATS_MAX * self._context.timings.heartbeat_interval_seconds
-        timeout = HUNG_IDLE_TIMEOUT_SECONDS if self._configuration.progress[peer].is_disk_hung else IDLE_TIMEOUT_SECONDS
+        is_hung = Condition.DISK_HUNG in self._configuration.progress[peer].conditions
+        timeout = HUNG_IDLE_TIMEOUT_SECONDS if is_hung else IDLE_TIMEOUT_SECONDS
         return (
             self._raft.get_last_response_time(peer, 0.0) >= contact_cutoff
             and current_time - self._last_progress_at <= timeout

@@ -22,7 +22,6 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.address_change import ADDRESS_QUERY, is_address_change_valid
 from strongroom_node.ha.cluster import ECHO_HEADER, ECHO_INTERVAL_SECONDS
 from strongroom_node.ha.components import ClusterComponents
-from strongroom_node.ha.disk_handover import DatabaseDiskHandover
 from strongroom_node.ha.drill_record import Standbys
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks
 from strongroom_node.ha.node_records import NodeRecord, decode_echo, format_leader, format_node
@@ -88,7 +87,7 @@ class DatabaseBackend(ClusterComponents):
         self._core = core
         self._readiness = ReadinessProbe(store.log)
         self._disk_probe = DiskProbe(store.disk_watch, store.directory)
-        self._disk_handover = DatabaseDiskHandover(store.log, store.disk_watch.health, self.statuses.list_peer_disks)
+        store.handover.list_peer_reports = self.statuses.list_peer_reports
         self._bootstrap_timer: asyncio.TimerHandle | None = None
         self._lock = lock
         if lock is not None:
@@ -210,7 +209,6 @@ class DatabaseBackend(ClusterComponents):
             "readiness": self._readiness.run,
             "replica": self.replica_checks.run_member,
             "disk probe": self._disk_probe.run,
-            "disk handover": self._disk_handover.run,
             "log retention": self.log_archives.retain_log,
         }
 
@@ -386,13 +384,13 @@ class DatabaseBackend(ClusterComponents):
 
     def _read_status(self) -> NodeStatus:
         """Return this node's status. The disk fields describe the local store's disk; no space is reserved on it."""
-        disk_report = self.store.disk_watch.health.report
+        disk_health = self.store.disk_watch.health
         return NodeStatus(
             applied_index=self.log.applied_index,
             disk_status="full" if self.log.is_blocked_by_full_disk else "ok",
             disk_free_bytes=measure_free_bytes(self.store.directory),
-            disk_latency_seconds=disk_report.latency_seconds,
-            is_disk_hung=disk_report.is_hung,
+            disk_latency_seconds=disk_health.latency_seconds,
+            is_disk_hung=disk_health.is_hung,
             format_limit=self.store.format_limit,
             are_reads_failing=self.are_reads_failing,
         )

@@ -5,17 +5,19 @@ import pytest
 from sim.fault_free import build_fault_free_world
 from sim.world import SimNode, World
 
+from strongroom_cluster.conditions import NodeConditions
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
+from strongroom_cluster.handover import HandoverPolicy, NodeReport
 from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.space import (
-    ClusterDiskStatus,
+    DISK_CONDITIONS,
     DiskConsumer,
     DiskSpace,
     DiskStatus,
-    assess_cluster_disks,
     compute_reserved_disk_bytes,
     describe_disk_shortage,
+    is_space_lacking,
 )
 
 COMMAND = msgpack.packb(("r", 1))
@@ -134,7 +136,14 @@ def test_disk_shortage_message_names_the_nodes_and_the_required_space() -> None:
 def test_leader_assesses_whether_a_quorum_has_disk_space(
     voters: int, own_status: DiskStatus, list_other_nodes: list[DiskStatus], is_short: bool, can_do_without: bool
 ) -> None:
-    assert assess_cluster_disks(voters, own_status, list_other_nodes) == ClusterDiskStatus(is_short, can_do_without)
+    assert is_space_lacking(voters, own_status, list_other_nodes) is is_short
+    own, *peers = (
+        NodeReport(NodeConditions([DISK_CONDITIONS[status]] if status else []))
+        for status in (own_status, *list_other_nodes)
+    )
+    policy = HandoverPolicy()
+    successors = [policy.select_successors(own, dict(enumerate(peers)), voters // 2 + 1, now) for now in range(4)]
+    assert any(successors) is can_do_without
 
 
 @pytest.mark.parametrize("part", ["journal", "store"])

@@ -1,11 +1,13 @@
-"""Hung and slow disks in the simulator: which of them move the leadership, and how soon."""
+"""Conditions and slow disks in the simulator: which of them move the leadership, and how soon."""
 
+import msgpack
 import pytest
 from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 from sim.slow_disk import HUNG
 
-from strongroom_cluster.disks.handover import SLOW_PERIOD_SECONDS
+from strongroom_cluster.conditions import EFFECTS, Condition, Severity
 from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
+from strongroom_cluster.handover import SLOW_PERIOD_SECONDS
 from strongroom_cluster.raft import messages as wire
 
 COMMAND = b"\x92\xa1r\x01"
@@ -66,7 +68,7 @@ def test_only_a_hung_leader_hands_over_to_older_nodes_that_send_no_reports(sync_
         drop_messages(node, wire.DiskHealthReport)
     world.run_for(0.1)
     for progress in leader_node.core.configuration.progress.values():
-        progress.disk_report = None
+        progress.latency_seconds = None
     leader_node.slow_disk.sync_seconds = sync_seconds
     assert world.run_for(25, lambda: has_leader(followers)) is is_replaced
 
@@ -143,3 +145,58 @@ def test_single_node_stays_leader_and_rejects_writes_until_the_overdue_entry_is_
     node.slow_disk.repair()
     assert world.run_for(1, lambda: not node.core.is_waiting_for_disk)
     assert (node.core.raft.term, node.core.raft.applied_index) == (term, index)
+
+
+def add_condition(node, condition):
+    node.core.conditions.add_detector(condition, lambda: True)
+
+
+MILD_CONDITIONS = [
+    condition
+    for condition, effects in EFFECTS.items()
+    if Severity.NONE < effects.severity < Severity.CORRUPT and effects.can_commit
+]
+
+
+@pytest.mark.parametrize("condition", MILD_CONDITIONS)
+def test_leader_with_a_condition_hands_over_to_the_only_healthy_voter(condition):
+    world, leader_node, (sick, healthy) = start_cluster(has_load=False)
+    term = leader_node.core.raft.term
+    for node in (leader_node, sick):
+        add_condition(node, condition)
+    assert world.run_for(3, lambda: healthy.core.may_propose)
+    assert list_terms(world) == {term + 1}
+
+
+@pytest.mark.parametrize("condition", MILD_CONDITIONS)
+def test_voters_that_share_a_condition_elect_a_leader_and_keep_it(condition):
+    world, leader_node, followers = start_cluster(has_load=False)
+    for node in (leader_node, *followers):  # each detects it a little later
+        add_condition(node, condition)
+        assert not world.run_for(0.7, lambda: not leader_node.core.may_propose)
+    assert not world.run_for(12, lambda: not leader_node.core.may_propose)
+    leader_node.crash(is_power_cut=False)
+    successor = wait_for_leader(world, [node.name for node in followers])
+    assert not world.run_for(12, lambda: not successor.may_propose)
+
+
+@pytest.mark.parametrize("position", [0, 1])
+@pytest.mark.parametrize("is_transfer", [False, True])
+def test_healthy_voter_is_preferred_in_an_election_and_a_transfer(position, is_transfer):
+    world, leader_node, followers = start_cluster(has_load=False)
+    term = leader_node.core.raft.term
+    add_condition(followers.pop(position), Condition.AUDIT_FAILING)
+    world.run_for(1)
+    if is_transfer:
+        leader_node.core.start_leadership_transfer()
+    else:
+        leader_node.crash(is_power_cut=False)
+    assert world.run_for(1, lambda: followers[0].core.may_propose)
+    assert followers[0].core.raft.term == term + 1
+
+
+@pytest.mark.parametrize(("is_hung", "conditions"), [(False, set()), (True, {Condition.DISK_HUNG})])
+def test_report_of_the_previous_release_is_understood(is_hung, conditions):
+    _, leader_node, (follower, _) = start_cluster(has_load=False)
+    leader_node.core.receive(follower.name, wire.decode(msgpack.packb([15, 0, is_hung])))
+    assert leader_node.core.configuration.progress[follower.name].conditions == conditions

@@ -1,0 +1,73 @@
+"""Move the leadership of a database storage to a healthier or faster node (ADR 0124).
+
+A leader cannot name its successor: it releases its lease, and the healthiest node is the first to campaign.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import structlog
+
+from strongroom_cluster.conditions import Condition, Severity
+from strongroom_cluster.database.log import DatabaseLog
+from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
+from strongroom_cluster.handover import REPORT_AGE_SECONDS_MAX, HandoverPolicy, NodeReport
+from strongroom_cluster.port import LeadershipState
+
+_log = structlog.get_logger("strongroom.database")
+
+CAMPAIGN_DELAY_SECONDS: Final = 0.5
+"""How long a node leaves a free leadership to others, for each level of its severity: five polls."""
+
+
+class DatabaseHandover:
+    """Decides when this node campaigns, and when it releases the leadership. Call `run` while the log runs."""
+
+    def __init__(
+        self, log: DatabaseLog, disk_health: DiskHealth, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.list_peer_reports: Callable[[], Mapping[str, NodeReport]] = dict
+        """Returns the latest report of each standby. The node layer sets this, because it receives them."""
+        self._log = log
+        self._disk_health = disk_health
+        self._monotonic = monotonic
+        self._policy = HandoverPolicy()
+        self._leader_changed_at = monotonic()
+        log.watch_leader(self._record_leader_change)
+        log.add_campaign_condition(self.may_campaign)
+
+    def _record_leader_change(self, _leader: str | None) -> None:
+        self._leader_changed_at = self._monotonic()
+
+    def may_campaign(self) -> bool:
+        """Return whether this node's conditions allow it to take a free leadership now."""
+        conditions = self._log.conditions.read()
+        if not self._log.peer_addresses and conditions.can_read:
+            return True
+        delay_seconds = conditions.severity * CAMPAIGN_DELAY_SECONDS
+        return conditions.severity < Severity.CORRUPT and self._monotonic() >= self._leader_changed_at + delay_seconds
+
+    async def run(self) -> None:
+        """Check repeatedly until cancelled."""
+        while True:
+            await asyncio.sleep(TICK_SECONDS)
+            await self.check()
+
+    async def check(self) -> None:
+        """Release the leadership if that is due. A corrupt node needs no successor: it repairs itself as a standby."""
+        if self._log.state is not LeadershipState.ACTIVE:
+            return
+        own = NodeReport(self._log.conditions.read(), self._disk_health.latency_seconds)
+        peers = {
+            node_id: report
+            for node_id, report in self.list_peer_reports().items()
+            if report.age_seconds <= REPORT_AGE_SECONDS_MAX and report.conditions.can_read
+        }
+        # Commits need no other node. But a slow standby campaigns as soon as a fast one, so all must be fast.
+        quorum = len(peers) if own.conditions.can_commit else 1
+        is_corrupt = Condition.QUARANTINED in own.conditions
+        if is_corrupt or self._policy.select_successors(own, peers, quorum, self._monotonic()):
+            _log.warning("releasing leadership", reason=own.reason, latency_seconds=own.latency_seconds)
+            await self._log.transfer_leadership()

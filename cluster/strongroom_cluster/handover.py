@@ -1,0 +1,129 @@
+"""Decide whether a leader hands over, and to which nodes, on every storage. No I/O: the time is passed in."""
+
+from collections.abc import Mapping
+from math import inf
+from typing import Final, NamedTuple
+
+from strongroom_cluster.conditions import Condition, NodeConditions, Severity
+from strongroom_cluster.disks.health import DEADLINE_SECONDS
+
+SETTLE_SECONDS: Final = 2.5
+"""How long other nodes must be better without interruption. It lets them report a condition that all nodes share."""
+
+RETRY_SECONDS: Final = 10.0
+"""The minimum time between a node's handovers, each of which interrupts writes."""
+
+URGENT_RETRY_SECONDS: Final = 2.0
+"""The same for a leader that serves no writes anyway. It equals the timeout of a transfer."""
+
+SLOW_SECONDS: Final = 1.0
+"""The latency at which a disk is slow. An audited write waits for three syncs, far longer than a failover takes."""
+
+SLOW_RATIO: Final = 4.0
+"""How many times faster than a slow leader its successor must be."""
+
+HUNG_RATIO: Final = 2.0
+"""How many times faster than a hung leader its successor must be. Disks that hang together never differ this much."""
+
+SLOW_PERIOD_SECONDS: Final = 10.0
+"""How long a slow leader must have faster peers without interruption, so that a burst of slow syncs moves nothing."""
+
+SLOW_COOLDOWN_SECONDS: Final = 300.0
+"""The minimum time between a node's handovers for slowness, in case the leader's own load slows any disk."""
+
+REPORT_AGE_SECONDS_MAX: Final = 3.0
+"""The age at which a peer's report is ignored. Reports arrive at least every two seconds."""
+
+_CHECK_GAP_SECONDS_MAX: Final = 1.0  # after a longer gap, it is unknown what held in between
+
+
+class NodeReport(NamedTuple):
+    """A node's conditions and its disk's latency. For 0.5.0, which reports none, the age is its last message's."""
+
+    conditions: NodeConditions
+    latency_seconds: float | None = 0.0
+    age_seconds: float = 0.0
+
+    @property
+    def is_slow(self) -> bool:
+        """Return whether the disk is slow."""
+        return (self.latency_seconds or 0.0) >= SLOW_SECONDS
+
+    @property
+    def reason(self) -> str:
+        """Return why this node would hand over, for the log."""
+        return ", ".join(sorted(self.conditions)) if self.conditions.severity else "the disk is slow"
+
+
+def is_clearly_faster(own: NodeReport, peer: NodeReport) -> bool:
+    """Return whether a peer's disk is so much better than this node's that the peer should lead."""
+    is_hung = Condition.DISK_HUNG in own.conditions
+    own_seconds = own.latency_seconds or 0.0
+    if not peer.conditions.can_commit:
+        return False
+    if peer.latency_seconds is None:
+        return is_hung  # an unknown disk is better than a hung one, but maybe not than a slow one
+    if is_hung:  # the peer's disk may have hung since its report
+        return (peer.latency_seconds + peer.age_seconds) * HUNG_RATIO <= max(own_seconds, DEADLINE_SECONDS)
+    return own_seconds >= max(SLOW_SECONDS, peer.latency_seconds * SLOW_RATIO)
+
+
+def can_take_over(own: NodeConditions, peer: NodeConditions) -> bool:
+    """Return whether a peer may be given the leadership at all, even if it is no better."""
+    return peer.severity < Severity.CORRUPT and (peer.can_commit or not _gains_only_commits(own))
+
+
+def _gains_only_commits(own: NodeConditions) -> bool:
+    """Return whether a handover is useless unless writes resume. From a corrupt leader, reads resume too."""
+    return not own.can_commit and Condition.QUARANTINED not in own
+
+
+def _list_healthier_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
+    if Condition.DISK_HUNG in own.conditions:
+        peers = {name: peer for name, peer in peers.items() if is_clearly_faster(own, peer)}
+    if _gains_only_commits(own.conditions) and sum(peer.conditions.can_commit for peer in peers.values()) < quorum:
+        return []
+    return [name for name, peer in peers.items() if peer.conditions.rank < own.conditions.rank]
+
+
+def _list_faster_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
+    faster = [name for name, peer in peers.items() if is_clearly_faster(own, peer)]
+    return [name for name in faster if len(faster) >= quorum and peers[name].conditions.rank <= own.conditions.rank]
+
+
+def _select_best(own: NodeReport, peers: Mapping[str, NodeReport], names: list[str]) -> list[str]:
+    names = [name for name in names if can_take_over(own.conditions, peers[name].conditions)]
+    ranks = {name: peers[name].conditions.rank for name in names}
+    return sorted(name for name, rank in ranks.items() if rank == min(ranks.values()))
+
+
+class HandoverPolicy:
+    """Limits handovers in time. A leader calls `select_successors` several times a second."""
+
+    def __init__(self) -> None:
+        self._severity = Severity.NONE
+        self._checked_at = self._due_at = self._handover_at = self._slow_handover_at = -inf
+        self._slow_since = inf
+
+    def select_successors(self, own: NodeReport, peers: Mapping[str, NodeReport], quorum: int, now: float) -> list[str]:
+        """Return the best peers to hand over to now, or none. `quorum` peers can commit without this node."""
+        severity = own.conditions.severity
+        is_urgent = severity >= Severity.CORRUPT
+        if severity is not self._severity or now - self._checked_at > _CHECK_GAP_SECONDS_MAX:
+            self._due_at = now if is_urgent else now + SETTLE_SECONDS
+            self._slow_since = inf
+        self._severity = severity
+        self._checked_at = now
+        peers = {name: peer for name, peer in peers.items() if peer.age_seconds <= REPORT_AGE_SECONDS_MAX}
+        healthier = _select_best(own, peers, _list_healthier_peers(own, peers, quorum))
+        faster = _select_best(own, peers, _list_faster_peers(own, peers, quorum))
+        if not healthier:
+            self._due_at = now + SETTLE_SECONDS  # nodes that share a condition also recover one after another
+        self._slow_since = min(self._slow_since, now) if faster else inf
+        if now >= max(self._due_at, self._handover_at + (URGENT_RETRY_SECONDS if is_urgent else RETRY_SECONDS)):
+            self._handover_at = now
+            return healthier
+        if now >= max(self._slow_since + SLOW_PERIOD_SECONDS, self._slow_handover_at + SLOW_COOLDOWN_SECONDS):
+            self._slow_handover_at = now
+            return faster
+        return []

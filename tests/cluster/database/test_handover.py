@@ -1,0 +1,88 @@
+"""The active node of a database storage compares its health with that in the standbys' reports."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from strongroom_cluster.conditions import Condition, NodeConditions
+from strongroom_cluster.database.handover import DatabaseHandover
+from strongroom_cluster.handover import NodeReport
+from strongroom_cluster.port import LeadershipState
+
+
+def report(*conditions, latency=0.0):
+    return NodeReport(NodeConditions(conditions), latency)
+
+
+FAST = report()
+SLOW = report(latency=3.0)
+HUNG = report(Condition.DISK_HUNG, latency=5.0)
+AUDIT = report(Condition.AUDIT_FAILING)
+OLDER = report(latency=None)
+
+
+class FakeLog:
+    state = LeadershipState.ACTIVE
+    peer_addresses = ("b:1",)
+
+    def __init__(self, own):
+        self.now = 0
+        self.conditions = SimpleNamespace(read=lambda: own.conditions)
+        self.handover = DatabaseHandover(self, own, lambda: self.now)
+
+    def watch_leader(self, listener):
+        self.on_leader_change = listener
+
+    def add_campaign_condition(self, condition):
+        self.may_campaign = condition
+
+    async def transfer_leadership(self):
+        assert self.state is LeadershipState.ACTIVE
+        self.state = LeadershipState.STANDBY
+
+
+@pytest.mark.parametrize(
+    ("own", "standbys", "is_released"),
+    [
+        (HUNG, [FAST, HUNG], True),
+        (HUNG, [OLDER], True),
+        (HUNG, [HUNG, HUNG], False),
+        (HUNG, [], False),
+        (SLOW, [FAST, FAST], True),
+        (SLOW, [FAST, SLOW], False),
+        (SLOW, [FAST, OLDER], False),
+        (SLOW, [], False),
+        (FAST, [FAST], False),
+        (AUDIT, [AUDIT, FAST], True),
+        (AUDIT, [AUDIT, AUDIT], False),
+        (AUDIT, [report(Condition.READS_FAILING)], False),
+        (report(Condition.QUARANTINED), [], True),
+    ],
+)
+async def test_leadership_is_released_only_if_a_better_node_will_take_over(own, standbys, is_released):
+    log = FakeLog(own)
+    log.handover.list_peer_reports = lambda: {"stopped": SLOW._replace(age_seconds=100), **dict(enumerate(standbys))}
+    for log.now in range(15):
+        await log.handover.check()
+    assert (log.state is LeadershipState.STANDBY) is is_released
+
+
+@pytest.mark.parametrize(
+    ("own", "has_peers", "delay"),
+    [
+        (report(Condition.READS_FAILING), True, 0),
+        (report(Condition.CLOCK_WRONG), True, 0.5),
+        (AUDIT, True, 1),
+        (AUDIT, False, 0),
+        (HUNG, True, None),
+        (HUNG, False, 0),
+        (report(Condition.QUARANTINED), True, None),
+        (report(Condition.QUARANTINED), False, None),
+    ],
+)
+def test_node_campaigns_later_the_worse_its_conditions_are(own, has_peers, delay):
+    log = FakeLog(own)
+    log.peer_addresses = ("b:1",) * has_peers
+    log.now = 100
+    log.on_leader_change(None)
+    assert next((log.now - 100 for log.now in (100, 100.5, 101, 1000) if log.may_campaign()), None) == delay

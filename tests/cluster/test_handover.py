@@ -1,0 +1,124 @@
+"""A leader hands over only to nodes that are healthier or clearly faster, and rarely."""
+
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from strongroom_cluster.conditions import HEALTHY, Condition, NodeConditions
+from strongroom_cluster.handover import (
+    SLOW_COOLDOWN_SECONDS,
+    SLOW_PERIOD_SECONDS,
+    HandoverPolicy,
+    NodeReport,
+    can_take_over,
+    is_clearly_faster,
+)
+
+
+def report(*conditions, latency=0.0, age=0.0):
+    return NodeReport(NodeConditions(conditions), latency, age)
+
+
+FAST = report()
+SLOW = report(latency=3.0)
+HUNG = report(Condition.DISK_HUNG, latency=5.0)
+AUDIT = report(Condition.AUDIT_FAILING)
+
+reports = st.builds(
+    NodeReport, st.builds(NodeConditions, st.sets(st.sampled_from(Condition), max_size=3)), st.floats(0, 10)
+)
+
+
+def list_handovers(own, peers, quorum=1, seconds=12):
+    policy = HandoverPolicy()
+    return {now: names for now in range(seconds) if (names := policy.select_successors(own, peers, quorum, now))}
+
+
+@given(st.lists(reports, min_size=2, max_size=5), st.integers(1, 3))
+def test_leadership_never_circles_and_reaches_only_nodes_that_can_take_over(nodes, quorum):
+    leaders = [0]
+    while handovers := list_handovers(
+        nodes[leaders[-1]], {name: node for name, node in enumerate(nodes) if name != leaders[-1]}, quorum
+    ):
+        successor = handovers[min(handovers)][0]
+        assert successor not in leaders
+        assert can_take_over(nodes[leaders[-1]].conditions, nodes[successor].conditions)
+        leaders.append(successor)
+
+
+@given(st.floats(5, 100), st.floats(0, 2), st.floats(0, 10))
+def test_disks_that_hang_together_are_not_clearly_faster(hung_seconds, detection_delay, report_age):
+    peer = report(latency=max(hung_seconds - detection_delay - report_age, 0.0), age=report_age)
+    assert not is_clearly_faster(report(Condition.DISK_HUNG, latency=hung_seconds), peer)
+
+
+@pytest.mark.parametrize(
+    ("own", "peer", "is_better"),
+    [
+        (report(latency=0.75), FAST, False),
+        (report(latency=1.0), FAST, True),
+        (SLOW, report(latency=0.75), True),
+        (SLOW, report(latency=1.0), False),
+        (SLOW, report(age=3.1), False),
+        (SLOW, report(latency=None), False),
+        (SLOW, AUDIT, False),
+        (HUNG, report(latency=None), True),
+        (HUNG, report(latency=None, age=3.1), False),
+        (HUNG, report(Condition.DISK_HUNG), False),
+        (HUNG, report(Condition.QUARANTINED), False),
+        (report(Condition.DISK_HUNG, latency=7.0), report(latency=3.0, age=0.5), True),
+        (AUDIT, AUDIT, False),
+        (AUDIT, report(latency=None), True),
+        (AUDIT, report(Condition.CLOCK_WRONG), True),
+        (AUDIT, report(Condition.DISK_LOW), False),
+        (AUDIT, report("of_a_later_version"), False),
+        (report(Condition.DISK_LOW), AUDIT, True),  # which can then disable its audit device
+        (report(Condition.DISK_FULL), report(Condition.DISK_LOW), False),
+        (report(Condition.DISK_LOW, Condition.QUARANTINED), report(Condition.DISK_LOW), True),
+        (report(Condition.READS_FAILING), FAST, False),
+    ],
+)
+def test_peer_is_better_only_by_a_recent_report_and_a_wide_margin(own, peer, is_better):
+    assert bool(list_handovers(own, {"b": peer})) is is_better
+
+
+@given(st.lists(st.tuples(st.booleans(), st.integers(1, 400)), max_size=6))
+def test_slow_leader_hands_over_only_after_the_full_period_and_at_most_once_per_cooldown(phases):
+    policy = HandoverPolicy()
+    slow_by_second = [is_slow for is_slow, seconds in phases for _ in range(seconds)]
+    handovers = [
+        second
+        for second, is_slow in enumerate(slow_by_second)
+        if policy.select_successors(SLOW if is_slow else FAST, {"b": FAST}, 1, second)
+    ]
+    period = int(SLOW_PERIOD_SECONDS)
+    assert all(second >= period and all(slow_by_second[second - period : second + 1]) for second in handovers)
+    assert all(later - earlier >= SLOW_COOLDOWN_SECONDS for earlier, later in pairwise(handovers))
+    assert handovers or not any(is_slow and seconds > period for is_slow, seconds in phases)
+
+
+@pytest.mark.parametrize("own", [SLOW, AUDIT])
+def test_time_without_checks_does_not_count(own):
+    policy = HandoverPolicy()
+    assert not policy.select_successors(own, {"b": FAST}, 1, 0)
+    assert not policy.select_successors(own, {"b": FAST}, 1, 60)
+
+
+def test_hung_leader_hands_over_at_once_if_enough_peers_are_faster():
+    peers = {"b": FAST, "c": HUNG}
+    assert list_handovers(HUNG, peers, 2) == {}
+    assert list_handovers(HUNG, peers, 1, 4) == {0: ["b"], 2: ["b"]}
+
+
+def test_leader_that_still_commits_needs_one_healthier_peer_and_waits_before_each_attempt():
+    peers = {"b": report(Condition.CLOCK_WRONG), "c": NodeReport(HEALTHY), "d": HUNG, "e": HUNG}
+    assert list_handovers(AUDIT, peers, 3, 20) == {3: ["c"], 13: ["c"]}
+
+
+def test_urgent_handover_waits_for_a_peer_that_has_only_just_recovered():
+    policy = HandoverPolicy()
+    full = report(Condition.DISK_FULL)
+    assert not policy.select_successors(full, {"b": full}, 1, 0)
+    assert [policy.select_successors(full, {"b": FAST}, 1, now) for now in (1, 2, 3)] == [[], [], ["b"]]
