@@ -51,7 +51,7 @@ async def write_snapshot(count: int, folder: Path, file: Path) -> None:
     async with running_raft_node(folder, seal=create_static_seal()) as node:
         await fill_node(node, count)
         with file.open("wb") as opened:
-            async for chunk in node.cluster.snapshots.open_stream():
+            async for chunk in node.cluster.snapshot_services.snapshots.open_stream():
                 opened.write(chunk)
 
 

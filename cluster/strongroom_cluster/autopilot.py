@@ -48,6 +48,7 @@ class PeerStatus:
     last_index: int  # the last index acknowledged to this leader, 0 if none
     may_vote: bool = True  # False for a permanent non-voter
     is_verified: bool = True  # False for a learner whose store has not matched the voters' yet
+    has_faults: bool = False  # whether it reports a condition
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,12 +83,13 @@ def assess_health(
     """Compute the health of every node. `last_index` is the active node's last index."""
     health = {}
     for peer in peers:
-        is_healthy = peer.is_leader or (
+        keeps_up = peer.is_leader or (
             # A node that has not connected yet must not be promoted, because a voter cannot complete a join.
             peer.last_index > 0
             and peer.seconds_since_contact <= config.last_contact_seconds_max
             and last_index - peer.last_index <= config.trailing_entries_max
         )
+        is_healthy = keeps_up and not peer.has_faults
         previous = previous_health.get(peer.node_id)
         has_changed = previous is None or previous.is_healthy is not is_healthy
         health[peer.node_id] = NodeHealth(is_healthy, now if has_changed or previous is None else previous.changed_at)
@@ -122,10 +124,3 @@ def _choose_dead_peer(
     if dead_voters and is_safe and len(voters) - 1 >= max(config.min_quorum, MIN_QUORUM_FOR_CLEANUP):
         return RemoveDeadNode(dead_voters[0].node_id)
     return None
-
-
-def compute_failure_tolerance(peers: Iterable[PeerStatus], health: Mapping[str, NodeHealth]) -> int:
-    """Return how many more voters can fail before the quorum is lost."""
-    voters = [peer for peer in peers if peer.is_voter]
-    healthy_count = sum(health[peer.node_id].is_healthy for peer in voters)
-    return max(healthy_count - (len(voters) // 2 + 1), 0)

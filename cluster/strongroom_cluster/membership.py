@@ -64,6 +64,11 @@ class Members:
         """Return the address of every member."""
         return {**self.voters, **self.learners}
 
+    @property
+    def quorum(self) -> int:
+        """Return the size of a majority of the voters."""
+        return len(self.voters) // 2 + 1
+
     def with_learner(self, node: str, address: str) -> "Members":
         """Return the configuration with a learner added. For an existing member, only the address changes."""
         if node in self.voters:

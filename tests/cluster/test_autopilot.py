@@ -1,5 +1,7 @@
 """Autopilot's decisions: node health, learner promotion, dead server cleanup and its safety limits."""
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,7 +14,6 @@ from strongroom_cluster.autopilot import (
     RemoveDeadNode,
     assess_health,
     choose_membership_change,
-    compute_failure_tolerance,
 )
 
 CONFIG = AutopilotConfig()
@@ -138,7 +139,6 @@ def test_any_removal_leaves_a_healthy_majority(others: list[PeerStatus], min_quo
         was_voter = len(remaining) < sum(peer.is_voter for peer in peers)
         assert not was_voter or len(remaining) >= max(min_quorum, 3)
         assert not was_voter or sum(health[peer.node_id].is_healthy for peer in remaining) > len(remaining) // 2
-    assert 0 <= compute_failure_tolerance(peers, health) <= max(len(peers) // 2, 0)
 
 
 @pytest.mark.parametrize(
@@ -158,12 +158,11 @@ def test_invalid_config_is_rejected(changes: dict[str, object], message: str) ->
     assert not CLEANUP_CONFIG.find_validation_error()
 
 
-def test_failure_tolerance_counts_healthy_voters_beyond_the_quorum() -> None:
-    for count, tolerance in ((1, 0), (2, 0), (3, 1), (4, 1), (5, 2)):
-        peers = [LEADER, *(build_voter(f"v{number}") for number in range(count - 1))]
-        assert compute_failure_tolerance(peers, build_health(*peers)) == tolerance
-    peers = [LEADER, build_voter("a"), build_voter("b", 30)]
-    assert compute_failure_tolerance(peers, build_health(*peers)) == 0
+def test_node_that_reports_a_condition_is_unhealthy_and_is_not_promoted() -> None:
+    peers = [replace(LEADER, has_faults=True), replace(build_learner("a"), has_faults=True)]
+    health = assess_health(peers, {}, CONFIG, 1000, 0.0)
+    assert not any(node.is_healthy for node in health.values())
+    assert choose_membership_change(peers, health, CONFIG, 100.0) is None
 
 
 @pytest.mark.parametrize(
@@ -182,4 +181,3 @@ def test_permanent_non_voter_is_never_promoted() -> None:
 def test_dead_voter_is_not_removed_if_only_half_of_the_voters_are_healthy_regardless_of_learners() -> None:
     peers = [LEADER, build_voter("a"), build_voter("b", 30), build_voter("c", 61), build_learner("x", may_vote=False)]
     assert choose_membership_change(peers, build_health(*peers), CLEANUP_CONFIG, 0.0) is None
-    assert compute_failure_tolerance([LEADER, peers[-1], peers[-1]], build_health(*peers)) == 0

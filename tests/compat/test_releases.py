@@ -110,10 +110,10 @@ async def test_data_directory_of_a_release_gains_a_log_archive_while_it_runs(rel
         use_object_store(node, bucket, is_manual=False)
         await wait_until(lambda: barrier.is_format_readable(LATEST_FORMAT))
         await node.request("update", f"{AUTO}/config/continuous", **SCHEDULE)
-        await wait_until(lambda: node.cluster.log_archives.get_status("continuous").archived_index)
+        await wait_until(lambda: node.cluster.snapshot_services.log_archives.get_status("continuous").archived_index)
         await node.put("later", "value")
         index, state = node.store.applied_index, read_state(node.store.backend)
-        await node.cluster.log_archives.archive("continuous")
+        await node.cluster.snapshot_services.log_archives.archive("continuous")
     unseal_key = base64.b64decode(node.share)
     recovery = await recover(bucket, lambda get: StoredKeys(get).unwrap_with_shares(unseal_key), index=index)
     assert recovery.state == state

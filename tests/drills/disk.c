@@ -1,10 +1,14 @@
 /* Slows down the syncs of the process that it is loaded into (LD_PRELOAD): fsync, fdatasync and writes to O_DSYNC files.
  * The file named by DRILL_DISK holds the delay in milliseconds, as one int64 in the machine's byte order. It is mapped,
- * so that a change also applies to the syncs in flight. */
+ * so that a change also applies to the syncs in flight. Instead, -1 fails writes to the audit spool with ENOSPC, and -2
+ * those to a file named audit.log. */
 #define _GNU_SOURCE
+#include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -42,6 +46,18 @@ static void wait_if_synchronous(int file) {
     wait_for_disk();
 }
 
+static int is_full(int file) {
+  char link[32], path[4096] = "";
+  int64_t mode = *delay;
+  if (mode >= 0)
+    return 0;
+  snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+  if (readlink(link, path, sizeof path - 1) < 0 || !strstr(path, mode == -1 ? "/audit/" : "/audit.log"))
+    return 0;
+  errno = ENOSPC;
+  return 1;
+}
+
 int fsync(int file) {
   wait_for_disk();
   return syscall(SYS_fsync, file);
@@ -54,10 +70,10 @@ int fdatasync(int file) {
 
 ssize_t write(int file, const void *data, size_t size) {
   wait_if_synchronous(file);
-  return syscall(SYS_write, file, data, size);
+  return is_full(file) ? -1 : syscall(SYS_write, file, data, size);
 }
 
 ssize_t pwrite64(int file, const void *data, size_t size, off64_t offset) {
   wait_if_synchronous(file);
-  return syscall(SYS_pwrite64, file, data, size, offset);
+  return is_full(file) ? -1 : syscall(SYS_pwrite64, file, data, size, offset);
 }

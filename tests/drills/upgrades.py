@@ -19,7 +19,7 @@ from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_node.ha.cluster import ECHO_INTERVAL_SECONDS
+from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
 
 PREVIOUS_FORMAT = 5
 LIMIT = f"max_storage_format = {PREVIOUS_FORMAT}\n"

@@ -25,9 +25,9 @@ from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.tls.certificates import ClusterCA, issue_node_certificate
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_node.core.ceremonies.stored_keys import ROOT_KEY_PATH
-from strongroom_node.ha.cluster import ECHO_HEADER
 from strongroom_node.ha.cluster_ca import StoredCA
 from strongroom_node.ha.node_records import NodeRecord
+from strongroom_node.ha.node_status import ECHO_HEADER
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_REQUEST
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.seals.shamir import ShamirSeal

@@ -1,4 +1,4 @@
-"""Move the leadership to a healthier or faster voter (ADR 0124). No I/O, so it works while the disk hangs."""
+"""Move the leadership to a healthier or faster voter (ADR 0125). No I/O, so it works while the disk hangs."""
 
 from typing import Final
 
@@ -71,7 +71,7 @@ class RaftHandover:
         can_transfer = raft.is_established_leader and self._transfer.successor is None
         if not (can_transfer or is_unable):
             return
-        quorum = len(self._configuration.members.voters) // 2 + 1
+        quorum = self._configuration.members.quorum
         peers = self._list_voter_reports(current_time) if own.conditions or own.is_slow else {}
         successors = self._policy.select_successors(own, peers, quorum, current_time)
         if not successors:

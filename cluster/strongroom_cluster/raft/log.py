@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import Callable
 from contextvars import Context
+from typing import NamedTuple
 
 import structlog
 
@@ -34,6 +35,15 @@ from strongroom_cluster.traces import FIRST_TAGGING_FORMAT
 from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 _log = structlog.get_logger("strongroom.raft")
+
+
+class RaftStatus(NamedTuple):
+    """The state of consensus, as higher layers report it."""
+
+    term: int
+    commit_index: int
+    connected: frozenset[str]
+    has_leader_contact: bool  # whether it has recently heard from another node that is leader
 
 
 class RaftLog(NotifyingLog):
@@ -127,6 +137,21 @@ class RaftLog(NotifyingLog):
     def members(self) -> Members:
         """Return this node's current configuration."""
         return self.core.configuration.members
+
+    def status(self) -> RaftStatus:
+        """Return the current state of consensus."""
+        core = self.core
+        return RaftStatus(
+            core.raft.term,
+            core.raft.commit_index,
+            frozenset(core.configuration.connected),
+            core.elections.has_recent_leader_contact,
+        )
+
+    @property
+    def is_missing_from_configuration(self) -> bool:
+        """Return whether this node has a configuration that does not include it."""
+        return self.core.configuration.is_removed
 
     @property
     def is_excluded(self) -> bool:
@@ -310,6 +335,14 @@ class RaftLog(NotifyingLog):
             stage_id, lambda index: resolve_proposal(future, index), on_appended, on_failed
         )
         return await future
+
+    def abort_restore(self, reason: str) -> None:
+        """Abort a restore unless it is already in the log."""
+        self.core.restore_coordinator.abort(reason)
+
+    def evict_old_entries(self) -> None:
+        """Evict from memory the entries that were applied before the previous call, and that no node needs."""
+        self.core.entries.evict_old_entries()
 
     async def transfer_leadership(self, target: str | None = None) -> bool:
         """Transfer leadership to a voter and return whether this node is no longer leader."""

@@ -122,9 +122,9 @@ class FollowerProgress:
 
     @property
     def conditions(self) -> NodeConditions:
-        """Return the follower's conditions. Its disk status comes with every response, and from every version."""
-        reported = self.reported_conditions - set(DISK_CONDITIONS.values())
-        return NodeConditions({*reported, DISK_CONDITIONS[self.disk_status]} if self.disk_status else reported)
+        """Return the follower's conditions. Every version reports its disk status, in each response."""
+        reported = self.reported_conditions
+        return NodeConditions({*reported, DISK_CONDITIONS[self.disk_status]}) if self.disk_status else reported
 
     def record_sent(self, last_index: int, size: int) -> None:
         """Record an in-flight AppendEntries message."""

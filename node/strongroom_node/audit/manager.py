@@ -113,6 +113,7 @@ class AuditManager:
         self.writer = SpoolWriter(
             self.spool, self._wake_deliveries, disk_watch or DiskWatch(), is_volatile=self._is_temporary
         )
+        self.writer.on_failing.append(self._wake_idle_maintenance)
         self.worker_spools = WorkerSpoolCollector(self.spool, self.writer)
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
@@ -236,6 +237,10 @@ class AuditManager:
         ):
             self._devices_changed.set()
 
+    def _wake_idle_maintenance(self) -> None:
+        if self._is_maintenance_idle:
+            self._devices_changed.set()
+
     async def _run_maintenance(self) -> None:
         while True:
             self._devices_changed.clear()
@@ -245,6 +250,8 @@ class AuditManager:
                     self.spool.update_is_full()
                 if not self._barrier.is_sealed:
                     self._reconcile_deliveries(self.table.all())
+                    if self._reconciled_devices and not self.spool.is_full:
+                        self.writer.probe()
                     if monotonic() >= self._anchored_at + ANCHOR_INTERVAL_SECONDS:
                         self._anchored_at = monotonic()
                         self.declared.report_missing()
@@ -263,7 +270,7 @@ class AuditManager:
     def _has_outstanding_work(self) -> bool:
         """Return whether a record awaits its delivery or its anchor, or a declared device is not enabled yet."""
         return (
-            self.spool.is_full
+            self.writer.is_failing
             or bool(self._final_deadlines)
             or any(delivery.position < self.spool.end for delivery in self.deliveries)
             or (bool(self._pending_links) and self._pending_links != self._reported_links)

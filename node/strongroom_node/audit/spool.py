@@ -266,7 +266,7 @@ class Spool:
         end = offset + len(data)
         if self._is_torn:
             self._truncate_to_end()
-        is_growing = end > self._segment_sizes[segment]
+        is_growing = end > self._segment_sizes[segment] or not data  # without records, the padding is a probe
         if is_growing and len(data) <= _PADDED_WRITE_BYTES_MAX:
             data += bytes(max(min(PADDING_BYTES, self._segment_bytes - end), 0))  # a full segment ends with a record
         self._is_torn = True

@@ -93,6 +93,11 @@ class SpoolWriter:
             self._flush_batch()
         return future
 
+    def probe(self) -> None:
+        """Write no records after a recent failure. A failing node gets no requests, and must not seem to recover."""
+        if monotonic() - self._failed_at < FAILURE_WINDOW_SECONDS:
+            self.record(())
+
     async def close(self) -> None:
         """Flush pending records and close the spool."""
         await self._thread.wait_until_idle()

@@ -16,12 +16,13 @@ from strongroom_cluster.autopilot import (
     RemoveDeadNode,
     assess_health,
     choose_membership_change,
-    compute_failure_tolerance,
 )
 from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.replicas.service import ReplicaChecks
+from strongroom_node.ha.failure_tolerance import ClusterHealth, compute_failure_tolerance
 from strongroom_node.ha.members import Membership
 from strongroom_node.ha.node_records import NodeRecordStore
+from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.barrier.barrier import Barrier
@@ -49,7 +50,9 @@ class Autopilot:
         update_interval_seconds: float = UPDATE_INTERVAL_SECONDS,
         *,
         checks: ReplicaChecks,
+        cluster_health: ClusterHealth,
     ) -> None:
+        self._cluster_health = cluster_health
         self._checks = checks
         self._view = barrier.view(_PREFIX)
         self._raft_log = log
@@ -87,9 +90,10 @@ class Autopilot:
         peers, health = self._update_member_health(), self._health
         peers_by_id = {peer.node_id: peer for peer in peers if peer.node_id in health}
         servers = {node_id: self._format_server(peer, health[node_id]) for node_id, peer in peers_by_id.items()}
+        healthy_voters = self._cluster_health.list_healthy_nodes(self.list_responsive_voters())
         return {
             "healthy": all(health[node_id].is_healthy for node_id in peers_by_id),
-            "failure_tolerance": compute_failure_tolerance(peers_by_id.values(), health),
+            "failure_tolerance": max(compute_failure_tolerance(healthy_voters, self._raft_log.members.quorum), 0),
             "optimistic_failure_tolerance": 0,
             "leader": self._raft_log.leader or "",
             "voters": sorted(peer.node_id for peer in peers_by_id.values() if peer.is_voter),
@@ -97,16 +101,25 @@ class Autopilot:
             "servers": servers,
         }
 
+    def list_responsive_voters(self) -> list[str]:
+        """Return the voters that can commit now. Health alone does not notice a stopped node for ten seconds."""
+        connected = self._raft_log.status().connected
+        return [
+            peer.node_id
+            for peer in self._update_member_health()
+            if peer.is_voter
+            and (peer.is_leader or peer.node_id in connected)
+            and peer.seconds_since_contact <= ECHO_INTERVAL_SECONDS
+            and self._health[peer.node_id].is_healthy
+        ]
+
     def _update_member_health(self) -> list[PeerStatus]:
         """Return the leader's current view of the members and update their health."""
         peers = [
-            PeerStatus(
-                peer.node_id,
-                peer.is_voter,
-                peer.is_leader,
-                peer.seconds_since_contact,
-                peer.last_index,
+            replace(
+                peer,
                 may_vote=not self._node_records.find(peer.node_id).non_voter,
+                has_faults=bool(self._cluster_health.find_faults(peer.node_id)),
             )
             for peer in self._raft_log.list_peers()
         ]
@@ -147,7 +160,7 @@ class Autopilot:
             "node_status": "alive" if is_alive else "failed",
             "node_type": "voter" if peer.may_vote else "non-voter",
             "last_contact": "0s" if peer.is_leader else f"{peer.seconds_since_contact * 1000:.3f}ms",
-            "last_term": self._raft_log.core.raft.term,
+            "last_term": self._raft_log.status().term,
             "last_index": peer.last_index,
             "healthy": health.is_healthy,
             "stable_since": format_rfc3339(stable_since),

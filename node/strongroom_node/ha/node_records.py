@@ -32,6 +32,11 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
     issuing_ca: str = field(name="shows", default="")
     """The fingerprint of the cluster CA that signed the node's certificate."""
 
+    @property
+    def cluster_endpoint(self) -> str:
+        """Return the cluster address as host:port. Older nodes send the scheme as it is configured."""
+        return self.cluster_address.rpartition("://")[2]
+
 
 def is_valid_record(record: NodeRecord) -> bool:
     """Return whether a reported record is safe to store: its strings are short and printable."""

@@ -1,4 +1,4 @@
-"""Disk status and replication lag of each node, for `sys/ha-status` and the autopilot state.
+"""The conditions, disk status and replication lag of each node, for `sys/ha-status` and the autopilot state.
 
 A standby adds its status to each echo (its periodic report to the active node). Older nodes ignore the extra fields.
 The active node keeps the statuses only in memory, because storing them would cost a log entry per node every two
@@ -17,6 +17,12 @@ from msgspec import DecodeError, Struct, msgpack, to_builtins
 
 from strongroom_cluster.conditions import Condition, ConditionNames, NodeConditions
 from strongroom_cluster.handover import NodeReport
+from strongroom_node.ha.forwarder import KIND_FIELD
+
+ECHO_HEADER: Final = {KIND_FIELD: "echo"}
+
+ECHO_INTERVAL_SECONDS: Final = 2.0
+"""Interval at which a standby sends an echo, and every node checks whether the CAs have changed."""
 
 DISK_STATUSES: Final = ("ok", "low", "full")
 """The name of each `DiskStatus` value.
@@ -38,11 +44,12 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     applied_index: int | None = None
     disk_status: str | None = None
     disk_free_bytes: int | None = None
-    disk_latency_seconds: float | None = None  # only with a database storage; Raft has its own message
+    disk_latency_seconds: float | None = None  # for a database storage; Raft has its own message
     is_disk_hung: bool | None = None
     format_limit: int | None = None  # `max_storage_format`, or else the latest format of the node's version
     are_reads_failing: bool | None = None  # for example in quarantine, or without a connection to the database
     conditions: ConditionNames | None = None
+    connected_voters: tuple[str, ...] | None = None  # only with Raft
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""
@@ -70,6 +77,18 @@ def measure_free_bytes(directory: Path) -> int | None:
         return shutil.disk_usage(directory).free
     except OSError:
         return None
+
+
+def build_status(conditions: NodeConditions, **fields: Any) -> NodeStatus:
+    """Return a status with these conditions, also in the fields that 0.6.0 reads."""
+    is_low = Condition.DISK_LOW in conditions
+    return NodeStatus(
+        conditions=tuple(sorted(conditions)),
+        disk_status="full" if Condition.DISK_FULL in conditions else "low" if is_low else "ok",
+        is_disk_hung=Condition.DISK_HUNG in conditions,
+        are_reads_failing=not conditions.can_serve,  # so that 0.6.0 does not count this node as a spare
+        **fields,
+    )
 
 
 def encode_echo(record: Struct, status: NodeStatus) -> bytes:
@@ -107,6 +126,10 @@ class StatusTracker:
         report = self._reports.get(node_id)
         return report.status if report and self._monotonic() - report.time < age_seconds_max else None
 
+    def find_status(self, node_id: str) -> NodeStatus | None:
+        """Return this node's status, or another node's recent one."""
+        return self.read_status() if node_id == self._node_id else self.find_recent_status(node_id)
+
     def is_lagging(self, node_id: str, seconds_max: float) -> bool:
         """Return whether a node's latest echo lacked an entry that this node had applied over `seconds_max` before."""
         return bool((self.describe(node_id)["lag_seconds"] or 0) > seconds_max)
@@ -120,7 +143,7 @@ class StatusTracker:
         }
 
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
-        """Return a node's disk status and lag, with None for what is unknown.
+        """Return a node's conditions, disk status and lag, with None for what is unknown.
 
         `replicated_index` is the last index that the node acknowledged to the Raft leader. Without it, the lag is
         measured at the time of the node's last echo. If that echo is stale, its index is compared with this node's
@@ -135,6 +158,7 @@ class StatusTracker:
         reference = report if is_fresh and not replicated_index else own_report
         lag_entries = None if index is None else max(reference.active_node_index - index, 0)
         return {
+            "conditions": None if status.applied_index is None else sorted(map(str, status.get_conditions())),
             "disk_status": status.disk_status if status.disk_status in DISK_STATUSES else None,
             "disk_free_bytes": status.disk_free_bytes,
             "lag_entries": lag_entries,

@@ -1,14 +1,13 @@
-"""Decisions of a rolling upgrade: when the storage format may rise, and which nodes can be stopped."""
+"""Decide when the storage format may rise during a rolling upgrade."""
 
 from collections.abc import Callable, Collection
-from collections.abc import Set as AbstractSet
 from typing import Any
 
 import structlog
 
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT, RELEASES_BY_FORMAT, find_latest_format
 from strongroom_cluster.port import NodeStore
-from strongroom_node.ha.node_status import STATUS_AGE_SECONDS_MAX, NodeStatus, StatusTracker
+from strongroom_node.ha.node_status import STATUS_AGE_SECONDS_MAX, StatusTracker
 from strongroom_storage.barrier.barrier import Barrier
 
 _log = structlog.get_logger("core.ha")
@@ -63,15 +62,3 @@ def describe_storage_format(barrier: Barrier) -> dict[str, Any]:
         "rollback_version": RELEASES_BY_FORMAT.get(current),
         "waiting_for": barrier.list_format_blockers(LATEST_FORMAT),
     }
-
-
-def can_serve(status: NodeStatus | None) -> bool:
-    """Return whether a node reports that it can read and write. Writes need a quorum whose disk space is not low."""
-    return not (
-        status is None or status.are_reads_failing or status.is_disk_hung or status.disk_status in {"low", "full"}
-    )
-
-
-def is_safe_to_stop(node_id: str, available: AbstractSet[str], required_count: int) -> bool:
-    """Return whether enough of the `available` nodes remain without one node, if no other stops."""
-    return len(available - {node_id}) >= required_count

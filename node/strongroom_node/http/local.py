@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from strongroom_cluster.conditions import EFFECTS, NodeConditions
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.ha.join.client import ADDRESS_PATH
@@ -35,15 +36,6 @@ _HEALTH_STATUS_CODES: Final = {
     "perfstandbycode": 473,
 }
 _HEALTHY_CODES: Final = frozenset({"activecode", "performancestandbycode"})
-_FAILURE_FIELDS: Final = (
-    "sealed",
-    "disk_hung",
-    "audit_failing",
-    "reads_failing",
-    "clock_wrong",
-)
-"""The fields of `sys/health` that make a node as unusable to clients as a sealed one."""
-
 _REDACTED_PATHS: Final = frozenset({"sys/health", "sys/leader", "sys/seal-status", "sys/unseal"})
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 _TRUE: Final = frozenset({"", "1", "t", "T", "TRUE", "true", "True"})
@@ -81,7 +73,10 @@ def _select_health_code(state: dict[str, Any], *, is_standby_ok: bool) -> str:
         return "removedcode"
     if not state["initialized"]:
         return "uninitcode"
-    if any(map(state.get, _FAILURE_FIELDS)):
+    conditions = NodeConditions(filter(state.get, EFFECTS))
+    if state.get("last_resort"):
+        conditions = conditions.without(conditions.tolerable)
+    if state["sealed"] or not conditions.can_serve:
         return "sealedcode"
     if state.get("replication_dr_mode") == "secondary":
         return "performancestandbycode" if state["performance_standby"] else "drsecondarycode"

@@ -3,6 +3,7 @@
 The messages include forwarded requests, ceremony steps (such as rekey) and echoes (a standby's periodic report).
 """
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -14,18 +15,18 @@ from strongroom_cluster.forwarding.outcome import (
     ForwardRejected,
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
+from strongroom_node.ha.address_change import ADDRESS_QUERY
 from strongroom_node.ha.clock.monitor import CLOCK_QUERY_KIND
-from strongroom_node.ha.cluster import KINDS_FOR_ALL_MEMBERS
-from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD, RequestForwarder
+from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD
 from strongroom_node.ha.replica_checks import REPLICA_CHECK_KIND
+from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
 from strongroom_node.ha.uploads import UPLOAD_KIND, UploadReceiver
 from strongroom_node.ha.wire import ForwardedMessageInvalid, decode_request, pack_response
 from strongroom_node.http.deferred_body import defer_forwarded_body
 from strongroom_node.http.error_response import build_exception_response, build_request_error_response
-from strongroom_node.http.local import is_healthy
 from strongroom_node.http.response import encode_response
 from strongroom_node.runtime import event_recording, usage_service
-from strongroom_node.runtime.cluster_backend import PeerHandlers
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.errors import BadRequest, RedirectToActive, RequestError
 from strongroom_node.sdk.request import Operation, Request, Upload
 from strongroom_node.sdk.response import EncodedResponse
@@ -49,13 +50,69 @@ _OPERATIONS: Final = {
 _TERM_DIGITS_MAX: Final = 19
 _REQUEST_ID_LENGTH_MAX: Final = 64
 
+_AnyNodeHandler = Callable[[ForwardedRequest], Awaitable[ForwardedResponse]]
+_ActiveNodeHandler = Callable[[ForwardedRequest], Awaitable[EncodedResponse | None]]
+
 
 class PeerRequestHandler:
     """The active node's side of request forwarding, for a node that belongs to a cluster."""
 
     def __init__(self, core: "Core") -> None:
         self._core = core
-        self._uploads = UploadReceiver(self._handle_upload)
+        self._any_node_handlers: dict[str, _AnyNodeHandler] = {}
+        self._active_node_handlers: dict[str, _ActiveNodeHandler] = {}
+        if isinstance(core.cluster, ClusterMember):
+            self._any_node_handlers = self._list_any_node_handlers(core, core.cluster)
+            self._active_node_handlers = self._list_active_node_handlers(core, core.cluster)
+
+    def _list_any_node_handlers(self, core: "Core", member: ClusterMember) -> dict[str, _AnyNodeHandler]:
+        """Return the handlers of the messages that a standby serves too, by kind."""
+
+        async def report_clock(_message: ForwardedRequest) -> ForwardedResponse:
+            is_healthy = core.store.conditions.read().can_serve
+            return ForwardedResponse({}, core.clock_monitor.encode_report(is_healthy=is_healthy))
+
+        async def report_address(_message: ForwardedRequest) -> ForwardedResponse:
+            return ForwardedResponse({}, member.own_record.cluster_address.encode())
+
+        async def handle_seal_request(message: ForwardedRequest) -> ForwardedResponse:
+            seal_manager = core.seal_manager
+            return await seal_peers.handle_peer_request(
+                message, seal_manager.key_store, seal_manager.staged, member.forwarder.obtain_read_index
+            )
+
+        return {
+            CLOCK_QUERY_KIND: report_clock,
+            ADDRESS_QUERY[KIND_FIELD]: report_address,
+            **dict.fromkeys(ROOT_KEY_KINDS, member.root_key_distributor.handle_message),
+            **dict.fromkeys(seal_peers.REQUEST_KINDS, handle_seal_request),
+            REPLICA_CHECK_KIND: member.replica_checks.handle_peer_message,
+            UPLOAD_KIND: UploadReceiver(self._handle_upload).handle_step,
+            audit_find.PEER_REQUEST_KIND: lambda message: audit_find.handle_peer_request(core, message.payload),
+            usage_service.FLUSH_KIND: lambda _message: core.usage.handle_flush_request(),
+        }
+
+    def _list_active_node_handlers(self, core: "Core", member: ClusterMember) -> dict[str, _ActiveNodeHandler]:
+        """Return the handlers of the internal messages for the active node, by kind."""
+
+        async def report_site_status(_message: ForwardedRequest) -> EncodedResponse:
+            return core.replication.encode_active_status()
+
+        async def receive_drill_outcome(message: ForwardedRequest) -> None:
+            if core.drills is not None:
+                await core.drills.receive_outcome(message.payload)
+
+        event_log = core.components.node.event_log
+        return {
+            "ceremony": lambda message: self._handle_legacy_ceremony(message.payload),
+            "echo": lambda message: member.handle_echo(message.peer, message.payload),
+            "audit": lambda message: core.audit_manager.anchors.handle_peer_links(message.peer, message.payload),
+            "drill": receive_drill_outcome,
+            usage_service.COUNTERS_KIND: lambda message: core.usage.handle_peer_counters(message.payload),
+            event_recording.START_MESSAGE_KIND: lambda _message: event_log.start_recording(is_for_subscriber=True),
+            sites.LINK_KIND: lambda message: core.replication.handle_forwarded_link_message(message.payload),
+            sites.STATUS_KIND: report_site_status,
+        }
 
     async def __call__(self, forwarded: ForwardedRequest, upload: Upload | None = None) -> ForwardedResponse:
         """Handle a forwarded message. `upload` is the body of a client's request that arrives in further messages.
@@ -63,29 +120,26 @@ class PeerRequestHandler:
         Raises ForwardRejected if this node is not active and did nothing. Raises ForwardOutcomeUnknown if the outcome
         is unknown here and the forwarding node can find it in the log.
         """
-        core = self._core
-        peers, forwarder = core.cluster.peer_handlers, core.cluster.forwarder
-        if peers is None or forwarder is None:
+        if not self._any_node_handlers:
             raise ForwardRejected("clustering is not configured on this node")
-        kind = forwarded.header.get(KIND_FIELD)
-        if kind == CLOCK_QUERY_KIND:
-            return ForwardedResponse({}, core.clock_monitor.encode_report(is_healthy=is_healthy(core)))
-        is_client_request = kind == "request"
-        if not is_client_request and (reply := await self._handle_on_any_node(peers, forwarder, forwarded)) is not None:
-            return reply
-        if not core.is_active:
+        kind = forwarded.header.get(KIND_FIELD, "")
+        if kind in self._any_node_handlers:
+            return await self._any_node_handlers[kind](forwarded)
+        if not self._core.is_active:
             raise ForwardRejected("this node is not active")
         index = 0
         try:
-            if is_client_request:
+            if kind == "request":
                 request = decode_request(forwarded.payload, defer_forwarded_body)
                 expected_term = _parse_term(forwarded.header.get(TERM_FIELD, "0"), request.id)
                 request.lead = expected_term
                 request.upload = upload
                 response = await self._handle_request(request)
                 index = request.index
+            elif kind in self._active_node_handlers:
+                response = await self._active_node_handlers[kind](forwarded) or EncodedResponse(204)
             else:
-                response = await self._handle_internal_message(peers, forwarded)
+                response = build_exception_response(BadRequest("the forwarded request has an unknown type"))
         except (ForwardRejected, ForwardOutcomeUnknown):
             raise
         except RedirectToActive as error:
@@ -95,27 +149,6 @@ class PeerRequestHandler:
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             response = build_exception_response(error)
         return pack_response(response, index)
-
-    async def _handle_on_any_node(
-        self, peers: PeerHandlers, forwarder: RequestForwarder, forwarded: ForwardedRequest
-    ) -> ForwardedResponse | None:
-        """Handle a message that a standby serves too. Return None for any other kind."""
-        core = self._core
-        kind = forwarded.header.get(KIND_FIELD)
-        if kind in KINDS_FOR_ALL_MEMBERS:
-            return await peers.handle_peer_message(forwarded)
-        if kind == REPLICA_CHECK_KIND and core.cluster.replica_checks is not None:
-            return await core.cluster.replica_checks.handle_peer_message(forwarded)
-        if kind == UPLOAD_KIND:
-            return await self._uploads.handle_step(forwarded)
-        if kind in seal_peers.REQUEST_KINDS:
-            seal_manager = core.seal_manager
-            return await seal_peers.handle_peer_request(
-                forwarded, seal_manager.key_store, seal_manager.staged, forwarder.obtain_read_index
-            )
-        if kind == audit_find.PEER_REQUEST_KIND:
-            return await audit_find.handle_peer_request(core, forwarded.payload)
-        return await core.usage.handle_flush_request() if kind == usage_service.FLUSH_KIND else None
 
     async def _handle_upload(self, start: ForwardedRequest, upload: Upload) -> ForwardedResponse:
         return await self(start._replace(header=CLIENT_REQUEST_HEADER), upload)
@@ -131,28 +164,6 @@ class PeerRequestHandler:
             raise
         except (RequestError, StorageError) as error:
             return build_request_error_response(error, request)
-
-    async def _handle_internal_message(self, peers: PeerHandlers, forwarded: ForwardedRequest) -> EncodedResponse:
-        match forwarded.header.get(KIND_FIELD):
-            case "ceremony":
-                return await self._handle_legacy_ceremony(forwarded.payload)
-            case "echo":
-                await peers.handle_echo(forwarded.peer, forwarded.payload)
-            case "audit":  # links of the peer's audit hash chain
-                await self._core.audit_manager.anchors.handle_peer_links(forwarded.peer, forwarded.payload)
-            case usage_service.COUNTERS_KIND:
-                await self._core.usage.handle_peer_counters(forwarded.payload)
-            case event_recording.START_MESSAGE_KIND:
-                await self._core.components.node.event_log.start_recording(is_for_subscriber=True)
-            case sites.LINK_KIND:  # a replication message from another site
-                return await self._core.replication.handle_forwarded_link_message(forwarded.payload)
-            case sites.STATUS_KIND:
-                return self._core.replication.encode_active_status()
-            case "drill" if self._core.drills is not None:  # the outcome of a failover drill
-                await self._core.drills.receive_outcome(forwarded.payload)
-            case _:
-                raise BadRequest("the forwarded request has an unknown type")
-        return EncodedResponse(204)
 
     async def _handle_legacy_ceremony(self, payload: bytes) -> EncodedResponse:
         """Handle a ceremony step in the first release's format, which does not identify the client."""

@@ -1,31 +1,17 @@
 """The interface between a node's lifecycle and its cluster, which each storage type implements."""
 
-from collections.abc import Callable, Collection, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
-from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
+from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.drill import DrillCluster
 from strongroom_node.ha.forwarder import ForwarderHooks, RequestForwarder
 from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
-from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.runtime.join import ClusterJoiner
 from strongroom_node.telemetry.metrics import Metrics
 
 Loop = Callable[[], Coroutine[Any, Any, None]]
-
-
-class PeerHandlers(Protocol):
-    """Handlers for messages from other nodes, other than forwarded client requests."""
-
-    async def handle_echo(self, node_id: str, payload: bytes) -> None:
-        """Record a standby's echo (its periodic status report) on the active node. Raises BadRequest."""
-        ...
-
-    async def handle_peer_message(self, request: ForwardedRequest) -> ForwardedResponse:
-        """Handle a peer request that any node serves, whether active or not. Raises ForwardRejected."""
-        ...
 
 
 class ClusterBackend(Protocol):
@@ -45,18 +31,8 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def peer_handlers(self) -> PeerHandlers | None:
-        """Return the handlers for peer messages, or None if there are no peers."""
-        ...
-
-    @property
     def snapshot_services(self) -> SnapshotServices | None:
         """Return the snapshot components, or None if the storage is backed up by copying its files."""
-        ...
-
-    @property
-    def drill_cluster(self) -> DrillCluster | None:
-        """Return the cluster interface for failover drills, or None if there are no other nodes."""
         ...
 
     @property
@@ -85,11 +61,6 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def are_reads_failing(self) -> bool:
-        """Return whether this node is unable to confirm that its state is current."""
-        ...
-
-    @property
     def conflict(self) -> str:
         """Return why this node stays out of its cluster, or ""."""
         ...
@@ -106,11 +77,7 @@ class ClusterBackend(Protocol):
         """Return the background loops that run while this node is active, by name."""
         ...
 
-    async def upgrade_initial_format(self) -> None:
-        """Raise the format of an uninitialized storage, if its nodes allow that. Only a database starts below it."""
-        ...
-
-    async def bootstrap(self) -> None:
+    async def bootstrap(self, *, needs_latest_format: bool) -> None:
         """Create a single-node cluster before keys are generated. Raises BadRequest if the node is in a cluster."""
         ...
 
@@ -138,8 +105,8 @@ class ClusterBackend(Protocol):
         """Return every other node by its id, whether or not it is reachable."""
         ...
 
-    async def transfer_leadership(self, successors: Collection[str] = (), /) -> bool:
-        """Transfer leadership, if possible to one of `successors`. Return whether other nodes continue to serve."""
+    async def transfer_leadership(self) -> bool:
+        """Transfer leadership. Return whether other nodes continue to serve."""
         ...
 
     async def step_down(self) -> None:
@@ -168,13 +135,11 @@ class StandaloneBackend:
 
     node_id = ""
     forwarder = None
-    peer_handlers = None
     snapshot_services = None
-    drill_cluster = None
     replica_checks = None
     joiner = None
     member_locator = None
-    is_removed = are_reads_failing = False
+    is_removed = False
     is_single_node = True
     conflict = ""
 
@@ -190,10 +155,10 @@ class StandaloneBackend:
     def evict_old_entries(self) -> None:
         """Do nothing: there are no followers to keep entries for."""
 
-    async def bootstrap(self) -> None:
+    async def bootstrap(self, *, needs_latest_format: bool = False) -> None:
         """Do nothing: there is no cluster."""
 
-    upgrade_initial_format = on_unsealed = on_became_active = leave = step_down = bootstrap
+    on_unsealed = on_became_active = leave = step_down = bootstrap
 
     def close(self) -> None:
         """Do nothing: there are no threads."""
@@ -206,7 +171,7 @@ class StandaloneBackend:
         """Return no peers: there is no other node."""
         return {}
 
-    async def transfer_leadership(self, _successors: Collection[str] = ()) -> bool:
+    async def transfer_leadership(self) -> bool:
         """Return False: no other node can take over."""
         return False
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 import structlog
 from msgspec import msgpack
 
+from strongroom_cluster.conditions import Condition
 from strongroom_cluster.port import LeadershipState, NodeStore
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.manager import AuditManager
@@ -32,6 +33,7 @@ from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
 from strongroom_node.runtime import status
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import ClusterBackend, Loop, StandaloneBackend
 from strongroom_node.runtime.event_recording import start_recording
 from strongroom_node.runtime.host import HostServices
@@ -110,11 +112,10 @@ class Core:
         self.dispatcher = self._create_cluster_and_dispatcher(create_backend)
         self.usage = UsageService(self, self._open_usage)
         self.webhooks = WebhookService(components.node)
-        drill_cluster = self.cluster.drill_cluster
         self.drills = (
-            None
-            if drill_cluster is None
-            else DrillManager(drill_cluster, self.mount_manager, components.mounts.get, now)
+            DrillManager(self.cluster, self.mount_manager, components.mounts.get, now)
+            if isinstance(self.cluster, ClusterMember)
+            else None
         )
         self.active_duties = ActiveDuties(store.log, self._start_duties, self._stop_duties)
         self.active_since = 0.0
@@ -125,13 +126,15 @@ class Core:
         store.log.watch(lambda _state: components.node.event_log.invalidate())
         store.log.watch(self._record_active_time)
         store.barrier.unreadable.on_found.append(_log_unreadable_record)
+        store.conditions.add_detector(Condition.AUDIT_FAILING, lambda: self.audit_manager.writer.is_failing)
+        store.conditions.add_detector(Condition.CLOCK_WRONG, lambda: self.clock_monitor.is_wrong)
+        store.conditions.add_detector(Condition.SITE_UNCONFIRMED, lambda: self.replication.gate.is_starting)
 
     def _create_clock_monitor(self) -> ClockMonitor:
         return ClockMonitor(
             self.host.clock,
             self.store.log,
             lambda: {node_id: peer.send for node_id, peer in self.cluster.list_peers().items()},
-            lambda successors: self.cluster.transfer_leadership(successors),  # noqa: PLW0108 -- assigned later
         )
 
     def _create_services(self, settings: ClusterSettings, monotonic: Callable[[], float]) -> NodeServices:
@@ -245,9 +248,7 @@ class Core:
     # --- unseal and seal
 
     async def _before_init(self, needs_latest_format: bool) -> None:
-        await self.cluster.bootstrap()
-        if needs_latest_format:
-            await self.cluster.upgrade_initial_format()
+        await self.cluster.bootstrap(needs_latest_format=needs_latest_format)
 
     async def _on_unsealed(self) -> None:
         """Enter the cluster and start the work of an unsealed node, including the duties if it is active."""
@@ -459,6 +460,11 @@ class Core:
         return not self.store.barrier.is_sealed and self.store.log.is_active
 
     @property
+    def are_reads_failing(self) -> bool:
+        """Return whether this node is unable to confirm that its state is current."""
+        return not self.store.conditions.read().can_read
+
+    @property
     def is_tracking_leadership(self) -> bool:
         """Return whether this node starts and stops its duties as leadership changes."""
         return self.active_duties.is_tracking
@@ -476,12 +482,10 @@ class Core:
             self.components,
             self.audit_manager,
             self.replication.gate,
-            self.store.disk_watch.health,
+            self.store,
             self.clock_monitor,
             is_initialized=self.seal_manager.is_initialized,
             is_active=self.is_active,
-            are_reads_failing=self.cluster.are_reads_failing,
-            is_quarantined=self.store.quarantine.is_active,
             cluster_conflict=self.cluster.conflict,
         )
 
@@ -490,7 +494,7 @@ class Core:
         if self.seal_manager.is_sealed:
             raise Sealed
         status = self.cluster.get_leader_status(format_rfc3339(self.active_since))
-        if self.cluster.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
+        if self.are_reads_failing and not status["is_self"]:  # the last known leader is now unreachable
             status |= {"leader_address": "", "leader_cluster_address": ""}
         if self.replication.store.state.is_secondary:
             status |= {"replication_dr_mode": "secondary"}
@@ -501,7 +505,7 @@ class Core:
     def _get_watch_state(self) -> NodeState:
         gate = self.replication.gate
         is_stale = gate.is_restricted and not gate.can_serve_reads
-        return NodeState(self.store.log.store_generation, self.cluster.are_reads_failing or is_stale)
+        return NodeState(self.store.log.store_generation, self.are_reads_failing or is_stale)
 
     async def transfer_leadership(self) -> bool:
         """Transfer leadership before this node stops. Return whether other nodes continue to serve."""

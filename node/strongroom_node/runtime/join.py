@@ -12,7 +12,6 @@ from strongroom_cluster.network.join import JoinCandidate
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body
-from strongroom_node.ha.cluster import REMOVED_MESSAGE
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.pending_member import PendingMember
 from strongroom_node.ha.join.targets import API_PORT, JoinTarget
@@ -25,6 +24,8 @@ if TYPE_CHECKING:
     from strongroom_node.core.ceremonies import SealManager
 
 _log = structlog.get_logger("core.ha")
+
+REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it needs an empty storage directory"
 
 RETRY_INTERVAL_SECONDS: Final = 2.0
 """The delay between join attempts, as in Vault."""

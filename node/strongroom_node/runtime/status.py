@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from strongroom_cluster.disks.health import DiskHealth
+from strongroom_cluster.conditions import Condition
+from strongroom_cluster.port import NodeStore
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata
 from strongroom_node.core.bootstrap import PRODUCT_VERSION
@@ -41,13 +42,11 @@ def build_health_status(
     components: Components,
     audit_manager: AuditManager,
     site_gate: CoreSiteGate,
-    disk_health: DiskHealth,
+    store: NodeStore,
     clock_monitor: ClockMonitor,
     *,
     is_initialized: bool,
     is_active: bool,
-    are_reads_failing: bool,
-    is_quarantined: bool,
     cluster_conflict: str,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`. `site_gate` supplies the fields that depend on the replication role."""
@@ -71,15 +70,7 @@ def build_health_status(
         state |= site_gate.describe_health()
     if info.is_on_hold:
         state["on_hold"] = True
-    if disk_health.is_hung:
-        state |= {"disk_hung": True, "disk_hung_operation": disk_health.hung_operation}
-    conditions = {
-        "quarantined": is_quarantined,
-        "cluster_conflict": cluster_conflict,
-        "audit_failing": audit_manager.writer.is_failing,
-        "reads_failing": are_reads_failing and not is_sealed,
-    }
-    state |= {name: value for name, value in conditions.items() if value}
+    state |= _describe_conditions(store, clock_monitor, cluster_conflict)
     if lagging_count := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
         state["lagging_audit_devices"] = lagging_count
     if not is_sealed and (missing_count := len(audit_manager.declared.list_missing())):
@@ -87,3 +78,20 @@ def build_health_status(
     if info.cluster_name:
         state |= {"cluster_name": info.cluster_name, "cluster_id": info.cluster_id}
     return state
+
+
+def _describe_conditions(store: NodeStore, clock_monitor: ClockMonitor, cluster_conflict: str) -> dict[str, Any]:
+    """Return a field for each condition. `last_resort` means that the tolerable ones do not fail the health check."""
+    conditions = store.conditions.read()
+    fields: dict[str, Any] = dict.fromkeys(sorted(map(str, conditions)), True)
+    if store.barrier.is_sealed:
+        fields.pop(Condition.READS_FAILING, None)
+    elif not conditions.can_read:
+        fields[Condition.READS_FAILING.value] = True
+    if Condition.CLUSTER_CONFLICT in conditions:
+        fields[Condition.CLUSTER_CONFLICT] = cluster_conflict
+    if Condition.DISK_HUNG in conditions:
+        fields["disk_hung_operation"] = store.disk_watch.health.hung_operation
+    if conditions.tolerable and not clock_monitor.has_healthy_peer:
+        fields["last_resort"] = True
+    return fields

@@ -41,6 +41,21 @@ def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[Metri
             yield MetricReading(_NOT_AFTER_METRIC, not_after, labels)
 
 
+def has_invalid_certificate(listeners: Iterable[Listener], api_addr: str, now: float) -> bool:
+    """Return whether clients reject the certificate of the listener at the port of `api_addr`, or else of any other.
+
+    A listener that serves only metrics does not count.
+    """
+    candidates = [listener for listener in listeners if not listener.settings.metrics_only]
+    advertised = [listener for listener in candidates if api_addr.rstrip("/").endswith(f":{listener.settings.port}")]
+    return any(
+        isinstance(context := listener.tls_context, ServerContext)
+        and context.validity is not None
+        and not context.validity[0] <= now <= context.validity[1]
+        for listener in advertised or candidates
+    )
+
+
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:
     """Warn about each certificate that is expired or not yet valid. Clients reject it, but the server keeps serving."""
     for listener in listeners:

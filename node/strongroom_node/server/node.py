@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from strongroom_cluster.conditions import Condition
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_node.assembly import create_core
 from strongroom_node.config.listener import ListenerConfig
@@ -28,6 +29,7 @@ from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
+from strongroom_node.process.descriptors import DescriptorMonitor
 from strongroom_node.process.memory import MemoryPlan, plan_memory, read_memory_limit
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.runtime.cache_sweeper import CacheSweeper
@@ -40,6 +42,7 @@ from strongroom_node.server.cpu_count import compute_default_worker_count
 from strongroom_node.server.listeners import (
     build_listener_settings,
     collect_certificate_metrics,
+    has_invalid_certificate,
     log_unusable_certificates,
 )
 from strongroom_node.server.plan import (
@@ -165,6 +168,16 @@ class ServerNode:
             self.workers = self._create_worker_pool(shared_backend, shared_memory)
         self._register_metrics()
 
+    def _add_detectors(self) -> None:
+        conditions = self.core.store.conditions
+        conditions.add_detector(
+            Condition.CERTIFICATE_INVALID,
+            lambda: has_invalid_certificate(self.listeners, self.config.api_addr, self._clock.now()),
+        )
+        descriptors = DescriptorMonitor()
+        conditions.add_detector(Condition.DESCRIPTORS_EXHAUSTED, lambda: descriptors.is_exhausted)
+        self._background.start("descriptors", descriptors.run)
+
     def _create_worker_pool(self, backend: LMDBBackend, shared_memory: NodeSharedMemory) -> WorkerPool:
         self._clock.share_offset(shared_memory.clock_offset)
         handlers = WorkerHandlers(
@@ -265,9 +278,10 @@ class ServerNode:
                 await register_development_plugins(self.core.components)
         initialize = await self._prepare_self_init()
         await self._start_listeners()
-        if self.core.cluster.peer_handlers is not None and self.core.seal_manager.is_sealed:
+        if self.core.cluster.forwarder is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
+        self._add_detectors()
         if self.workers is not None:
             self.workers.may_start.set()
         await self.core.auto_unseal()

@@ -19,7 +19,7 @@ from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KE
 from strongroom_cluster.snapshots.staging import StageDraft, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_node.backup.io_thread import IOThread
-from strongroom_node.ha.snapshot_services import SnapshotServices
+from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
 from strongroom_node.sites.context import SiteContext

@@ -6,9 +6,9 @@ A site is one cluster that takes part in replication, as the primary or as a sec
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
+from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.ha.forwarder import RequestForwarder
-from strongroom_node.ha.snapshot_services import SnapshotServices
 
 BackgroundLoop = Callable[[], Coroutine[Any, Any, None]]
 

@@ -11,16 +11,20 @@ from urllib.parse import urlsplit
 import structlog
 
 from strongroom_cluster.database.port import DatabaseDialect
-from strongroom_cluster.database.store import DatabaseSettings, open_database_store
+from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import validate_address, validate_node_id
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.default_directory import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock
-from strongroom_node.runtime.cluster.database import DatabaseBackend
+from strongroom_node.runtime.cluster.database import DatabaseCoordination
+from strongroom_node.runtime.cluster.member import ClusterMember
+from strongroom_node.runtime.core import Core
+from strongroom_node.storages.member import create_member
 from strongroom_node.storages.raft_settings import extract_dial_address, load_or_create_node_id
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.metrics import get_hostname
@@ -75,7 +79,20 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
         # All nodes of one OS user shared the former default directory. If this is that directory, record its owner.
         claim_legacy_directory(directory, context.config)
     is_active = partial(getattr, store.log, "is_active")
-    return OpenedStorage(store, partial(DatabaseBackend, store, lock=_create_consul_lock(context.config, is_active)))
+    return OpenedStorage(store, partial(_create_database_member, store, _create_consul_lock(context.config, is_active)))
+
+
+def _create_database_member(
+    store: DatabaseStore, lock: ConsulLock | None, core: Core, hooks: ForwarderHooks
+) -> ClusterMember:
+    create_coordination = partial(
+        DatabaseCoordination,
+        store=store,
+        lock=lock,
+        lifetime_tasks=core.lifetime_tasks,
+        on_initialized=core.on_store_initialized,
+    )
+    return create_member(store, create_coordination, core, hooks)
 
 
 def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:

@@ -1,15 +1,19 @@
-"""Raft metrics: consensus, the journal (the Raft log on disk), peer connections and request forwarding."""
+"""A cluster member's metrics: consensus, the journal, peer connections, request forwarding and backups."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
+from strongroom_cluster.conditions import Condition
+from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
 from strongroom_node.backup.health.monitor import BackupMonitor
 from strongroom_node.backup.log_archive.drill import RecoveryDrillStore
 from strongroom_node.backup.log_archive.service import LogArchiveService
+from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
-from strongroom_node.ha.cluster import RaftCluster
+from strongroom_node.ha.autopilot import Autopilot
+from strongroom_node.ha.forwarder import RequestForwarder
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
 from strongroom_storage.barrier.barrier import Barrier
@@ -17,9 +21,10 @@ from strongroom_storage.barrier.barrier import Barrier
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
 
-def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], metrics: Metrics) -> None:
+def register_raft_metrics(
+    store: RaftStore, autopilot: Autopilot, forwarder: RequestForwarder, metrics: Metrics
+) -> None:
     """Register this node's Raft metrics, including those of its peers while it is active."""
-    store = cluster.store
     stats = store.log.stats
     durations = {
         "core.leadership_lost": stats.leadership_duration_seconds,
@@ -36,7 +41,7 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
     counts = {
         "ha.duplicate_node": lambda: store.peer_connections.identity_guard.duplicate_count,
         "ha.rpc.client.forward.errors": lambda: stats.forwards_failed,
-        "ha.rpc.client.forward.unknown": lambda: cluster.forwarder.unknown_outcomes,
+        "ha.rpc.client.forward.unknown": lambda: forwarder.unknown_outcomes,
         "raft.apply": lambda: stats.proposed,
         "raft.apply.refused": lambda: stats.rejected,
         "raft.apply.undecided": lambda: stats.unknown_outcomes,
@@ -54,21 +59,40 @@ def register_raft_metrics(cluster: RaftCluster, is_active: Callable[[], bool], m
     ]
     metrics.component_series.append(("raft.apply.writes", DelegatingSummary(store.group_commit.batch_sizes)))
     metrics.component_series += [(name, CallbackCounter(read)) for name, read in counts.items()]
-    metrics.collectors.append(lambda: _collect_readings(cluster, store, is_active()))
+    metrics.collectors.append(lambda: _collect_readings(store, autopilot))
 
 
-def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -> Iterator[MetricReading]:
-    """Yield the readings for one scrape. All but the snapshot metrics are also available while sealed."""
+def register_database_metrics(store: DatabaseStore, metrics: Metrics) -> None:
+    """Register the metrics of a log in a database, under the same names as with Raft."""
+    metrics.component_series += [
+        ("ha.duplicate_node", CallbackCounter(lambda: store.peer_connections.identity_guard.duplicate_count)),
+        ("raft.commitTime", DelegatingSummary(store.log.append_latency_seconds, _MILLISECONDS_PER_SECOND)),
+        ("raft.apply.writes", DelegatingSummary(store.group_commit.batch_sizes)),
+        ("raft.read.refused", CallbackCounter(lambda: store.log.reads_rejected)),
+    ]
+    metrics.collectors.append(
+        lambda: [
+            MetricReading("raft.apply.waiting", store.group_commit.queued_count),
+            MetricReading(f"{store.settings.dialect.name}.log.bytes", store.log.log_bytes),
+        ]
+    )
+
+
+def _collect_readings(store: RaftStore, autopilot: Autopilot) -> Iterator[MetricReading]:
+    """Yield the readings for one scrape. They are also available while sealed."""
     log = store.log
+    commit_index = log.status().commit_index
     yield MetricReading("ha.rpc.client.forward.in_flight", store.peer_connections.outgoing_forward_count)
     yield MetricReading("ha.rpc.server.forward.in_flight", store.peer_connections.incoming_forward_count)
     yield MetricReading("raft.apply.waiting", store.group_commit.queued_count)
     yield MetricReading("raft.commitNumLogs", _get_latest_value(log.stats.entries_per_apply))
-    yield MetricReading("raft.disk.full", 1.0 if log.core.space.disk_status else 0.0)
+    yield MetricReading(
+        "raft.disk.full", float(bool(log.conditions.read() & {Condition.DISK_LOW, Condition.DISK_FULL}))
+    )
     yield MetricReading("raft.leader.dispatchNumLogs", _get_latest_value(log.stats.entries_per_sync))
     yield MetricReading("raft.peers", len(log.members.addresses))
-    yield MetricReading("raft_storage.stats.commit_index", log.core.raft.commit_index)
-    yield MetricReading("raft_storage.stats.fsm_pending", max(0, log.core.raft.commit_index - log.applied_index))
+    yield MetricReading("raft_storage.stats.commit_index", commit_index)
+    yield MetricReading("raft_storage.stats.fsm_pending", max(0, commit_index - log.applied_index))
     for peer, traffic in log.stats.traffic.items():
         labels = (("peer_id", peer),)
         yield MetricReading("raft.transport.dropped", traffic.dropped, labels)
@@ -76,16 +100,11 @@ def _collect_readings(cluster: RaftCluster, store: RaftStore, is_active: bool) -
         yield MetricReading("raft.transport.received.messages", traffic.messages_received, labels)
         yield MetricReading("raft.transport.sent.bytes", traffic.bytes_sent, labels)
         yield MetricReading("raft.transport.sent.messages", traffic.messages_sent, labels)
-    if is_active:
-        yield from _collect_member_readings(cluster, store)
-    if not store.barrier.is_sealed:
-        yield from collect_snapshot_metrics(cluster.auto_snapshots)
-        yield from collect_drill_metrics(cluster.auto_snapshots, store.barrier)
-    yield from collect_archive_metrics(cluster.log_archives)
-    yield from collect_backup_check_metrics(cluster.backup_monitor)
+    if log.is_active and not store.barrier.is_sealed:
+        yield from _collect_member_readings(store, autopilot)
 
 
-def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable[MetricReading]:
+def _collect_member_readings(store: RaftStore, autopilot: Autopilot) -> Iterable[MetricReading]:
     """Yield the follower and autopilot readings, which only the active node has."""
     last_index = store.log.last_index
     for peer in store.log.list_peers():
@@ -96,11 +115,20 @@ def _collect_member_readings(cluster: RaftCluster, store: RaftStore) -> Iterable
             yield MetricReading(
                 "raft_storage.follower.last_heartbeat_ms", peer.seconds_since_contact * _MILLISECONDS_PER_SECOND, labels
             )
-    state = cluster.autopilot.state()
+    state = autopilot.state()
     yield MetricReading("autopilot.failure_tolerance", state["failure_tolerance"])
     yield MetricReading("autopilot.healthy", float(state["healthy"]))
     for node_id, server in state["servers"].items():
         yield MetricReading("autopilot.node.healthy", float(server["healthy"]), (("node_id", node_id),))
+
+
+def collect_backup_metrics(services: SnapshotServices, barrier: Barrier) -> Iterable[MetricReading]:
+    """Yield the readings of the snapshot schedules and their log archives."""
+    if not barrier.is_sealed:
+        yield from collect_snapshot_metrics(services.auto_snapshots)
+        yield from collect_drill_metrics(services.auto_snapshots, barrier)
+    yield from collect_archive_metrics(services.log_archives)
+    yield from collect_backup_check_metrics(services.backup_monitor)
 
 
 def collect_snapshot_metrics(schedules: AutoSnapshots) -> Iterable[MetricReading]:

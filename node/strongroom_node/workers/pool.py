@@ -154,7 +154,7 @@ class WorkerPool:
 
     async def run_worker(self, previous_delay_seconds: float) -> float:
         """Start a worker, and monitor it until it exits. Return the delay before the next start."""
-        if self._core.cluster.are_reads_failing:  # a worker exits at once if it gets no read index
+        if self._core.are_reads_failing:  # a worker exits at once if it gets no read index
             return RESTART_BACKOFF.initial_seconds
         spool_directory = self._core.audit_manager.worker_spools.allocate_directory()
         has_been_ready = False

@@ -129,6 +129,24 @@ async def test_failing_spool_rejects_requests_until_it_recovers(node, monkeypatc
     assert not node.core.audit_manager.writer.is_failing
 
 
+async def test_spool_is_probed_after_a_failure_so_that_an_idle_node_does_not_seem_to_recover(node, monkeypatch):
+    monkeypatch.setattr("strongroom_node.audit.manager.MAINTENANCE_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr("strongroom_node.audit.writer.FAILURE_WINDOW_SECONDS", 1000)
+    await enable_device(node, file_path="discard")
+    writes = []
+
+    def fail(_file, data, _offset):
+        writes.append(data)
+        raise OSError("the disk is gone")
+
+    with monkeypatch.context() as patched:
+        patched.setattr("strongroom_node.audit.spool.write_all", fail)
+        await node.expect_error("read", "sys/mounts")
+        await wait_until(lambda: len(writes) > 3)
+    assert all(writes)
+    await wait_until(lambda: not node.core.audit_manager.writer.is_failing)
+
+
 async def test_reload_reopens_a_rotated_file(node, tmp_path):
     log = tmp_path / "a.log"
     await enable_device(node, file_path=f"{log}")

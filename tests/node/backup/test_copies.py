@@ -61,7 +61,7 @@ async def test_snapshot_of_a_clone_stops_retention_even_before_the_next_check(so
     objects = set(source.bucket.objects)
     for _ in range(3):
         await source.take_snapshot()
-        await source.cluster.auto_snapshots.verify_snapshot("daily")
+        await source.cluster.snapshot_services.auto_snapshots.verify_snapshot("daily")
     assert objects < source.bucket.objects.keys()
 
 
@@ -107,7 +107,7 @@ async def test_recovery_warns_if_another_schedule_has_replaced_the_named_one(tmp
     async with running_backed_up_node(tmp_path) as node:
         await node.request("update", f"{AUTO}/config/hourly", **SCHEDULE)
         await node.write("a")
-        await node.cluster.auto_snapshots.take_snapshot("hourly")
+        await node.cluster.snapshot_services.auto_snapshots.take_snapshot("hourly")
         [warning] = (await node.recover_as_shown()).warnings
         assert list_secrets(await node.recover(warning.partition("-backup=")[2])) == {"a"}
         await node.archive()

@@ -92,7 +92,7 @@ async def test_schedule_resumes_after_a_larger_snapshot_exceeded_local_max_space
         await node.put("a", os.urandom(50_000).hex())
         await node.settle(DAY)
         await node.settle(DAY)
-        size_bytes = node.cluster.auto_snapshots.get_status("daily").size_bytes
+        size_bytes = node.cluster.snapshot_services.auto_snapshots.get_status("daily").size_bytes
         await node.configure(archive_log=archive_log, retain=1, local_max_space=int(size_bytes * 3.4))
         await node.put("b", os.urandom(40_000).hex())
         assert "local_max_space" in (await node.settle(DAY))["last_snapshot_error"]

@@ -311,6 +311,14 @@ def test_members_warns_if_no_node_holds_the_format(strongroom, vault: FakeVault,
     assert "No node reports max_storage_format" in strongroom("operator", "members", is_terminal=True).out
 
 
+def test_members_shows_conditions(strongroom, vault: FakeVault) -> None:
+    nodes = [{"node_id": "a", "conditions": ["audit_failing", "disk_low"]}, {"node_id": "b", "conditions": []}]
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
+    assert "standby, audit_failing, disk_low" in strongroom("operator", "members", is_terminal=True).out
+    rows = strongroom("operator", "members").out.splitlines()
+    assert [row.split()[-1] for row in (rows[0], *rows[2:])] == ["Conditions", "audit_failing,disk_low", "n/a"]
+
+
 def test_members_lists_leader_changes(strongroom, vault: FakeVault) -> None:
     change = {"time": "2030-01-02T03:04:05.678Z", "node_id": "n1", "previous_node_id": "n0"}
     vault.add_response("GET", "sys/ha-status", {"nodes": [], "leader_changes": [change]})

@@ -3,18 +3,14 @@
 import asyncio
 import base64
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
+from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.network.address_query import encrypt_queries
 from strongroom_cluster.raft.startup.participation import ClusterConflict
-from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.ha.address_change import find_address_conflicts
-from strongroom_node.ha.cluster import RaftCluster
-from strongroom_node.ha.components import ClusterNodeInfo, CoreHooks
-from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.ha.join import member_locator
 from strongroom_node.ha.join.member_locator import MemberLocator
 from strongroom_node.ha.node_records import build_own_record
@@ -22,35 +18,13 @@ from strongroom_node.sdk.errors import BadRequest
 
 pytestmark = pytest.mark.integration
 
-ROOT_KEY = bytes(range(32))
-NOWHERE: Any = None
-
 
 @pytest.fixture
 async def cluster(tmp_path):
     """Yield a single-voter cluster with one learner."""
-    store = open_raft_store(tmp_path, RaftSettings("n0", "127.0.0.1", 0, "127.0.0.1:1"))
-    node_info = ClusterNodeInfo("n0", "https://127.0.0.1:2", "https://127.0.0.1:1", "1")
-    forwarder_hooks = ForwarderHooks(
-        run=NOWHERE, select_node=NOWHERE, is_replayable=NOWHERE, cluster_id=str, wait_for_other_cluster_index=NOWHERE
-    )
-    hooks = CoreHooks(
-        forwarder=forwarder_hooks,
-        seal_info=NOWHERE,
-        get_snapshot_source=NOWHERE,
-        get_snapshot_observer=NOWHERE,
-        get_hold_state=NOWHERE,
-        now=lambda: 1.0,
-    )
-    cluster = RaftCluster(store, node_info, hooks, events=NOWHERE, autopilot_interval_seconds=1.0)
-    await cluster.bootstrap()
-    await store.barrier.keyring.initialize(ROOT_KEY)
-    store.barrier.unseal(ROOT_KEY)
-    await cluster.membership.change(lambda members: members.with_learner("n1", "127.0.0.1:3"))
-    yield cluster
-    await cluster.leave()
-    cluster.close()
-    await store.close()
+    async with running_raft_node(tmp_path) as node:
+        await node.cluster.coordination.membership.change(lambda members: members.with_learner("n1", "127.0.0.1:3"))
+        yield node.cluster
 
 
 async def test_raft_member_address_is_updated_even_if_the_node_record_is_unchanged(cluster) -> None:
@@ -63,14 +37,14 @@ async def test_raft_member_address_is_updated_even_if_the_node_record_is_unchang
 
 async def test_member_cannot_take_the_address_of_the_active_node(cluster) -> None:
     """Two machines with the same configuration must not be mistaken for each other."""
-    record = build_own_record("https://127.0.0.1:4", "https://127.0.0.1:1", "1")
+    record = build_own_record("https://127.0.0.1:4", cluster.own_record.cluster_address, "1")
     await cluster.store_node_record("n1", record)
-    assert cluster.log.members.addresses == {"n0": "127.0.0.1:1", "n1": "127.0.0.1:3"}
+    assert cluster.log.members.addresses == {"n0": cluster.own_record.cluster_endpoint, "n1": "127.0.0.1:3"}
     assert cluster.node_records.find("n1").cluster_address == ""
 
 
 async def test_member_can_take_the_former_address_of_another_member(cluster) -> None:
-    await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
+    await cluster.coordination.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:6", "n2": "127.0.0.1:6"}
 
@@ -108,7 +82,7 @@ async def test_member_cannot_take_the_address_at_which_another_member_responds(c
         return ForwardedResponse({}, b"https://127.0.0.1:6")
 
     monkeypatch.setattr(type(cluster.store.peer_connections), "forward", respond)
-    await cluster.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
+    await cluster.coordination.membership.change(lambda members: members.with_learner("n2", "127.0.0.1:6"))
     await cluster.store_node_record("n1", build_own_record("https://127.0.0.1:4", "https://127.0.0.1:6", "1"))
     assert cluster.log.members.learners == {"n1": "127.0.0.1:3", "n2": "127.0.0.1:6"}
 

@@ -41,6 +41,7 @@ def test_writes_since_the_last_standby_report_count_as_lag_only_once_that_report
     )
     node.advance(1, 7)
     assert node.tracker.describe("b") == {
+        "conditions": ["disk_low"],
         "disk_status": "low",
         "disk_free_bytes": 5,
         "lag_entries": 0,
@@ -48,6 +49,7 @@ def test_writes_since_the_last_standby_report_count_as_lag_only_once_that_report
     }
     node.advance(STATUS_AGE_SECONDS_MAX, 1)
     assert node.tracker.describe("b") == {
+        "conditions": None,
         "disk_status": None,
         "disk_free_bytes": None,
         "lag_entries": 8,

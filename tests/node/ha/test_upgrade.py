@@ -21,7 +21,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker, encode_echo
-from strongroom_node.ha.upgrade import FormatAgreement, can_serve, describe_storage_format
+from strongroom_node.ha.upgrade import FormatAgreement, describe_storage_format
 from strongroom_node.storages.transfers import TRANSFERS
 
 LIMIT = "max_storage_format = 5\n"
@@ -62,22 +62,6 @@ def test_format_rises_only_after_every_node_has_confirmed_it(rounds, own_limit, 
             statuses.record_echo(node_id, encode_echo(NodeRecord(), NodeStatus(format_limit=limit)))
         confirmed = agreement.confirm_limit(own_limit, ["a", "b"])
     assert confirmed == expected
-
-
-@pytest.mark.parametrize(
-    ("status", "expected"),
-    [
-        (NodeStatus(disk_status="ok", are_reads_failing=False), True),
-        pytest.param(NodeStatus(), True, id="older version"),
-        pytest.param(None, False, id="no echo"),
-        (NodeStatus(disk_status="low"), False),
-        (NodeStatus(disk_status="full"), False),
-        (NodeStatus(is_disk_hung=True), False),
-        (NodeStatus(are_reads_failing=True), False),
-    ],
-)
-def test_node_counts_as_available_only_if_it_can_read_and_write(status, expected):
-    assert can_serve(status) == expected
 
 
 def write_config(directory, storage, extra):

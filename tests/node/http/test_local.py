@@ -45,6 +45,15 @@ def test_health_of_a_standby_that_cannot_serve_is_503_despite_standbyok(fault):
     assert not is_healthy(core)
 
 
+@pytest.mark.parametrize(("fault", "expected"), [("certificate_invalid", True), ("audit_failing", False)])
+def test_last_resort_passes_its_health_check_only_with_tolerable_conditions(fault, expected):
+    core = FakeCore()
+    core.state |= {"clock_wrong": True, fault: True}
+    assert not is_healthy(core)
+    core.state["last_resort"] = True
+    assert is_healthy(core) is expected
+
+
 @pytest.mark.parametrize(
     ("state", "is_removed", "status", "expected"),
     [

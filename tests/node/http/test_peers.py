@@ -9,6 +9,7 @@ from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, Forward
 from strongroom_node.ha.forwarder import KIND_FIELD, TERM_FIELD
 from strongroom_node.ha.wire import encode_request
 from strongroom_node.http.peers import PeerRequestHandler
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import CommitUnknown
 
@@ -20,7 +21,10 @@ class FakeCore:
         self.is_active = is_active
         self.error = error
         self.requests = []
-        self.cluster = SimpleNamespace(peer_handlers=self, forwarder=self)
+        self.cluster = object.__new__(ClusterMember)
+        self.cluster.root_key_distributor = SimpleNamespace(handle_message=None)
+        self.cluster.replica_checks = SimpleNamespace(handle_peer_message=None)
+        self.components = SimpleNamespace(node=SimpleNamespace(event_log=None))
         self.dispatcher = self
 
     async def handle_forwarded(self, request):

@@ -77,7 +77,7 @@ async def test_activated_copy_starts_its_own_backup_which_supersedes_that_of_its
         async with rig.run_recovered(old, before_start=partial(use_object_store, store=store)) as new:
             await new.request("update", "sys/takeover/activate")
             await new.put("a", "new")
-            await new.cluster.auto_snapshots.take_snapshot("daily")
+            await new.cluster.snapshot_services.auto_snapshots.take_snapshot("daily")
     assert all(path.read_bytes() == content for path, content in old_objects.items())
     await rig.recover()
     async with rig.run_recovered(old) as second:
@@ -91,7 +91,7 @@ async def test_copy_that_ran_at_the_same_time_as_its_source_needs_a_choice(rig):
         with open_shared_store(rig.backup) as store:
             async with rig.run_recovered(old, before_start=partial(use_object_store, store=store)) as new:
                 await new.request("update", "sys/takeover/activate")
-                await new.cluster.auto_snapshots.take_snapshot("daily")
+                await new.cluster.snapshot_services.auto_snapshots.take_snapshot("daily")
         old.clock.advance(3600)
         await old.put("a")
         await old.archive()
@@ -177,7 +177,7 @@ async def test_schedule_that_reaches_the_latest_time_is_used(rig):
     async with rig.run_source() as old:
         fields = {"interval": "24h", "path_prefix": "daily", "storage_type": "local", "local_max_space": 1 << 30}
         await old.request("update", "sys/storage/raft/snapshot-auto/config/weekly", archive_log=True, **fields)
-        await old.cluster.auto_snapshots.take_snapshot("weekly")
+        await old.cluster.snapshot_services.auto_snapshots.take_snapshot("weekly")
         for name in ("weekly", "daily"):
             await old.put("a", name)
             old.clock.advance(1)

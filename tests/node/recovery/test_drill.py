@@ -221,7 +221,10 @@ async def test_metrics_have_the_last_result_while_a_drill_is_possible(api):
     node = api.node
 
     def read_metrics():
-        return [reading.value for reading in collect_drill_metrics(node.cluster.auto_snapshots, node.store.barrier)]
+        return [
+            reading.value
+            for reading in collect_drill_metrics(node.cluster.snapshot_services.auto_snapshots, node.store.barrier)
+        ]
 
     assert read_metrics() == [0, 0]
     marker_id = (await node.request("update", f"{RESULT}/marker")).data["id"]

@@ -11,7 +11,7 @@ from support.harness.polling import wait_until
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
-from strongroom_node.runtime.cluster import database
+from strongroom_node.runtime.cluster import database, member
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
@@ -62,7 +62,8 @@ async def start_core(stack, directory, url, table):
 
 @pytest.fixture
 async def site(tmp_path, postgres, monkeypatch):
-    monkeypatch.setattr(database, "ECHO_INTERVAL_SECONDS", 0.05)
+    for module in (database, member):
+        monkeypatch.setattr(module, "ECHO_INTERVAL_SECONDS", 0.05)
     table = f"vault_{uuid4().hex}"
     async with AsyncExitStack() as stack:
         cores = [await start_core(stack, tmp_path / name, postgres.url, table) for name in ("n0", "n1", "n2")]

@@ -38,7 +38,7 @@ def add_right_peers(node, gate=None):
         if gate is not None:
             await gate.wait()
         clock = NodeClock(lambda: time.time() + node.shifts["elapsed"])
-        return ForwardedResponse({}, ClockMonitor(clock, None, dict, None).encode_report(is_healthy=True))
+        return ForwardedResponse({}, ClockMonitor(clock, None, dict).encode_report(is_healthy=True))
 
     node.cluster.list_peers = lambda: dict.fromkeys("bc", Peer("", respond))
 

@@ -21,7 +21,7 @@ async def test_primary_and_secondary_upload_separate_series_to_one_prefix(pair, 
     await pair.converge(pair.east, pair.west)
     for site in pair.sites:
         await site.request("update", "sys/storage/raft/snapshot-auto/config/daily", **SCHEDULE)
-    schedulers = [site.cluster.auto_snapshots for site in pair.sites]
+    schedulers = [site.cluster.snapshot_services.auto_snapshots for site in pair.sites]
     await pair.until(lambda: all(scheduler.get_status("daily").verified_result for scheduler in schedulers))
     assert [scheduler.get_status("daily").verified_result for scheduler in schedulers] == ["good", "good"]
     series = {snapshot.series for snapshot in await list_snapshots(bucket)}

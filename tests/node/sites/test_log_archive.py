@@ -15,10 +15,10 @@ pytestmark = pytest.mark.integration
 async def test_secondarys_timeline_ignores_an_idle_primary_and_survives_a_rotation_and_its_promotion(pair):
     east, west, bucket = pair.east, pair.west, MemoryObjectStore()
     use_object_store(west.node, bucket, is_manual=False)
-    archives = west.cluster.log_archives
+    archives = west.cluster.snapshot_services.log_archives
     await pair.link()
     await west.request("update", f"{AUTO}/config/daily", **SCHEDULE)
-    await pair.until(lambda: west.cluster.auto_snapshots.get_status("daily").verified_result)
+    await pair.until(lambda: west.cluster.snapshot_services.auto_snapshots.get_status("daily").verified_result)
     await east.request("update", "sys/rotate")
     await east.write("kv/data/a", data={"site": "east"})
     await pair.converge(east, west)

@@ -36,14 +36,11 @@ async def node(tmp_path):
         while not store.log.is_active:
             await asyncio.sleep(0.01)
     await store.barrier.keyring.initialize(ROOT_KEY)
+    store.barrier.unseal(ROOT_KEY)
     yield SimpleNamespace(
         store=store,
         autopilot=Autopilot(),
-        auto_snapshots=SimpleNamespace(names=list),
-        backup_monitor=SimpleNamespace(iter_checks=list),
-        log_archives=SimpleNamespace(iter_lags=list),
         forwarder=SimpleNamespace(unknown_outcomes=3),
-        is_active=True,
     )
     await store.close()
 
@@ -55,7 +52,7 @@ def scrape(metrics: Metrics) -> dict[str, float]:
 
 async def test_every_declared_raft_metric_is_exported(node) -> None:
     metrics = Metrics()
-    register_raft_metrics(node, lambda: node.is_active, metrics)
+    register_raft_metrics(node.store, node.autopilot, node.forwarder, metrics)
     await node.store.log.change_members(lambda members: members.with_learner("n1", "127.0.0.1:2"))
     node.store.log.stats.traffic["n1"] = PeerTraffic()
     families = {family.name.removeprefix("vault."): family for family in metrics.collect_families()}
@@ -69,7 +66,7 @@ async def test_every_declared_raft_metric_is_exported(node) -> None:
 
 async def test_metric_values_match_the_stores_statistics(node) -> None:
     metrics = Metrics()
-    register_raft_metrics(node, lambda: node.is_active, metrics)
+    register_raft_metrics(node.store, node.autopilot, node.forwarder, metrics)
     stats = node.store.log.stats
     before = scrape(metrics)
     stats.sync_seconds.observe(0.25)
@@ -91,7 +88,7 @@ async def test_metric_values_match_the_stores_statistics(node) -> None:
     assert after["vault_autopilot_healthy"] == 0
     assert after['vault_autopilot_node_healthy{node_id="n1"}'] == 0
     assert after['vault_autopilot_node_healthy{node_id="n0"}'] == 1
-    node.is_active = False
+    node.store.barrier.seal()
     assert not [name for name in scrape(metrics) if "autopilot" in name or "follower_" in name]
     metrics.tick()
     summary = json.loads(metrics.render("").body)

@@ -22,7 +22,8 @@ async def test_worker_follows_the_health_of_the_core_process_until_it_is_sealed(
     responder = SimpleNamespace(is_healthy=lambda: False)
     core = SimpleNamespace(
         audit_manager=SimpleNamespace(writer=SimpleNamespace(on_failing=[])),
-        cluster=SimpleNamespace(add_change_listener=id, is_single_node=False, are_reads_failing=True),
+        cluster=SimpleNamespace(add_change_listener=id, is_single_node=False),
+        are_reads_failing=True,
         components=SimpleNamespace(barrier=SimpleNamespace(is_sealed=False)),
         store=SimpleNamespace(quarantine=Quarantine()),
     )

@@ -142,7 +142,8 @@ async def test_worker_starts_only_while_the_node_can_serve_reads(monkeypatch, ar
 
     monkeypatch.setattr("strongroom_node.workers.pool.WorkerProcess", fail_to_start)
     core = SimpleNamespace(
-        cluster=SimpleNamespace(add_change_listener=id, are_reads_failing=are_reads_failing),
+        cluster=SimpleNamespace(add_change_listener=id),
+        are_reads_failing=are_reads_failing,
         audit_manager=SimpleNamespace(worker_spools=SimpleNamespace(allocate_directory=str)),
         store=SimpleNamespace(log=None, quarantine=Quarantine()),
     )

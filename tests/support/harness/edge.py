@@ -39,6 +39,7 @@ class FakeCore:
     build_leader_status = Core.build_leader_status
     cluster = StandaloneBackend(None)
     active_since = 0.0
+    are_reads_failing = False
     namespaces = SimpleNamespace(router=SimpleNamespace(find_route=lambda request: (None, request.path)))
     replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
     audit_manager = SimpleNamespace(writer=SimpleNamespace(is_failing=False))

@@ -12,11 +12,11 @@ from strongroom_cluster.raft.store import RaftSettings, open_raft_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.core.config import CoreConfig
-from strongroom_node.runtime.cluster.raft import RaftBackend
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.seals.registry import create_seal
+from strongroom_node.storages.raft import create_raft_member
 
 
 class RaftNode:
@@ -34,7 +34,7 @@ class RaftNode:
             CoreConfig(storage_type="raft", **config),
             clock.now if clock else now,
             host=HostServices(clock=clock),
-            create_backend=partial(RaftBackend, store),
+            create_backend=partial(create_raft_member, store),
             monotonic=now,
         )
         self.store = store

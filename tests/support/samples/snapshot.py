@@ -46,7 +46,7 @@ async def fill_node(node: RaftNode) -> None:
 
 
 async def save_snapshot(node: RaftNode) -> bytes:
-    return b"".join([chunk async for chunk in node.cluster.snapshots.open_stream()])
+    return b"".join([chunk async for chunk in node.cluster.snapshot_services.snapshots.open_stream()])
 
 
 @dataclass(frozen=True)

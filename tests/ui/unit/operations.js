@@ -28,6 +28,11 @@ export function withPostgreSQLAnyReachableNodeCanServe(assertEqual) {
 	]);
 }
 
+export function aNodeIsShownWithItsWorstCondition(assertEqual) {
+	const members = buildMembers({}, { conditions: ["audit_failing", "clock_wrong"] }, { conditions: ["clock_wrong"] });
+	assertEqual(summarize({ members, isRaft: false }).slice(1), ["Healthy", "Audit failing", "Clock wrong"]);
+}
+
 export function withRaftOnlyVotersAddTolerance(assertEqual) {
 	const members = buildMembers({}, { disk_status: "low" }, {}, {});
 	const servers = Object.fromEntries(

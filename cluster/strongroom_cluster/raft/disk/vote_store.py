@@ -1,5 +1,6 @@
 """The persistent term and vote (`currentTerm`, `votedFor`). A node that loses them can vote twice in one term."""
 
+import errno
 import os
 import stat
 from contextlib import suppress
@@ -90,8 +91,8 @@ class FileVoteStore:
             self._temporary_path.replace(self._path)
             sync_directory(self._path.parent)
         except OSError as error:
-            if is_disk_full_error(error):
-                raise JournalFull(f"no space for {self._path}") from error
+            if _is_shortage(error):
+                raise JournalFull(f"no space or file descriptor for {self._path}") from error
             raise
         self._reserve_space()
 
@@ -114,7 +115,7 @@ class FileVoteStore:
                 finally:
                     os.close(descriptor)
         except OSError as error:
-            if not is_disk_full_error(error):
+            if not _is_shortage(error):
                 raise
 
 
@@ -132,6 +133,11 @@ class WatchedVoteStore:
     def save(self, term: int, vote: str | None) -> None:
         """Persist the term and vote. Raises JournalFull or DiskTimedOut."""
         self._thread.run(partial(self._store.save, term, vote))
+
+
+def _is_shortage(error: OSError) -> bool:
+    """Return whether a later attempt may succeed. A node without descriptors must survive its own handover."""
+    return is_disk_full_error(error) or error.errno in {errno.EMFILE, errno.ENFILE}
 
 
 def _is_preallocated(path: Path) -> bool:

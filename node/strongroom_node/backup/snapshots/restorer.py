@@ -99,7 +99,7 @@ class RaftRestoreTarget:
 
     def abort(self, reason: str) -> None:
         """Abort the restore unless it is already in the log."""
-        self._store.log.core.restore_coordinator.abort(reason)
+        self._store.log.abort_restore(reason)
 
 
 class FreezableMembership(Protocol):

@@ -65,6 +65,10 @@ def _list_members(context: Context) -> int:
         columns |= {"Safe To Stop": "", "Rollback": ""}
         for row, node in zip(rows, members, strict=True):
             row.extend((format_go_value(node["safe_to_stop"]), _format_rollback(storage_format)))
+    if any(node.get("conditions") for node in members):
+        columns["Conditions"] = ""
+        for row, node in zip(rows, members, strict=True):
+            row.append(",".join(node.get("conditions") or ()))
     _print_with_verification(context, list(columns), rows, members)
     if storage_format and not members and storage_format["rollback_possible"]:
         _print_upgrade_status(context, storage_format, members)
@@ -120,7 +124,7 @@ def _format_terminal_row(node: dict[str, Any]) -> list[str]:
     lag_seconds = node.get("lag_seconds")
     return [
         str(node.get("node_id") or node.get("hostname") or ""),
-        "active" if node.get("active_node") else "standby",
+        ", ".join(["active" if node.get("active_node") else "standby", *(node.get("conditions") or ())]),
         str(node.get("api_address") or "").rpartition("//")[2],
         f"{build[1]} {build[2]}{build[3]}" if build else version,
         format_bytes(free_bytes) if node.get("disk_status") == "ok" and free_bytes else _format_disk(node),
@@ -150,8 +154,8 @@ MEMBERS: Final = Command(
 table is compact: Disk is the free space, and Seen is the time since the last
 heartbeat. Output to a pipe or file starts with Vault's columns.
 
-Also shows whether the nodes can be rolled back to an earlier release, and which
-of them can be stopped now without an outage.""",
+Also shows each node's conditions, such as audit_failing, whether the nodes can be
+rolled back to an earlier release, and which can be stopped now without an outage.""",
     _list_members,
     flags=(
         FORMAT,

@@ -1,7 +1,7 @@
 """Compare this node's clock with those of the other members, and act on the result."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -40,9 +40,6 @@ UNCONFIRMED_DELAY_SECONDS: Final = 10.0
 WRONG_CLOCK_GRACE_SECONDS: Final = 10.0
 """How long an outvoted node stays in service, so that setting all clocks one after another causes no failover."""
 
-HANDOVER_RETRY_SECONDS: Final = 60.0
-"""The delay between handovers. One that fails interrupts writes, and the node uses the right time anyway."""
-
 Loop = Callable[[], Coroutine[Any, Any, None]]
 
 
@@ -57,8 +54,8 @@ class _ClockReport(Struct, frozen=True):
 class ClockMonitor:
     """Sets a node's clock while `run` is running. Call `reset` when the node is sealed.
 
-    `list_peers` returns the function that sends a message to each other member. `hand_over` transfers leadership to
-    one of the given nodes. Without a `clock`, the owner supplies the time, which is always trusted.
+    `list_peers` returns the function that sends a message to each other member. Without a `clock`, the owner
+    supplies the time, which is always trusted.
     """
 
     def __init__(
@@ -66,13 +63,11 @@ class ClockMonitor:
         clock: NodeClock | None,
         log: OrderedLog,
         list_peers: Callable[[], Mapping[str, ForwardFunction]],
-        hand_over: Callable[[Collection[str]], Awaitable[object]],
     ) -> None:
         self._is_enabled = clock is not None
         self._clock = clock or NodeClock()
         self._ordered_log = log
         self._list_peers = list_peers
-        self._hand_over = hand_over
         self._poll_requested = asyncio.Event()
         self._checked = asyncio.Event()
         self._trusted = asyncio.Event()
@@ -84,13 +79,12 @@ class ClockMonitor:
         self.is_checked = not self._is_enabled
         """Whether the clocks have been compared since the unseal, so that requests may be served."""
         self.is_wrong = False
-        """Whether this node is out of service, because its system clock is wrong and a healthy node's is right."""
+        """Whether the system clock has been outvoted for longer than the grace period."""
         self._vote = ClockVote()
         self._verdict: ClockVerdict | None = None
         self._peers: Mapping[str, ForwardFunction] = {}
         self._readings: dict[str, tuple[ClockReading, float]] = {}  # each with its time on the steady clock
         self._trusted_from = self._wrong_from = float("inf")
-        self._next_handover_at = float("-inf")
         self._checked.clear()
         self._trusted.clear()
         self._clock.set_offset(0.0)
@@ -107,6 +101,15 @@ class ClockMonitor:
         """Return whether scheduled work is paused because clocks differ, and no majority decides between them."""
         return self.is_checked and self._verdict is not None and self._verdict.is_disputed
 
+    @property
+    def has_healthy_peer(self) -> bool:
+        """Return whether another node has the right time, and no condition that fails its health check."""
+        offset = self._vote.confirmed_offset
+        return offset is not None and any(
+            reading.is_healthy and do_clocks_agree(reading.system_offset, offset)
+            for reading, _ in self._readings.values()
+        )
+
     def measure_skew_seconds(self, node_id: str | None = None) -> float | None:
         """Return how far a peer's system clock, or by default this node's, is ahead of the cluster's time."""
         if self._verdict is None:
@@ -121,8 +124,6 @@ class ClockMonitor:
         fields: dict[str, Any] = {"clock_skew_ms": int((self.measure_skew_seconds() or 0) * 1000)}
         if self._is_enabled:
             fields["server_time_utc"] = int(self._clock.read_system())
-        if self.is_wrong:
-            fields["clock_wrong"] = True
         if self.is_disputed:
             fields["clock_disputed"] = True
         return fields
@@ -194,7 +195,7 @@ class ClockMonitor:
                     await self._poll_requested.wait()
 
     async def poll(self) -> None:
-        """Query all peers once, set the time, and hand over if this active node's system clock is wrong."""
+        """Query all peers once, and set the time."""
         has_quorum = self._vote.confirmed_offset is None and await self._probe_quorum()
         with suppress(StorageError):  # the node records may be corrupt, or encrypted with a key that is yet to arrive
             self._peers = self._list_peers()
@@ -202,11 +203,6 @@ class ClockMonitor:
             for node_id, send in self._peers.items():
                 group.create_task(self._query_peer(node_id, send))
         await self._apply_readings(has_quorum=has_quorum)
-        now = self._clock.read_steady()
-        if self.is_wrong and self._ordered_log.is_active and now >= self._next_handover_at:
-            self._next_handover_at = now + HANDOVER_RETRY_SECONDS
-            _log.warning("releasing leadership", reason="the system clock is wrong")
-            await self._hand_over(self._list_successors())
 
     async def _probe_quorum(self) -> bool:
         try:
@@ -275,13 +271,4 @@ class ClockMonitor:
         elif was_outvoted and not skew_seconds:
             self._wrong_from = float("inf")
             _log.info("system clock is in use again")
-        self.is_wrong = now >= self._wrong_from and bool(self._list_successors())
-
-    def _list_successors(self) -> list[str]:
-        """Return the healthy peers whose system clock is right."""
-        offset = self._vote.confirmed_offset
-        return [
-            node_id
-            for node_id, (reading, _) in self._readings.items()
-            if reading.is_healthy and offset is not None and do_clocks_agree(reading.system_offset, offset)
-        ]
+        self.is_wrong = now >= self._wrong_from

@@ -118,12 +118,12 @@ class MemberLocator:
     def _build_report(self, requester_id: str) -> AddressReport:
         if self._store.participation.conflict:
             raise AddressMessageInvalid("no member may dial this node")
-        is_connected = requester_id in self._store.log.core.configuration.connected
+        is_connected = requester_id in self._store.log.status().connected
         return msgspec.structs.replace(self._own_report, is_connected=is_connected)
 
     def _list_unreachable_members(self) -> dict[str, str]:
         log = self._store.log
-        reachable = {self._own_report.node_id, *log.core.configuration.connected}
+        reachable = {self._own_report.node_id, *log.status().connected}
         return {node_id: address for node_id, address in log.members.addresses.items() if node_id not in reachable}
 
     def _list_ca_keys(self) -> list[bytes]:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 from strongroom_cluster.integrity.checker import StoreChecker
 from strongroom_cluster.replicas.decision import ReplicaState
@@ -16,17 +16,20 @@ from strongroom_node.ha.replica_checks import format_check_result
 from strongroom_node.runtime.cluster_backend import Loop, StandaloneBackend
 from strongroom_storage.errors import StorageError
 
-if TYPE_CHECKING:
-    from strongroom_node.runtime.core import Core
-
 _NODE_NAME: Final = "local"  # a standalone node has no ID
+
+
+class _FileCore(Protocol):
+    now: Callable[[], float]
+
+    def on_state_replaced(self) -> None: ...
 
 
 class FileBackend(StandaloneBackend):
     """Runs a check daily, on request, and when a record fails to decrypt. The last result is held in memory."""
 
     def __init__(
-        self, store: LocalStore, checker: StoreChecker, core: "Core", hooks: ForwarderHooks | None = None
+        self, store: LocalStore, checker: StoreChecker, core: _FileCore, hooks: ForwarderHooks | None = None
     ) -> None:
         super().__init__(core, hooks)
         self.checker = checker
@@ -37,15 +40,11 @@ class FileBackend(StandaloneBackend):
         self._result = ClusterCheckResult()
         self._node_result = ReplicaResult()
         store.on_replaced.append(core.on_state_replaced)
-        store.quarantine.on_change.append(self._on_quarantine_change)
         store.barrier.unreadable.on_found.append(self._on_unreadable_record)
 
     def _on_unreadable_record(self, _key: bytes) -> None:
         self.checker.request_check()  # also if the record prevents an unseal, so that no loop runs
         self._requested.set()
-
-    def _on_quarantine_change(self) -> None:
-        self.are_reads_failing = self._store.quarantine.is_active
 
     def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
         """Return the loop of the checks."""

@@ -1,53 +1,177 @@
-"""The `ClusterBackend` for Raft storage."""
+"""The `Coordination` of `storage "raft"`: members are in the log, and join through the active node."""
 
-from collections.abc import Callable, Mapping
+import asyncio
+import time
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Final
 
-from msgspec.structs import replace
+import structlog
 
-from strongroom_cluster.disks.probe import DiskProbe
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.raft.store import RaftStore
-from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.cluster import RaftCluster
-from strongroom_node.ha.drill_record import Standbys
-from strongroom_node.ha.forwarder import ForwarderHooks
+from strongroom_node.backup.snapshots.restorer import RaftRestoreTarget
+from strongroom_node.core.ceremonies import SealManager
+from strongroom_node.core.config import CoreConfig
+from strongroom_node.ha.address_change import find_member_at
+from strongroom_node.ha.autopilot import Autopilot
+from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD
+from strongroom_node.ha.join.admission import JoinAdmission
 from strongroom_node.ha.join.member_locator import MemberLocator
-from strongroom_node.ha.node_status import NodeStatus
-from strongroom_node.ha.readiness import ReadinessProbe
-from strongroom_node.runtime.cluster.hooks import build_hooks, build_node_info
+from strongroom_node.ha.members import Membership
+from strongroom_node.ha.node_records import NodeRecord
+from strongroom_node.ha.wire import ForwardedMessageInvalid, convert_to_legacy_ceremony
 from strongroom_node.runtime.cluster.leader_contact import watch_leader_contact
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import Loop
-from strongroom_node.runtime.join import ClusterJoiner
+from strongroom_node.runtime.join import REMOVED_MESSAGE, ClusterJoiner
+from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
-if TYPE_CHECKING:
-    from strongroom_node.runtime.core import Core
+_log = structlog.get_logger("core.ha")
+
+REMOVAL_GRACE_SECONDS: Final = 0.5
+"""How long a node that is missing from its Raft configuration waits for a newer configuration before it seals."""
+
+SOLE_VOTER_TIMEOUT_SECONDS: Final = 10.0
+"""Timeout for a single-voter node to apply its journal and become active."""
+
+LEGACY_CEREMONY_HEADER: Final = {KIND_FIELD: "ceremony"}
+"""The first release's message kind for rekey and generate-root steps. Later versions send ordinary requests."""
 
 
-class RaftBackend(RaftCluster):
-    """A Raft cluster as used by the node's lifecycle; implements `ClusterBackend`."""
+class RaftCoordination:
+    """Implements `Coordination`. `on_removed` seals the node, once it has been removed from its cluster."""
 
-    def __init__(self, store: RaftStore, core: "Core", hooks: ForwarderHooks) -> None:
-        node_info = build_node_info(store.settings.node_id, core)
-        super().__init__(
-            store,
-            node_info,
-            build_hooks(core, hooks),
-            events=core,
-            autopilot_interval_seconds=core.config.autopilot_seconds,
+    def __init__(
+        self,
+        member: ClusterMember,
+        *,
+        store: RaftStore,
+        config: CoreConfig,
+        seal_manager: SealManager,
+        now: Callable[[], float],
+        on_removed: Callable[[], None],
+    ) -> None:
+        self.member = member
+        self._store = store
+        self._log = store.log
+        self._on_removed = on_removed
+        self._removal_timer: asyncio.TimerHandle | None = None
+        self.restore_target = RaftRestoreTarget(store)
+        self.membership = Membership(member.node_id, store.log, member.node_records)
+        self.admission = JoinAdmission(
+            store.barrier,
+            store.log,
+            self.membership,
+            member.ca_store,
+            member.node_records,
+            seal_manager.key_store,
+            time.monotonic,
         )
-        self._core = core
-        self._readiness = ReadinessProbe(store.log)
-        self._disk_probe = DiskProbe(store.disk_watch, store.directory)
-        # This object also handles peer requests, provides snapshots, and is the cluster for failover drills.
-        self.peer_handlers = self.snapshot_services = self.drill_cluster = self
-        self.joiner = ClusterJoiner(store, core.seal_manager, lambda: self.is_removed)
-        self.member_locator = MemberLocator(store, self.ca_store, core.config.retry_join)
+        self.autopilot = Autopilot(
+            store.barrier,
+            store.log,
+            self.membership,
+            member.node_records,
+            now,
+            time.monotonic,
+            config.autopilot_seconds,
+            checks=member.replica_checks,
+            cluster_health=member.health,
+        )
+        self.joiner = ClusterJoiner(store, seal_manager, lambda: self.is_removed)
+        self.member_locator = MemberLocator(store, member.ca_store, config.retry_join)
+        store.set_peer_format_limit(FORMAT_LIMIT_MIN)
+        store.log.watch_leader(lambda _leader: store.set_peer_format_limit(FORMAT_LIMIT_MIN))
+        store.log.after_apply(self._after_apply)
+        store.on_replaced.append(self.admission.close)
 
-    async def upgrade_initial_format(self) -> None:
-        """Do nothing: a new Raft cluster has the latest format that this node allows."""
+    # --- lifecycle
+
+    async def bootstrap(self, *, needs_latest_format: bool) -> None:  # noqa: ARG002 -- a new cluster has that format
+        """Bootstrap a single-node cluster. Raises BadRequest if this node has peers."""
+        if not self._log.members.addresses:
+            self._store.bootstrap()
+        elif not self.is_single_node:
+            raise BadRequest("this node is already a member of a cluster")
+        await self._start_log()
+
+    async def enter(self) -> None:
+        """Open the cluster port and start the log. Raises BadRequest if this node was removed."""
+        if self._log.is_missing_from_configuration:
+            raise BadRequest(REMOVED_MESSAGE)
+        self.member.certificate.renew()
+        await self._start_log()
+
+    async def _start_log(self) -> None:
+        """Start the log, and wait for a sole voter to become active, so that it is active once it is unsealed."""
+        await self._store.start_raft(None)
+        if set(self._log.members.voters) != {self.member.node_id} or not self._log.is_running:
+            return
+        deadline = asyncio.get_running_loop().time() + SOLE_VOTER_TIMEOUT_SECONDS
+        while not self._log.is_active and asyncio.get_running_loop().time() < deadline:
+            await self._log.wait_for_change(SOLE_VOTER_TIMEOUT_SECONDS)
+
+    async def leave(self) -> None:
+        """Stop the log, and close the cluster port."""
+        self.admission.close()
+        await self._store.leave()
+        if self._removal_timer is not None:
+            self._removal_timer.cancel()
+            self._removal_timer = None
+
+    async def step_down(self) -> None:
+        """Transfer leadership to another voter. Raises Unavailable if there are others and none takes over."""
+        if not await self._log.transfer_leadership() and len(self._log.members.voters) > 1:
+            raise Unavailable("no other voter could take over")
+
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
+        """Return the loops that search for moved members, and notice the loss of the leader."""
+        return {
+            "member search": self.member_locator.run,
+            "leader contact": partial(
+                watch_leader_contact,
+                has_contact=lambda: self._log.is_membership_current,
+                on_lost=self._store.peer_connections.abandon_leader,
+            ),
+        }
+
+    def get_loops_while_active(self) -> Mapping[str, Loop]:
+        """Return autopilot's loop."""
+        return {"autopilot": self.autopilot.run}
+
+    def register_metrics(self, metrics: Metrics) -> None:
+        """Register the metrics of consensus, the journal, peer connections and forwarding."""
+        register_raft_metrics(self._store, self.autopilot, self.member.forwarder, metrics)
+
+    def evict_old_entries(self) -> None:
+        """Evict old entries of the Raft log from memory."""
+        self._log.evict_old_entries()
+
+    async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
+        """Forward a message to the active node, in a format that its version understands."""
+        if self._log.members.format == OLDEST_FORMAT and header == CLIENT_REQUEST_HEADER:
+            try:
+                legacy_payload = convert_to_legacy_ceremony(payload)
+            except ForwardedMessageInvalid as error:
+                raise BadRequest(str(error)) from error
+            if legacy_payload is not None:
+                header, payload = LEGACY_CEREMONY_HEADER, legacy_payload
+        return await self._store.forward(header, payload, timeout_seconds)
+
+    async def raise_format(self, limit: int) -> None:
+        """Allow the log to raise the format to `limit`."""
+        self._store.set_peer_format_limit(limit)
+
+    # --- membership
+
+    @property
+    def is_removed(self) -> bool:
+        """Return whether this node was removed, according to its own configuration or to its peers."""
+        return self._log.is_missing_from_configuration or self._log.is_excluded
 
     @property
     def is_single_node(self) -> bool:
@@ -56,101 +180,93 @@ class RaftBackend(RaftCluster):
         If True, no other node can acknowledge writes: a new node joins as a learner, and this node applies that
         membership change before the learner can be promoted to voter.
         """
-        return set(self.log.members.addresses) == {self.node_id}
-
-    @property
-    def are_reads_failing(self) -> bool:
-        """Return whether this node is unable to confirm that its state is current."""
-        store = self.store
-        is_out_of_service = store.disk_watch.should_leave_service or store.quarantine.is_active
-        return self._readiness.is_failing or is_out_of_service or bool(self.conflict)
+        return set(self._log.members.addresses) == {self.member.node_id}
 
     @property
     def conflict(self) -> str:
         """Return why this node stays out of its cluster, or ""."""
-        return self.store.participation.conflict or ""
+        return self._store.participation.conflict or ""
 
-    def _read_status(self) -> NodeStatus:
-        return replace(super()._read_status(), are_reads_failing=self.are_reads_failing)
+    def list_addresses(self) -> Mapping[str, str]:
+        """Return the addresses in the configuration."""
+        return self._log.members.addresses
 
-    def get_active_address(self) -> str:
-        """Return the active node's API address, or "" if it is unknown or this node is partitioned."""
-        return "" if self.are_reads_failing else super().get_active_address()
+    list_replica_addresses = list_addresses
 
-    def get_leader_status(self, active_since: str) -> dict[str, Any]:
-        """Return the body of `sys/leader`. A member that cannot serve requests adds how many voters it can reach.
+    def refresh_addresses(self) -> None:
+        """Do nothing: the addresses are in the log."""
 
-        The route needs no token, and none can be verified without a quorum, so only the log names the voters.
-        """
-        status = super().get_leader_status(active_since)
-        voters = self.log.members.voters.keys()
-        is_member = voters and not self.is_removed and not self.conflict
-        if is_member and (self.are_reads_failing or not self.log.leader):
-            reachable = voters & {self.node_id, *self.log.core.configuration.connected}
-            status |= {"raft_voters": len(voters), "raft_reachable_voters": len(reachable)}
-        return status
-
-    def list_standbys(self) -> Standbys:
-        """List the other voters. A failover needs enough of them to form a quorum without this node."""
-        members = self.log.members
-        servers = self.autopilot.state()["servers"]
-        addresses = {node_id: members.addresses[node_id] for node_id in members.voters if node_id != self.node_id}
-        unhealthy = frozenset(node_id for node_id in addresses if not servers.get(node_id, {}).get("healthy"))
-        return Standbys(addresses, len(members.voters) // 2 + 1, unhealthy)
-
-    def evict_old_entries(self) -> None:
-        """Evict old entries of the Raft log from memory."""
-        self.store.log.core.entries.evict_old_entries()
-
-    def get_loops_while_unsealed(self) -> Mapping[str, Loop]:
-        """Return the loops that stay in contact with the other nodes and check whether reads can be served."""
-        return {
-            "cluster": self.run_maintenance,
-            "member search": self.member_locator.run,
-            "readiness": self._readiness.run,
-            "leader contact": lambda: watch_leader_contact(
-                has_contact=lambda: self.log.is_membership_current, on_lost=self.store.peer_connections.abandon_leader
-            ),
-            "replica": self.replica_checks.run_member,
-            "disk probe": self._disk_probe.run,
-            "log retention": self.log_archives.retain_log,
-        }
-
-    def get_loops_while_active(self) -> Mapping[str, Loop]:
-        """Return the loops that run autopilot, take automated snapshots and archive the log."""
-        return {
-            "autopilot": self.autopilot.run,
-            "snapshots": self._core.clock_monitor.pause_while_untrusted(self.auto_snapshots.run),
-            "replica checks": self.replica_checks.run_coordinator,
-            "log archive": self.log_archives.run,
-            "backup check": self.backup_monitor.run,
-            "format": self.run_format_upgrade,
-        }
-
-    def list_peers(self) -> Mapping[str, Peer]:
-        """Return every other node by its id, whether or not it is reachable."""
-        return {
-            node_id: Peer(
-                self.node_records.find(node_id).api_address,
-                partial(self.store.peer_connections.forward, node_id, address),
+    async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:
+        """Store a node's record, and move the node in the configuration unless another member is at its new address."""
+        address = record.cluster_endpoint if has_moved else ""
+        connections = self._store.peer_connections
+        if address and (
+            other := await find_member_at(connections, self.member.node_id, node_id, address, self.list_addresses())
+        ):
+            _log.warning(
+                "address change ignored: cluster_addr belongs to another member",
+                node_id=node_id,
+                address=address,
+                other=other,
             )
-            for node_id, address in self.log.members.addresses.items()
-            if node_id != self.node_id
-        }
+            return
+        await self.member.node_records.store_record(node_id, record)
+        if address:
+            await self.membership.change(lambda current: current.with_learner(node_id, address))
+            _log.info("member address updated", node_id=node_id, address=address)
 
-    async def distribute_root_key(self, root_key: bytes) -> Mapping[str, bytes | None]:
-        """Send the next root key to the other members, and return the cluster CA record to commit with it.
+    def _after_apply(self, _index: int) -> None:
+        if self._log.is_missing_from_configuration and self._removal_timer is None:
+            self._removal_timer = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
 
-        Raises Unavailable if too few members are reachable; the root key is then not replaced.
+    def _seal_if_removed(self) -> None:
+        """Seal this node if it is still missing from the configuration and no longer hears from a leader.
+
+        A node that is catching up also applies configurations from before it joined, which do not list it. Such a node
+        is not sealed, because it still hears from its leader.
         """
-        await self.root_key_distributor.distribute(root_key)
-        return self.ca_store.build_rotated_record()
+        if not self._log.is_missing_from_configuration or self._store.barrier.is_sealed:
+            self._removal_timer = None
+        elif self._log.status().has_leader_contact:
+            self._removal_timer = asyncio.get_running_loop().call_later(REMOVAL_GRACE_SECONDS, self._seal_if_removed)
+        else:  # the expired timer stays set until `leave`, so that this happens once
+            _log.error("sealing this node", reason="this node was removed from its cluster")
+            self._on_removed()
 
-    def add_change_listener(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever the membership may have changed or the full state may have been replaced."""
-        self.log.after_apply(lambda _index: listener())
-        self.store.on_replaced.append(listener)
+    # --- quorum
 
-    def register_metrics(self, metrics: Metrics) -> None:
-        """Register the metrics of consensus, the journal, peer connections and forwarding."""
-        register_raft_metrics(self, lambda: self._core.is_active, metrics)
+    @property
+    def quorum(self) -> int:
+        """Return the size of a majority of the voters."""
+        return self._log.members.quorum
+
+    def list_voters(self) -> Collection[str]:
+        """Return the voters in the configuration."""
+        return self._log.members.voters
+
+    def list_connected_voters(self) -> tuple[str, ...]:
+        """Return the other voters to which this node has a Raft connection."""
+        return tuple(sorted(self._log.status().connected & self._log.members.voters.keys()))
+
+    def list_responsive_voters(self) -> Collection[str]:
+        """Return the voters that can commit now."""
+        return self.autopilot.list_responsive_voters()
+
+    def find_replicated_index(self, node_id: str) -> int:
+        """Return the last index that a follower has acknowledged, or 0."""
+        peers = (peer for peer in self._log.list_peers() if peer.node_id == node_id and not peer.is_leader)
+        return next((peer.last_index for peer in peers), 0)
+
+    def describe_quorum(self) -> dict[str, Any]:
+        """Return the log's position. A member that cannot serve requests adds how many voters it can reach.
+
+        `sys/leader` needs no token, and none can be verified without a quorum, so only the log names the voters.
+        """
+        log = self._log
+        fields = {"raft_committed_index": log.status().commit_index, "raft_applied_index": log.applied_index}
+        voters = log.members.voters
+        is_member = voters and not self.is_removed and not self.conflict
+        if is_member and not (log.leader and log.conditions.read().can_read):
+            reachable_count = len(self.list_connected_voters()) + (self.member.node_id in voters)
+            fields |= {"raft_voters": len(voters), "raft_reachable_voters": reachable_count}
+        return fields

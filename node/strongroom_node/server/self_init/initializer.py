@@ -132,8 +132,7 @@ class SelfInitializer:
         cluster = self._core.cluster
         if self._core.seal_manager.is_initialized:
             raise Unavailable("this node has started to join a cluster")
-        await cluster.bootstrap()
-        await cluster.upgrade_initial_format()
+        await cluster.bootstrap(needs_latest_format=True)
         if not self._core.store.barrier.is_format_readable(self._staged_format or self._core.store.format_limit):
             raise Unavailable("a node of an older version uses this storage: stop it or upgrade it")
 

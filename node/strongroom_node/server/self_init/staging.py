@@ -21,7 +21,7 @@ from strongroom_node.audit.manager import AuditManager
 from strongroom_node.config.initialize.stanza import SelfInitRequest
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
-from strongroom_node.runtime.cluster.raft import RaftBackend
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.host import HostServices
@@ -29,6 +29,7 @@ from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.server.self_init.administrators import explain_lockout
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.requests import RequestFailed, run_requests, send_request
+from strongroom_node.storages.raft import create_raft_member
 from strongroom_storage.entry import FLAGS_OFFSET, RESERVED_PREFIX, TRANSACTION_BYTES_MAX
 from strongroom_storage.log import Operation
 
@@ -42,7 +43,7 @@ _POLL_INTERVAL_SECONDS: Final = 0.02
 _SCAN_BATCH_RECORDS: Final = 1024
 
 
-class _IsolatedRaftBackend(RaftBackend):
+class _IsolatedMember(ClusterMember):
     """A Raft cluster that accepts settings below `sys/storage/raft`, but opens no port and takes no snapshot."""
 
     async def on_unsealed(self) -> None:
@@ -104,7 +105,7 @@ def _create_temporary_core(node: Core) -> Core:
     )
     if isinstance(node.store, RaftStore) and directory is not None:
         store = open_raft_store(directory, node.store.settings)
-        return create(store, create_backend=partial(_IsolatedRaftBackend, store))
+        return create(store, create_backend=partial(create_raft_member, store, member_type=_IsolatedMember))
     return create(open_store(None))
 
 

@@ -20,7 +20,7 @@ _CREATION_TIME_FIELD: Final = "made"
 
 async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response:
     """Return the trusted CAs, oldest first, and the members whose certificate is not yet from the latest CA."""
-    cluster = require_raft_cluster(engine)
+    cluster = require_raft_cluster(engine).member
     cas = cluster.ca_store.all
     latest_fingerprint = cas[-1].fingerprint
     descriptions = [
@@ -41,7 +41,7 @@ async def read_cluster_ca(engine: "SystemEngine", _request: Request) -> Response
 
 async def rotate_cluster_ca(engine: "SystemEngine", _request: Request) -> None:
     """Rotate the CA. Older CAs are retired once every member has a certificate from the new one."""
-    await require_raft_cluster(engine).ca_store.start_rotation()
+    await require_raft_cluster(engine).member.ca_store.start_rotation()
 
 
 PATHS = (

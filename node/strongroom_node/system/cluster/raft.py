@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING, Any
 
 from strongroom_cluster.formats import OLDEST_FORMAT
 from strongroom_cluster.network.join import JoinCandidate
-from strongroom_node.ha.cluster import RaftCluster
-from strongroom_node.ha.components import ClusterComponents
 from strongroom_node.ha.upgrade import describe_storage_format
+from strongroom_node.runtime.cluster.member import ClusterMember
+from strongroom_node.runtime.cluster.raft import RaftCoordination
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
 
 
-def require_raft_cluster(engine: "SystemEngine") -> RaftCluster:
+def require_raft_cluster(engine: "SystemEngine") -> RaftCoordination:
     """Return the node's Raft cluster. Raises UnsupportedPath with any other storage."""
     cluster = engine.core.cluster
-    if not isinstance(cluster, RaftCluster):
+    if not isinstance(cluster, ClusterMember) or not isinstance(cluster.coordination, RaftCoordination):
         raise UnsupportedPath
-    return cluster
+    return cluster.coordination
 
 
 def _parse_server_id(request: Request) -> str:
@@ -50,7 +50,7 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
         node["clock_skew_ms"] = None if skew_seconds is None else int(skew_seconds * 1000)
     data: dict[str, Any] = {"nodes": nodes, "storage_format": describe_storage_format(engine.core.store.barrier)}
     if request.get("leader_changes"):
-        data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterComponents) else []
+        data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterMember) else []
     return build_top_level_response(data)
 
 
@@ -118,7 +118,7 @@ async def read_autopilot_state(engine: "SystemEngine", _request: Request) -> Res
     cluster = require_raft_cluster(engine)
     state = cluster.autopilot.state()
     for node_id, server in state["servers"].items():
-        server.update(cluster.describe_status(node_id))
+        server.update(cluster.member.describe_status(node_id))
     return Response(data=state)
 
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
+from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
-from strongroom_node.ha.snapshot_services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path, Where

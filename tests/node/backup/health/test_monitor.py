@@ -32,8 +32,8 @@ async def node(tmp_path):
 def read_metric(node, name: str) -> float | None:
     cluster = node.cluster
     readings = (
-        *collect_backup_check_metrics(cluster.backup_monitor),
-        *collect_snapshot_metrics(cluster.auto_snapshots),
+        *collect_backup_check_metrics(cluster.snapshot_services.backup_monitor),
+        *collect_snapshot_metrics(cluster.snapshot_services.auto_snapshots),
     )
     return {reading.name: reading.value for reading in readings}.get(f"autosnapshots.{name}")
 
@@ -63,7 +63,7 @@ async def test_deleted_object_fails_the_status_after_an_election_until_a_snapsho
     status = await node.settle()
     assert (status["recovery_result"], status["next_snapshot_start"]) == ("good", failed["next_snapshot_start"])
     assert (read_metric(node, "check.failing"), bool(read_metric(node, "last.defect.time"))) == (0, True)
-    assert node.cluster.auto_snapshots.get_status("daily").defect == status["last_defect"] != ""
+    assert node.cluster.snapshot_services.auto_snapshots.get_status("daily").defect == status["last_defect"] != ""
     assert list_secrets(await node.recover_as_shown()) == set("abc")
 
 
@@ -120,7 +120,7 @@ async def test_local_file_that_is_deleted_or_bad_is_replaced_unless_another_node
         return verdicts.pop() if verdicts else Verdict()
 
     async with running_backed_up_node(tmp_path, archive_log=False) as node:
-        schedules = node.cluster.auto_snapshots
+        schedules = node.cluster.snapshot_services.auto_snapshots
         verdicts = [Verdict(result=BAD)]
         monkeypatch.setattr(schedules._verifier, "verify_file", verify_file)
         status = await node.settle(DAY)
@@ -141,17 +141,22 @@ async def test_duties_refill_an_emptied_bucket_and_retry_long_before_the_archive
         use_object_store(node, bucket, is_manual=False)
         await node.request("update", f"{AUTO}/config/daily", **SCHEDULE, archive_interval=3600)
         cluster = node.cluster
-        schedule = cluster.auto_snapshots.get_schedule("daily")
-        await wait_until(lambda: cluster.backup_monitor.build_report("daily", schedule).result == "good")
+        schedule = cluster.snapshot_services.auto_snapshots.get_schedule("daily")
+        await wait_until(
+            lambda: cluster.snapshot_services.backup_monitor.build_report("daily", schedule).result == "good"
+        )
         bucket.objects.clear()
         await wait_until(
-            lambda: bucket.objects and cluster.backup_monitor.build_report("daily", schedule).result == "good"
+            lambda: (
+                bucket.objects
+                and cluster.snapshot_services.backup_monitor.build_report("daily", schedule).result == "good"
+            )
         )
         bucket.is_full = True
         await node.request("update", f"{AUTO}/config/daily", archive_interval=3601)
-        await wait_until(lambda: cluster.log_archives.get_status("daily").error)
+        await wait_until(lambda: cluster.snapshot_services.log_archives.get_status("daily").error)
         bucket.is_full = False
-        await wait_until(lambda: not cluster.log_archives.get_status("daily").error)
+        await wait_until(lambda: not cluster.snapshot_services.log_archives.get_status("daily").error)
         await node.request("delete", f"{AUTO}/config/daily")
         await wait_until(lambda: read_metric(node, "check.failing") is None)
 
@@ -221,7 +226,9 @@ async def test_truncated_object_fails_the_status_after_an_election_until_a_snaps
 
 async def test_truncated_segment_from_during_the_upload_of_the_snapshot_fails_the_status(node):
     await write_segments(node, "a")
-    node.cluster.auto_snapshots.add_to_archive.insert(0, lambda *_arguments: write_segments(node, "b"))
+    node.cluster.snapshot_services.auto_snapshots.add_to_archive.insert(
+        0, lambda *_arguments: write_segments(node, "b")
+    )
     assert (await node.settle(DAY))["recovery_result"] == "good"
     node.bucket.objects[node.list_objects(".seg")[-2]] = b""
     assert (await node.check())["recovery_result"] == "bad"
@@ -320,7 +327,7 @@ async def test_snapshot_overwritten_with_the_same_size_is_verified_again(tmp_pat
     monkeypatch.setattr(check, "SMALL_ARCHIVE_SEGMENTS_MAX", -1)
     async with running_backed_up_node(tmp_path, archive_log=archive_log) as node:
         monkeypatch.setattr("support.harness.clusters.log_archive._UnverifiedDestination.verify", verify)
-        monkeypatch.setattr(node.cluster.auto_snapshots._verifier, "verify_file", verify)
+        monkeypatch.setattr(node.cluster.snapshot_services.auto_snapshots._verifier, "verify_file", verify)
         url = (await node.read_status())["last_snapshot_url"]
         for seconds, result in enumerate(["good", "bad"]):
             verdicts = [Verdict(result=result)]
@@ -330,9 +337,9 @@ async def test_snapshot_overwritten_with_the_same_size_is_verified_again(tmp_pat
             else:
                 os.utime(url.removeprefix("file://"), (seconds, seconds))
             assert (await node.check())["recovery_result"] == "not_verified"
-            await node.cluster.auto_snapshots.run_next_step()
+            await node.cluster.snapshot_services.auto_snapshots.run_next_step()
             assert (await node.check())["recovery_result"] == result
-        assert node.cluster.auto_snapshots.get_status("daily").passed_url == ""
+        assert node.cluster.snapshot_services.auto_snapshots.get_status("daily").passed_url == ""
         status = await node.settle()
         assert (status["recovery_result"], status["last_snapshot_url"] != url) == ("good", True)
 

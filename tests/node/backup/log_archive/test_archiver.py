@@ -61,7 +61,7 @@ def truncate_log(node, monkeypatch) -> None:
 async def test_duties_archive_into_a_directory_from_which_the_latest_state_is_recovered(tmp_path):
     async with running_raft_node(tmp_path / "n0") as node:
         await node.request("update", f"{AUTO}/config/daily", **SCHEDULE, archive_interval=1)
-        archives = node.cluster.log_archives
+        archives = node.cluster.snapshot_services.log_archives
         await wait_until(lambda: archives.get_status("daily").archived_index)
         await node.put("secret-name", "value")
         index = node.store.applied_index
@@ -181,7 +181,7 @@ async def test_outage_beyond_the_retained_log_is_reported_as_a_gap_and_a_snapsho
     assert f"gap from {format_time(archived_time)}" in status["last_archive_error"]
     assert read_lag(node) == node.clock() - node.times[lost]
     node.clock.advance(1)
-    assert await node.cluster.auto_snapshots.run_next_step() == 0
+    assert await node.cluster.snapshot_services.auto_snapshots.run_next_step() == 0
     status = await node.read_status()
     assert (status["last_archive_error"], status["recoverable_from"]) == ("", format_time(node.clock()))
     assert status["last_gap_time"] == format_time(node.clock() - 1)
@@ -242,7 +242,7 @@ async def test_restore_starts_a_timeline_and_the_discarded_writes_stay_recoverab
     count = len(node.bucket.objects)
     await node.archive()
     assert (len(node.bucket.objects), (await node.read_status())["last_archive_error"]) == (count, "")
-    await node.cluster.auto_snapshots.run_next_step()
+    await node.cluster.snapshot_services.auto_snapshots.run_next_step()
     index = await node.put("b")
     await node.archive()
     assert count_timelines(node) == 2
@@ -278,7 +278,7 @@ async def test_moved_schedule_starts_a_timeline_in_its_new_location(node):
     await node.put("a")
     await node.archive()
     assert moved.objects == {}
-    await node.cluster.auto_snapshots.run_next_step()
+    await node.cluster.snapshot_services.auto_snapshots.run_next_step()
     index = await node.put("b")
     await node.archive()
     assert (await recover(moved, node.create_unwrapper())).state == node.states[index]
@@ -317,7 +317,7 @@ async def test_retain_deletes_the_log_before_the_oldest_snapshot(node):
         await node.archive()
         node.clock.advance(3600)
         await node.take_snapshot()
-        await node.cluster.auto_snapshots.verify_snapshot("daily")
+        await node.cluster.snapshot_services.auto_snapshots.verify_snapshot("daily")
         snapshot_times.append(node.clock())
     foreign = "log/other/daily/series/" + node.list_objects(".seg")[0].split("/", 4)[4]
     node.bucket.objects[foreign] = b""
@@ -338,7 +338,7 @@ async def test_deleted_schedule_releases_the_log_and_its_progress(tmp_path):
         await wait_until(lambda: key in read_state(node.store.backend))
         await node.request("delete", f"{AUTO}/config/daily")
         await wait_until(lambda: key not in read_state(node.store.backend) and not node.store.history.keep_bytes)
-        assert list(collect_archive_metrics(node.cluster.log_archives)) == []
+        assert list(collect_archive_metrics(node.cluster.snapshot_services.log_archives)) == []
 
 
 async def test_archive_continues_after_the_restore_of_a_snapshot_from_before_its_schedule(node):
@@ -348,7 +348,7 @@ async def test_archive_continues_after_the_restore_of_a_snapshot_from_before_its
     await node.take_snapshot()
     await node.restore(snapshot)
     await node.archive()
-    await node.cluster.auto_snapshots.run_next_step()
+    await node.cluster.snapshot_services.auto_snapshots.run_next_step()
     index = await node.put("a")
     await node.archive()
     assert (await node.recover()).state == node.states[index]

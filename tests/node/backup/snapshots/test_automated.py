@@ -50,7 +50,9 @@ async def node(tmp_path):
 def _add_auto_shortcut(monkeypatch):
     from support.harness.raft_node import RaftNode
 
-    monkeypatch.setattr(RaftNode, "auto", property(lambda self: self.cluster.auto_snapshots), raising=False)
+    monkeypatch.setattr(
+        RaftNode, "auto", property(lambda self: self.cluster.snapshot_services.auto_snapshots), raising=False
+    )
 
 
 def list_files(node, directory="n0/snapshots/daily") -> list[str]:

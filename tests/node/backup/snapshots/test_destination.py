@@ -58,8 +58,10 @@ async def running_node(directory, **options):
             while not node.core.active_duties.is_running:
                 await asyncio.sleep(0.005)
         await node.core.duties.stop()
-        node.auto = node.cluster.auto_snapshots
-        node.auto.run = node.cluster.backup_monitor.run = asyncio.Event().wait  # a restore restarts the duties
+        node.auto = node.cluster.snapshot_services.auto_snapshots
+        node.auto.run = node.cluster.snapshot_services.backup_monitor.run = (
+            asyncio.Event().wait
+        )  # a restore restarts the duties
         node.clock = node.core.now()
         node.auto._now = lambda: node.clock
         node.auto._verifier = IndexVerifier()

@@ -306,7 +306,7 @@ async def test_members_are_not_changed_while_a_snapshot_is_restored(node, archiv
     await node.request("update", SNAPSHOT, upload=Body(archive))
     assert [type(error) for error in errors] == [Unavailable, Unavailable]
     assert "being restored" in errors[0].messages[0]
-    assert not node.cluster.membership.is_restore_in_progress
+    assert not node.cluster.coordination.membership.is_restore_in_progress
 
 
 async def test_cluster_ca_node_records_and_members_survive_a_restore(node, archive):

@@ -113,7 +113,7 @@ async def test_verify_endpoint_requires_permission_and_a_request_body(node, proc
 
 
 async def test_automated_snapshot_verification_is_reported_in_the_status_and_metrics(node, monkeypatch):
-    auto = node.cluster.auto_snapshots
+    auto = node.cluster.snapshot_services.auto_snapshots
 
     async def read_status():
         return (await node.request("read", f"{AUTO}/status/daily")).data

@@ -11,7 +11,6 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
 from strongroom_node.ha.clock import monitor as monitor_module
 from strongroom_node.ha.clock.monitor import (
-    HANDOVER_RETRY_SECONDS,
     QUERY_TIMEOUT_SECONDS,
     READING_TTL_SECONDS,
     UNCONFIRMED_DELAY_SECONDS,
@@ -31,12 +30,11 @@ class Member:
 
     def __init__(self, cluster, name):
         self.skew = 0.0
-        self.is_active, self.is_healthy, self.is_reachable, self.has_quorum = False, True, True, True
-        self.handovers = []
+        self.is_healthy = self.is_reachable = self.has_quorum = True
         self._cluster, self._name = cluster, name
         boot_time = cluster.time() - 1000 * (1 + len(cluster.members))
         self.clock = NodeClock(lambda: cluster.time() + self.skew, lambda: cluster.time() - boot_time)
-        self.monitor = ClockMonitor(self.clock, self, lambda: self.list_peers(), self._hand_over)  # noqa: PLW0108
+        self.monitor = ClockMonitor(self.clock, self, lambda: self.list_peers())  # noqa: PLW0108
 
     def list_peers(self):
         return {name: member.respond for name, member in self._cluster.members.items() if name != self._name}
@@ -49,9 +47,6 @@ class Member:
         if not self.is_reachable:
             raise ForwardRejected("unreachable")
         return ForwardedResponse({}, self.monitor.encode_report(is_healthy=self.is_healthy))
-
-    async def _hand_over(self, successors):
-        self.handovers.append(successors)
 
     @property
     def error_seconds(self):
@@ -94,43 +89,39 @@ async def test_worker_reads_the_time_that_the_core_process_set():
     assert worker_clock.now() == cluster.time()
 
 
-async def test_active_node_with_a_wrong_clock_leaves_service_and_hands_over_to_a_healthy_node():
+async def test_outvoted_clock_is_wrong_after_the_grace_period_until_it_is_corrected():
     cluster, a, b, _ = create_cluster("abc")
-    a.is_active, a.skew, b.is_healthy = True, YEAR, False
+    a.skew, b.is_healthy = YEAR, False
     await a.monitor.poll()
     await poll_after(cluster, a, WRONG_CLOCK_GRACE_SECONDS - 1)
-    assert (a.monitor.is_wrong, a.handovers) == (False, [])
-    for seconds in (1, HANDOVER_RETRY_SECONDS - 1):
-        await poll_after(cluster, a, seconds)
-        assert (a.monitor.describe_health()["clock_wrong"], a.handovers) == (True, [["c"]])
+    assert not a.monitor.is_wrong
     await poll_after(cluster, a, 1)
-    assert len(a.handovers) == 2
+    assert (a.monitor.is_wrong, a.monitor.has_healthy_peer) == (True, True)
     a.skew = 0
-    await poll_after(cluster, a, HANDOVER_RETRY_SECONDS)
-    assert (a.monitor.is_wrong, len(a.handovers)) == (False, 2)
+    await poll_after(cluster, a, 1)
+    assert not a.monitor.is_wrong
 
 
-async def test_standby_with_a_wrong_clock_leaves_service_without_a_handover():
-    cluster, a, b, _, _, _ = create_cluster("abcde")
+async def test_peer_with_the_same_wrong_clock_does_not_count_as_healthy():
+    cluster, a, b, *others = create_cluster("abcde")
     a.skew = b.skew = -YEAR
+    for member in others:
+        member.is_healthy = False
     for seconds in (0, WRONG_CLOCK_GRACE_SECONDS):
         await poll_after(cluster, a, seconds)
-    assert (a.monitor.is_wrong, a.handovers) == (True, [])
+    assert (a.monitor.is_wrong, a.monitor.has_healthy_peer) == (True, False)
     assert [a.monitor.measure_skew_seconds(name) for name in "bcx"] == [-YEAR, 0, None]
-    a.is_active = True
-    await a.monitor.poll()
-    assert a.handovers == [["c", "d", "e"]]
 
 
 @pytest.mark.parametrize("attribute", ["is_healthy", "is_reachable"])
 async def test_node_with_a_wrong_clock_serves_the_right_time_if_no_other_can(attribute):
     cluster, a, b, c = create_cluster("abc")
-    a.is_active, a.skew = True, YEAR
+    a.skew = YEAR
     await a.monitor.poll()
     for peer in (b, c):
         setattr(peer, attribute, False)
     await poll_after(cluster, a, YEAR)
-    assert (a.error_seconds, a.monitor.is_wrong, a.monitor.is_trusted, a.handovers) == (0, False, True, [])
+    assert (a.error_seconds, a.monitor.has_healthy_peer, a.monitor.is_trusted) == (0, False, True)
 
 
 async def test_reading_outlasts_a_lost_query_but_not_its_ttl():

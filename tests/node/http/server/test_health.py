@@ -14,6 +14,7 @@ from support.harness.polling import wait_until
 
 from strongroom_client.client import Client
 from strongroom_client.errors import RequestFailed
+from strongroom_cluster.conditions import EFFECTS, Condition
 from strongroom_node.http import local
 from strongroom_node.http.server.health import GRACE_SECONDS, IDLE_SECONDS_MIN, ListenerHealth
 from strongroom_node.http.server.listener import Listener
@@ -23,7 +24,10 @@ from strongroom_node.sdk.response import EncodedResponse
 from strongroom_node.watch.protocol import UNHEALTHY
 
 FAILURES = {
-    **{field: {field: True} for field in local._FAILURE_FIELDS},
+    **{
+        field: {field: True}
+        for field in ["sealed", *(name for name, effects in EFFECTS.items() if not effects.can_serve)]
+    },
     "uninitialized": {"initialized": False},
     "removed": {"removed_from_cluster": True},
     "fenced": {"replication_dr_mode": "secondary", "performance_standby": False},
@@ -188,7 +192,7 @@ async def test_watches_and_subscriptions_end_whatever_the_failure_is(monkeypatch
             pass_grace_period(node)
             await real_node.request("update", "secret/data/b", data={"key": "value"})
             assert await subscriber.receive_path() == "secret/data/b"
-            monkeypatch.setattr(local, "_FAILURE_FIELDS", ("version",))  # stands for a condition that is added later
+            real_node.core.store.conditions.add_detector(Condition.AUDIT_FAILING, lambda: True)
             pass_grace_period(node)
             assert await asyncio.wait_for(subscriber.expect_close(), 60) == 1013
         async with asyncio.timeout(60):

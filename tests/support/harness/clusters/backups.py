@@ -30,7 +30,7 @@ class BackedUpNode(ArchivingNode):
 
     async def start(self) -> None:
         await super().start()
-        self.cluster.auto_snapshots._verifier = _AcceptingVerifier()
+        self.cluster.snapshot_services.auto_snapshots._verifier = _AcceptingVerifier()
 
     async def unseal(self) -> None:
         await self.core.auto_unseal()
@@ -40,13 +40,13 @@ class BackedUpNode(ArchivingNode):
 
     async def check(self) -> dict:
         """Run the periodic check, and return the status."""
-        await self.cluster.backup_monitor.check("daily")
+        await self.cluster.snapshot_services.backup_monitor.check("daily")
         return await self.read_status()
 
     async def settle(self, after_seconds: float = 0) -> dict:
         """Upload, check, save, verify and prune until nothing is due. Return the status."""
         self.clock.advance(after_seconds)
-        schedules = self.cluster.auto_snapshots
+        schedules = self.cluster.snapshot_services.auto_snapshots
         for _ in range(20):
             if schedules.get_schedule("daily").archive_log:
                 await self.archive()

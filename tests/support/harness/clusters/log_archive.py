@@ -62,7 +62,7 @@ class ArchivingNode:
 
     @property
     def service(self):
-        return self.node.cluster.log_archives
+        return self.node.cluster.snapshot_services.log_archives
 
     async def start(self, format_limit: int = 0) -> None:
         previous, self.node = self.node, RaftNode(self.folder, now=self.clock, **self.options)
@@ -81,7 +81,7 @@ class ArchivingNode:
         await wait_until(lambda: self.core.active_duties.is_running)
         await self.core.duties.stop()
         await self.service.close()
-        self.cluster.auto_snapshots.destinations.end_tenure()
+        self.cluster.snapshot_services.auto_snapshots.destinations.end_tenure()
         self.remember_root_key()
 
     async def restart(self) -> None:
@@ -117,7 +117,7 @@ class ArchivingNode:
 
     async def take_snapshot(self) -> None:
         self.clock.advance(1)
-        await self.cluster.auto_snapshots.take_snapshot("daily")
+        await self.cluster.snapshot_services.auto_snapshots.take_snapshot("daily")
 
     async def rekey(self) -> None:
         started = await self.request("update", "sys/rekey/init", secret_shares=1, secret_threshold=1)
@@ -152,7 +152,7 @@ class _UnverifiedDestination(Destination):
 def use_object_store(node: RaftNode, store, *, is_manual: bool = True) -> None:
     """Make a node's schedules write to `store`. With `is_manual`, its duties take no snapshot and upload nothing."""
     cluster = node.cluster
-    open_series = cluster.auto_snapshots.destinations.open_series
+    open_series = cluster.snapshot_services.auto_snapshots.destinations.open_series
 
     async def open_fake(name, schedule):
         destination = await open_series(name, schedule)
@@ -162,9 +162,11 @@ def use_object_store(node: RaftNode, store, *, is_manual: bool = True) -> None:
     async def do_nothing():
         await asyncio.Event().wait()
 
-    cluster.auto_snapshots.destinations.open_series = open_fake
+    cluster.snapshot_services.auto_snapshots.destinations.open_series = open_fake
     if is_manual:
-        cluster.auto_snapshots.run = cluster.log_archives.run = cluster.backup_monitor.run = do_nothing
+        cluster.snapshot_services.auto_snapshots.run = cluster.snapshot_services.log_archives.run = (
+            cluster.snapshot_services.backup_monitor.run
+        ) = do_nothing
 
 
 @asynccontextmanager

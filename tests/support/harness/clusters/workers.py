@@ -10,19 +10,27 @@ _PROGRAM = """#!{python}
 import os
 import sys
 from strongroom_node.cli.main import main
+{patch}
+sys.exit(main())
+"""
+_WORKERS_ONLY = """
 from strongroom_node.workers.pool import WorkerPool
 WorkerPool.core_connections_per_cycle = 0
 os.environ["VAULT_WORKERS"] = "2"
-sys.exit(main())
 """
+
+
+def write_patched_command(folder: Path, patch: str, name: str = "patched") -> Path:
+    """Return a `strongroom` command that first runs the Python code `patch`."""
+    program = folder / name
+    program.write_text(_PROGRAM.format(python=sys.executable, patch=patch))
+    program.chmod(0o700)
+    return program
 
 
 def write_workers_only_command(folder: Path) -> Path:
     """Return a `strongroom` command whose server has two workers, and serves no client itself while a worker can."""
-    program = folder / "only-workers"
-    program.write_text(_PROGRAM.format(python=sys.executable))
-    program.chmod(0o700)
-    return program
+    return write_patched_command(folder, _WORKERS_ONLY, "only-workers")
 
 
 def workers(node: Node) -> list[int]:

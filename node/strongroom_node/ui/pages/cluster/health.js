@@ -5,6 +5,15 @@ import { pluralize } from "../../format.js";
 const SILENCE_MS_MAX = 3000; // many Raft heartbeats; autopilot itself waits 10 s by default
 const ECHO_AGE_MS_MAX = 10_000; // the server discards a node's disk status after the same time
 const LAG_SECONDS_MAX = 3; // above the 2 s between two measurements
+const CONDITIONS = {
+	quarantined: ["danger", "Store corrupt"],
+	disk_hung: ["danger", "Disk not responding"],
+	audit_failing: ["danger", "Audit failing"],
+	reads_failing: ["danger", "Cannot serve reads"],
+	descriptors_exhausted: ["warning", "Out of file descriptors"],
+	certificate_invalid: ["warning", "Certificate invalid"],
+	clock_wrong: ["warning", "Clock wrong"],
+};
 
 function assessNode(node, server, now) {
 	// A current disk status proves a recent echo, even if the browser's clock is wrong.
@@ -14,9 +23,12 @@ function assessNode(node, server, now) {
 	if (isSilent && !node.active_node) return ["danger", "Unreachable"];
 	if (node.replica_state === "corrupt") return ["danger", "Store corrupt"];
 	if (node.disk_status === "full") return ["danger", "Disk full"];
+	const condition = Object.keys(CONDITIONS).find((name) => node.conditions?.includes(name));
+	if (condition) return CONDITIONS[condition];
 	if (node.replica_state === "disputed") return ["warning", "Stores differ"];
 	if (node.replica_state === "unreadable") return ["warning", "Record corrupt"];
-	if (node.lag_seconds > LAG_SECONDS_MAX || server?.healthy === false) return ["warning", "Lagging"];
+	const isLagging = node.lag_seconds > LAG_SECONDS_MAX || (server?.healthy === false && !node.conditions?.length);
+	if (isLagging) return ["warning", "Lagging"];
 	return node.disk_status === "low" ? ["warning", "Disk low"] : ["ok", "Healthy"];
 }
 

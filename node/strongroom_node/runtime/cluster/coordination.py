@@ -1,0 +1,144 @@
+"""What differs between the members of a Raft cluster and those of a shared database."""
+
+from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
+from typing import Any, Protocol
+
+from strongroom_cluster.conditions import ConditionMonitor
+from strongroom_cluster.disks.watch import DiskWatch
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_cluster.port import ClusterLog, ClusterStore, NodeLog
+from strongroom_cluster.replicas.replica import Replica
+from strongroom_cluster.tls.credentials import NodeCredentials
+from strongroom_cluster.traces import RequestTraces
+from strongroom_node.backup.snapshots.restorer import FreezableMembership, RestoreTarget
+from strongroom_node.ha.join.member_locator import MemberLocator
+from strongroom_node.ha.log import ForwarderLog
+from strongroom_node.ha.node_records import NodeRecord
+from strongroom_node.ha.readiness import ProbedLog
+from strongroom_node.runtime.cluster_backend import Loop
+from strongroom_node.runtime.join import ClusterJoiner
+from strongroom_node.telemetry.metrics import Metrics
+
+
+class MemberLog(ForwarderLog, ClusterLog, NodeLog, ProbedLog, Protocol):
+    """The log of a member."""
+
+    def watch_leader(self, listener: Callable[[str | None], None]) -> None:
+        """Call `listener` with the leader's ID whenever it changes."""
+
+    async def transfer_leadership(self) -> bool:
+        """Hand over to the healthiest other node, and return whether that succeeded."""
+
+
+class MemberStore(ClusterStore, Protocol):
+    """The storage of a member."""
+
+    conditions: ConditionMonitor
+    disk_watch: DiskWatch
+    on_replaced: list[Callable[[], None]]
+    replica: Replica
+    traces: RequestTraces
+
+    @property
+    def log(self) -> MemberLog:
+        """Return the log that orders all changes."""
+
+    @property
+    def directory(self) -> Path:
+        """Return the storage directory."""
+
+    @property
+    def format_limit(self) -> int:
+        """Return the latest storage format that this node lets its cluster use."""
+
+    def connect(self, credentials: NodeCredentials) -> None:
+        """Open the cluster port, or replace its certificate."""
+
+
+class Coordination(Protocol):
+    """How the nodes of one storage agree on their members and their leader.
+
+    Members without a docstring here are described in `ClusterBackend`. Addresses are those of the cluster port.
+    """
+
+    @property
+    def joiner(self) -> ClusterJoiner | None: ...  # noqa: D102
+
+    @property
+    def member_locator(self) -> MemberLocator | None: ...  # noqa: D102
+
+    @property
+    def is_removed(self) -> bool: ...  # noqa: D102
+
+    @property
+    def is_single_node(self) -> bool: ...  # noqa: D102
+
+    @property
+    def conflict(self) -> str: ...  # noqa: D102
+
+    def evict_old_entries(self) -> None: ...  # noqa: D102
+
+    async def bootstrap(self, *, needs_latest_format: bool) -> None: ...  # noqa: D102
+
+    async def enter(self) -> None:
+        """Open the cluster port, and start following and campaigning. Raises BadRequest or OSError."""
+
+    async def leave(self) -> None: ...  # noqa: D102
+
+    async def step_down(self) -> None: ...  # noqa: D102
+
+    def get_loops_while_unsealed(self) -> Mapping[str, Loop]: ...  # noqa: D102
+
+    def get_loops_while_active(self) -> Mapping[str, Loop]: ...  # noqa: D102
+
+    def register_metrics(self, metrics: Metrics) -> None: ...  # noqa: D102
+
+    async def forward(self, header: Mapping[str, str], payload: bytes, timeout_seconds: float) -> ForwardedResponse:
+        """Send a message to the active node. Raises ForwardRejected or ForwardOutcomeUnknown."""
+
+    async def raise_format(self, limit: int) -> None:
+        """Try to raise the format to `limit`. That fails unless all nodes are connected and can read it."""
+
+    # --- membership
+
+    @property
+    def restore_target(self) -> RestoreTarget:
+        """Return the component that installs a restored state."""
+
+    @property
+    def membership(self) -> FreezableMembership:
+        """Return the membership, which a restore freezes."""
+
+    def list_addresses(self) -> Mapping[str, str]:
+        """Return the address of every node by its ID, whether or not it is reachable."""
+
+    def list_replica_addresses(self) -> Mapping[str, str]:
+        """Return the addresses that this node needs for a comparison of replicas."""
+
+    def refresh_addresses(self) -> None:
+        """Pass the addresses in the node records on to the log, if it does not know them itself."""
+
+    async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:
+        """Store a node's record on the active node. `has_moved` means that the node has confirmed a new address."""
+
+    # --- quorum
+
+    @property
+    def quorum(self) -> int:
+        """Return how many voters the cluster needs to serve."""
+
+    def list_voters(self) -> Collection[str]:
+        """Return the nodes that may lead."""
+
+    def list_connected_voters(self) -> tuple[str, ...] | None:
+        """Return the voters that this node is connected to, or None if an election needs no connections."""
+
+    def list_responsive_voters(self) -> Collection[str]:
+        """Return the voters that are connected to this active node and keep up with it, including itself."""
+
+    def find_replicated_index(self, node_id: str) -> int:
+        """Return the last index that a node has acknowledged to this active node, or 0 if only its echo tells."""
+
+    def describe_quorum(self) -> dict[str, Any]:
+        """Return this storage's additional fields of `sys/leader`."""
