@@ -21,6 +21,7 @@ from support.servers.server import BINARY, clean_environment
 from strongroom_cluster.formats import LATEST_FORMAT
 
 FENCED_STATUS = 530
+DETECTION_SECONDS = 8.0  # the deadline of a sync, and an echo
 BACKLOG_TOKENS = 1100  # at 60 KiB each, a replay that reused no page would take a store above the model's limit
 
 
@@ -44,6 +45,32 @@ class Actions:
 
     def run_step_down(self, _node: Node) -> None:
         self._site.call("PUT", "sys/step-down")
+
+    def run_stop_safe_node(self, _node: Node) -> None:
+        """Stop a working node if it is reported as safe to stop during an outage, preferably the active one."""
+        site = self._site
+        self._traffic.wait_until_served(DETECTION_SECONDS)
+        leader = site.leader()
+        safe = self._list_safe_nodes()
+        for node in sorted(safe, key=lambda node: node is not leader)[:1]:
+            self._restart(node)
+
+    def run_restart_safe_nodes(self, _node: Node) -> None:
+        """Restart each node as soon as it is reported as safe to stop."""
+        for node in self._site:
+            self._site.wait(lambda node=node: node in self._list_safe_nodes(), f"{node.name} is safe to stop")
+            self._restart(node)
+
+    def _list_safe_nodes(self) -> list[Node]:
+        reports = self._site.call("GET", "sys/ha-status").body["nodes"]
+        names = {report["node_id"] for report in reports if report["safe_to_stop"]}
+        return [node for node in self._site.available if node.name in names]
+
+    def _restart(self, node: Node) -> None:
+        """Require service while a node is stopped, even if the model knows of no healthy majority."""
+        self._site.stop(node)
+        self._traffic.wait_until_served()
+        self._site.start(node)
 
     def run_rotate_keys(self, _node: Node) -> None:
         self._site.call("PUT", "sys/rotate")

@@ -20,13 +20,14 @@ from drills.robustness.copies import running_copies
 from drills.robustness.damage import damage_secret
 from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
-from drills.slow_disks import HUNG_SECONDS, delay_syncs
+from drills.slow_disks import HUNG_SECONDS, SPOOL_FULL, delay_syncs
 from support.harness.clusters.cluster import Node
 from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file, flip_after
 
 MONTH = 30 * 24 * HOUR
 WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, two until it closes connections
 HUNG_DISK_SECONDS = 7.0  # the deadline of a sync, and two more until the node closes connections
+FAILED_AUDIT_SECONDS = 3.0  # until an active node hands over
 CLOSED_LINK_SECONDS = 7.0  # a peer counts as unreachable after five, and a handshake times out after two
 PROBE_ROUND_TRIP_SECONDS = 0.4  # in half of this, even a busy machine completes a write and sends a read
 PROBE_CLIENTS = 6
@@ -95,6 +96,18 @@ class Faults:
         if is_lasting:
             self._site.wait(lambda: self._site.health(node) not in {200, 429}, f"{node.name} fails its health check")
         delay_syncs(0, node)
+
+    def inject_failed_audit(self, node: Node, _rng: random.Random) -> Iterator[float]:
+        delay_syncs(SPOOL_FULL, node)
+        self._site.wait(
+            lambda: self._site.health(node) == 503 or self._read_payroll(node),
+            f"{node.name} fails its health check",
+        )
+        yield FAILED_AUDIT_SECONDS
+        delay_syncs(0, node)
+
+    def _read_payroll(self, node: Node) -> None:
+        self._traffic.send(self._site.endpoints[node.name], "GET", PAYROLL)
 
     def inject_corrupt_keys(self, node: Node, _rng: random.Random) -> Iterator[None]:
         """Hide a deny policy and a transit key from a stopped node, by a flipped bit in their storage keys."""

@@ -8,8 +8,18 @@ from typing import Literal
 
 ROLES = ("leader", "standby-1", "standby-2")  # as of the start of a round
 CORRUPTIONS = ("corrupt-keys", "corrupt-file")
-OUTAGES = ("kill", "power-failure", "pause", "partition", "full-disk", "hung-disk", *CORRUPTIONS, "stale-peers-json")
-"""Faults that take a node out of the quorum."""
+OUTAGES = (
+    "kill",
+    "power-failure",
+    "pause",
+    "partition",
+    "full-disk",
+    "hung-disk",
+    "failed-audit",
+    *CORRUPTIONS,
+    "stale-peers-json",
+)
+"""Faults that take a node out of the quorum, or out of service."""
 IMPAIRMENTS = ("corrupt-running", "clock-ahead", "clock-behind", "standby-link")
 """Faults that leave every node its vote, but are scheduled like outages, because an action may need the node."""
 UNIQUE_OUTAGES = ("corrupt-file", "stale-peers-json", "standby-link")
@@ -28,9 +38,9 @@ RELEASE_FAULTS = (
     "bucket-outage",
 )
 """The faults that the earlier releases of an upgrade tolerate too."""
-QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node")
+QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node")
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
-ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout")
+ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout", "restart-safe-nodes")
 UPGRADE_ACTIONS = ("upgrade", "rollback", "complete-upgrade")
 KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, "backlog", "upgrade")
 DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
