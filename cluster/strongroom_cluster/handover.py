@@ -81,6 +81,9 @@ def _gains_only_commits(own: NodeConditions) -> bool:
 def _list_healthier_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
     if Condition.DISK_HUNG in own.conditions:
         peers = {name: peer for name, peer in peers.items() if is_clearly_faster(own, peer)}
+    if own.conditions.can_read and own.conditions.can_commit:
+        # A peer that cannot read may be far behind, and each transfer to it would block writes until its timeout.
+        peers = {name: peer for name, peer in peers.items() if peer.conditions.can_read}
     if _gains_only_commits(own.conditions) and sum(peer.conditions.can_commit for peer in peers.values()) < quorum:
         return []
     return [name for name, peer in peers.items() if peer.conditions.rank < own.conditions.rank]

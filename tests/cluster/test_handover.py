@@ -74,6 +74,9 @@ def test_disks_that_hang_together_are_not_clearly_faster(hung_seconds, detection
         (AUDIT, report(Condition.CLOCK_WRONG), True),
         (AUDIT, report(Condition.DISK_LOW), False),
         (AUDIT, report("of_a_later_version"), False),
+        (AUDIT, report(Condition.READS_FAILING), False),
+        (report(Condition.QUARANTINED), report(Condition.READS_FAILING), True),  # it is why the peer cannot read
+        (report(Condition.DISK_FULL), report(Condition.READS_FAILING), True),
         (report(Condition.DISK_LOW), AUDIT, True),  # which can then disable its audit device
         (report(Condition.DISK_FULL), report(Condition.DISK_LOW), False),
         (report(Condition.DISK_LOW, Condition.QUARANTINED), report(Condition.DISK_LOW), True),

@@ -1,6 +1,6 @@
 """Leadership transfer to another voter, which then does not have to wait for an election timeout."""
 
-from strongroom_cluster.conditions import Condition, NodeConditions
+from strongroom_cluster.conditions import Condition, NodeConditions, Severity
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.handover import can_take_over
 from strongroom_cluster.raft import messages as wire
@@ -8,7 +8,14 @@ from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration
 from strongroom_cluster.raft.context import RaftContext
 from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
+
+
+def _rank_successor(peer: FollowerProgress) -> tuple[bool, bool, tuple[Severity, bool], int]:
+    """Return a key by which better successors sort first. One that cannot read may not catch up before the timeout."""
+    conditions = peer.conditions
+    return conditions.severity >= Severity.REJECTING, not conditions.can_read, conditions.rank, -peer.match_index
 
 
 class LeadershipTransfer:
@@ -29,7 +36,7 @@ class LeadershipTransfer:
         candidates = [name for name in self.list_candidates() if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
-        successor = min(candidates, key=lambda name: (progress[name].conditions.rank, -progress[name].match_index))
+        successor = min(candidates, key=lambda name: _rank_successor(progress[name]))
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor
         self._started_at = now()

@@ -180,6 +180,30 @@ def test_voters_that_share_a_condition_elect_a_leader_and_keep_it(condition):
     assert not world.run_for(12, lambda: not successor.may_propose)
 
 
+def test_leader_with_a_condition_keeps_accepting_writes_until_the_healthy_voter_has_caught_up():
+    world, leader_node, (sick, lagging) = start_cluster()
+    is_behind = True
+    lagging.core.conditions.add_detector(Condition.READS_FAILING, lambda: is_behind)
+    lagging.slow_disk.sync_seconds = 3.0
+    for node in (leader_node, sick):
+        add_condition(node, Condition.CERTIFICATE_INVALID)
+    assert not world.run_for(8, lambda: not leader_node.core.may_propose)
+    is_behind = False
+    lagging.slow_disk.repair()
+    assert world.run_for(5, lambda: lagging.core.may_propose)
+
+
+@pytest.mark.parametrize(
+    ("condition", "is_preferred"), [(Condition.CERTIFICATE_INVALID, True), (Condition.AUDIT_FAILING, False)]
+)
+def test_requested_transfer_avoids_a_voter_that_cannot_read_unless_the_other_rejects_writes(condition, is_preferred):
+    world, leader_node, (sick, lagging) = start_cluster(has_load=False)
+    add_condition(sick, condition)
+    add_condition(lagging, Condition.READS_FAILING)
+    world.run_for(1)
+    assert leader_node.core.start_leadership_transfer() == (sick if is_preferred else lagging).name
+
+
 @pytest.mark.parametrize("position", [0, 1])
 @pytest.mark.parametrize("is_transfer", [False, True])
 def test_healthy_voter_is_preferred_in_an_election_and_a_transfer(position, is_transfer):
