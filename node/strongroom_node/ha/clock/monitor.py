@@ -103,7 +103,7 @@ class ClockMonitor:
 
     @property
     def has_healthy_peer(self) -> bool:
-        """Return whether another node has the right time, and no condition that fails its health check."""
+        """Return whether another voter has the right time, and no condition that fails its health check."""
         offset = self._vote.confirmed_offset
         return offset is not None and any(
             reading.is_healthy and do_clocks_agree(reading.system_offset, offset)
