@@ -55,7 +55,7 @@ EFFECTS: Final[dict[str, Effects]] = {
     Condition.SITE_UNCONFIRMED:      Effects(Severity.NONE,      can_serve=False, can_read=True,  can_commit=True),
     Condition.CLOCK_WRONG:           Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.CERTIFICATE_INVALID:   Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
-    Condition.DESCRIPTORS_EXHAUSTED: Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
+    Condition.DESCRIPTORS_EXHAUSTED: Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=False),
     Condition.AUDIT_FAILING:         Effects(Severity.REJECTING, can_serve=False, can_read=True,  can_commit=True),
     Condition.DISK_LOW:              Effects(Severity.REJECTING, can_serve=True,  can_read=True,  can_commit=False),
     Condition.QUARANTINED:           Effects(Severity.CORRUPT,   can_serve=False, can_read=False, can_commit=True),

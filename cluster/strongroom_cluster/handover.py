@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final, NamedTuple
 
-from strongroom_cluster.conditions import Condition, NodeConditions, Severity
+from strongroom_cluster.conditions import HEALTHY, Condition, NodeConditions, Severity
 from strongroom_cluster.disks.health import DEADLINE_SECONDS
 
 SETTLE_SECONDS: Final = 2.5
@@ -15,6 +15,9 @@ RETRY_SECONDS: Final = 10.0
 
 URGENT_RETRY_SECONDS: Final = 2.0
 """The same for a leader that serves no writes anyway. It equals the timeout of a transfer."""
+
+REPEAT_SECONDS: Final = 60.0
+"""The same for tolerable conditions that have caused a handover before: the leader's own work may bring them about."""
 
 SLOW_SECONDS: Final = 1.0
 """The latency at which a disk is slow. An audited write waits for three syncs, far longer than a failover takes."""
@@ -105,6 +108,7 @@ class HandoverPolicy:
 
     def __init__(self) -> None:
         self._severity = Severity.NONE
+        self._handover_cause = HEALTHY
         self._checked_at = self._due_at = self._handover_at = self._slow_handover_at = -inf
         self._slow_since = inf
 
@@ -123,7 +127,10 @@ class HandoverPolicy:
         if not healthier:
             self._due_at = now + SETTLE_SECONDS  # nodes that share a condition also recover one after another
         self._slow_since = min(self._slow_since, now) if faster else inf
-        if now >= max(self._due_at, self._handover_at + (URGENT_RETRY_SECONDS if is_urgent else RETRY_SECONDS)):
+        is_repeated = severity is Severity.TOLERABLE and own.conditions == self._handover_cause
+        retry_seconds = URGENT_RETRY_SECONDS if is_urgent else REPEAT_SECONDS if is_repeated else RETRY_SECONDS
+        if now >= max(self._due_at, self._handover_at + retry_seconds):
+            self._handover_cause = own.conditions
             self._handover_at = now
             return healthier
         if now >= max(self._slow_since + SLOW_PERIOD_SECONDS, self._slow_handover_at + SLOW_COOLDOWN_SECONDS):

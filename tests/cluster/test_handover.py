@@ -120,6 +120,12 @@ def test_leader_that_still_commits_needs_one_healthier_peer_and_waits_before_eac
     assert list_handovers(AUDIT, peers, 3, 20) == {3: ["c"], 13: ["c"]}
 
 
+def test_leader_without_descriptors_hands_over_rarely_and_only_if_the_election_needs_no_vote_from_it():
+    own = report(Condition.DESCRIPTORS_EXHAUSTED)
+    assert list_handovers(own, {"b": FAST}, 2) == {}
+    assert list(list_handovers(own, {"b": FAST, "c": FAST}, 2, 70)) == [3, 63]
+
+
 def test_urgent_handover_waits_for_a_peer_that_has_only_just_recovered():
     policy = HandoverPolicy()
     full = report(Condition.DISK_FULL)
