@@ -17,8 +17,8 @@ from collections.abc import Callable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
-from strongroom_cluster.conditions import ConditionMonitor
 from strongroom_cluster.disks.watch import DiskWatch
+from strongroom_cluster.health.conditions import ConditionMonitor
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.membership import Members
 from strongroom_cluster.network.pipelining import InFlightLimit

@@ -10,11 +10,11 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
-from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.health.conditions import Condition, ConditionMonitor
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.integrity.checker import CheckerHooks, StoreChecker
 from strongroom_cluster.integrity.startup import StorageRules, open_verified_files

@@ -10,10 +10,11 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.conditions import Condition, Severity
 from strongroom_cluster.database.log import DatabaseLog
+from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
-from strongroom_cluster.handover import REPORT_AGE_SECONDS_MAX, HandoverPolicy, NodeReport
+from strongroom_cluster.health.conditions import Condition, Severity
+from strongroom_cluster.health.handover import REPORT_AGE_SECONDS_MAX, HandoverPolicy, NodeReport
 from strongroom_cluster.port import LeadershipState
 
 _log = structlog.get_logger("strongroom.database")
@@ -30,6 +31,7 @@ class DatabaseHandover:
     ) -> None:
         self.list_peer_reports: Callable[[], Mapping[str, NodeReport]] = dict
         """Returns the latest report of each standby. The node layer sets this, because it receives them."""
+        self.check_requested = asyncio.Event()
         self._log = log
         self._disk_health = disk_health
         self._monotonic = monotonic
@@ -52,7 +54,7 @@ class DatabaseHandover:
     async def run(self) -> None:
         """Check repeatedly until cancelled."""
         while True:
-            await asyncio.sleep(TICK_SECONDS)
+            await sleep_unless_woken(self.check_requested, TICK_SECONDS)
             await self.check()
 
     async def check(self) -> None:

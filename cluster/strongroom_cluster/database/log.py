@@ -8,7 +8,6 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
 from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
@@ -24,6 +23,7 @@ from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.health.conditions import Condition, ConditionMonitor
 from strongroom_cluster.membership import Members
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.notifications import NotifyingLog

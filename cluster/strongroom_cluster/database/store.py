@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from strongroom_cluster.conditions import Condition
 from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
 from strongroom_cluster.database.handover import DatabaseHandover
@@ -24,6 +23,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.peer_connections import PeerConnections
@@ -114,6 +114,7 @@ class DatabaseStore:
         copy.on_replaced.append(self.group_commit.reject_stale_writes)
         log.watch_leader(self._connect_to_leader)
         self.quarantine = copy.quarantine
+        self.quarantine.on_change.append(self.handover.check_requested.set)
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,

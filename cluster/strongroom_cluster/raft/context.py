@@ -5,8 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from strongroom_cluster.conditions import Condition, ConditionMonitor
 from strongroom_cluster.disks.health import DiskHealth
+from strongroom_cluster.health.conditions import Condition, ConditionMonitor
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.disk.journal import RaftJournal

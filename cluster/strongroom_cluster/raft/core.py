@@ -8,9 +8,9 @@ completion without blocking.
 from collections.abc import Callable
 from typing import assert_never
 
-from strongroom_cluster.conditions import Severity
 from strongroom_cluster.errors import FailStop, ProposalDiskFull, ProposalDiskHung, ProposalRejected
 from strongroom_cluster.formats import OLDEST_FORMAT
+from strongroom_cluster.health.conditions import Severity
 from strongroom_cluster.membership import Members, encode_members, require_single_change
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT, InFlightLimit, RoundTripMeter
 from strongroom_cluster.raft import messages as wire

@@ -7,8 +7,8 @@ leadership transfer bypasses both checks.
 
 from typing import Final
 
-from strongroom_cluster.conditions import Severity
 from strongroom_cluster.errors import DiskTimedOut, JournalFull
+from strongroom_cluster.health.conditions import Severity
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration

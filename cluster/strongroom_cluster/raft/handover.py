@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from strongroom_cluster.conditions import Condition, NodeConditions, Severity
-from strongroom_cluster.handover import HandoverPolicy, NodeReport
+from strongroom_cluster.health.conditions import Condition, NodeConditions, Severity
+from strongroom_cluster.health.handover import HandoverPolicy, NodeReport
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration

@@ -1,8 +1,8 @@
 """Leadership transfer to another voter, which then does not have to wait for an election timeout."""
 
-from strongroom_cluster.conditions import Condition, NodeConditions, Severity
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.handover import can_take_over
+from strongroom_cluster.health.conditions import Condition, NodeConditions, Severity
+from strongroom_cluster.health.handover import can_take_over
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration

@@ -11,8 +11,8 @@ import msgspec
 
 from strongroom_cluster import formats
 from strongroom_cluster.command import COMMAND_BYTES_MAX
-from strongroom_cluster.conditions import ConditionNames
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.health.conditions import ConditionNames
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE, STAGE_ID_BYTES
 
 # The largest entry plus its envelope. All other messages are far smaller.

@@ -7,7 +7,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from strongroom_cluster.conditions import HEALTHY, NodeConditions
+from strongroom_cluster.health.conditions import HEALTHY, NodeConditions
 from strongroom_cluster.raft.disk.space import DISK_CONDITIONS, DiskStatus
 from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 

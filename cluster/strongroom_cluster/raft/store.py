@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
-from strongroom_cluster.conditions import Condition
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.errors import DiskTimedOut, JournalCorrupt, JournalFull
 from strongroom_cluster.forwarding.outcome import (
@@ -25,6 +24,7 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.history import LogHistory, decode_typed_entry
 from strongroom_cluster.integrity.checker import CheckerHooks
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members

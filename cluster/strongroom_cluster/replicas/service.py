@@ -198,7 +198,8 @@ class ReplicaChecks:
             and not (is_suspect or self.agent.describe_file_problems())
         ):
             own_result = read_result(replica.barrier).nodes.get(replica.node_id)
-            if own_result is None or own_result.state is ReplicaState.MATCH:
+            is_repaired = self.agent.repairer.repair_count  # the quarantine may have interrupted the check
+            if not is_repaired and (own_result is None or own_result.state is ReplicaState.MATCH):
                 return False  # its start has verified the files
         return self.agent.checked_index <= self._needed_after_index
 

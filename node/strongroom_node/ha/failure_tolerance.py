@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from strongroom_cluster.conditions import Condition, NodeConditions
+from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_cluster.replicas.decision import ReplicaState
 from strongroom_node.ha.node_status import StatusTracker
 from strongroom_node.ha.replica_checks import NodeReplicaChecks

@@ -15,8 +15,8 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack, to_builtins
 
-from strongroom_cluster.conditions import Condition, ConditionNames, NodeConditions
-from strongroom_cluster.handover import NodeReport
+from strongroom_cluster.health.conditions import Condition, ConditionNames, NodeConditions
+from strongroom_cluster.health.handover import NodeReport
 from strongroom_node.ha.forwarder import KIND_FIELD
 
 ECHO_HEADER: Final = {KIND_FIELD: "echo"}

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from strongroom_cluster.conditions import EFFECTS, NodeConditions
+from strongroom_cluster.health.conditions import EFFECTS, NodeConditions
 from strongroom_node.core.ceremonies import endpoints
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
 from strongroom_node.ha.join.client import ADDRESS_PATH

@@ -11,7 +11,7 @@ from typing import Any, Final
 import structlog
 from msgspec import msgpack
 
-from strongroom_cluster.conditions import Condition
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.port import LeadershipState, NodeStore
 from strongroom_node.audit.anchors import ReportedLink
 from strongroom_node.audit.manager import AuditManager
@@ -121,6 +121,11 @@ class Core:
         self.active_since = 0.0
         self._sync_resend_deadline = -math.inf  # secret sync resends secrets if primary duties start before this
         self._is_awaiting_init = False
+        self._connect_to_store(store)
+
+    def _connect_to_store(self, store: NodeStore) -> None:
+        """Register the listeners for the log's events, and the detectors of the conditions that the core knows."""
+        components = self.components
         store.log.after_apply(components.watchers.notify_write)
         store.log.after_apply(components.event_feed.notify_write)
         store.log.watch(lambda _state: components.node.event_log.invalidate())

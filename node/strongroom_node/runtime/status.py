@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from strongroom_cluster.conditions import Condition
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.port import NodeStore
 from strongroom_node.audit.manager import AuditManager
 from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata

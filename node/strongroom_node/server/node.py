@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from strongroom_cluster.conditions import Condition
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
+from strongroom_cluster.health.conditions import Condition
 from strongroom_node.assembly import create_core
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.options import ServerOptions

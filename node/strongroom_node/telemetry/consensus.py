@@ -1,10 +1,9 @@
 """A cluster member's metrics: consensus, the journal, peer connections, request forwarding and backups."""
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from strongroom_cluster.conditions import Condition
-from strongroom_cluster.database.store import DatabaseStore
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.stats import ObservationRing
 from strongroom_node.backup.health.monitor import BackupMonitor
@@ -17,6 +16,9 @@ from strongroom_node.ha.forwarder import RequestForwarder
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import CallbackCounter, DelegatingSummary, Labels
 from strongroom_storage.barrier.barrier import Barrier
+
+if TYPE_CHECKING:  # a Raft node does not load it
+    from strongroom_cluster.database.store import DatabaseStore
 
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 
@@ -62,7 +64,7 @@ def register_raft_metrics(
     metrics.collectors.append(lambda: _collect_readings(store, autopilot))
 
 
-def register_database_metrics(store: DatabaseStore, metrics: Metrics) -> None:
+def register_database_metrics(store: "DatabaseStore", metrics: Metrics) -> None:
     """Register the metrics of a log in a database, under the same names as with Raft."""
     metrics.component_series += [
         ("ha.duplicate_node", CallbackCounter(lambda: store.peer_connections.identity_guard.duplicate_count)),

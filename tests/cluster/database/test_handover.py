@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongroom_cluster.conditions import Condition, NodeConditions
 from strongroom_cluster.database.handover import DatabaseHandover
-from strongroom_cluster.handover import NodeReport
+from strongroom_cluster.health.conditions import Condition, NodeConditions
+from strongroom_cluster.health.handover import NodeReport
 from strongroom_cluster.port import LeadershipState
 
 

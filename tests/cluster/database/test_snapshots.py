@@ -147,6 +147,7 @@ async def test_log_is_not_compacted_from_a_corrupt_copy(harness: DatabaseHarness
         return (await harness.sql("SELECT count(*) FROM {states}"))[0][0]
 
     monkeypatch.setattr(compaction, "is_snapshot_due", report_due)
+    monkeypatch.setattr(leader.handover, "check", lambda: asyncio.sleep(0))  # it leads until the handover completes
     with monkeypatch.context() as patch:
         patch.setattr(leader.quarantine, attribute, value)
         assert not await count_snapshots_after_attempt()

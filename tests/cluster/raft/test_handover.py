@@ -5,9 +5,9 @@ import pytest
 from sim.fault_free import build_fault_free_world, leader, wait_for_leader
 from sim.slow_disk import HUNG
 
-from strongroom_cluster.conditions import EFFECTS, Condition, Severity
 from strongroom_cluster.errors import ProposalDiskHung, ProposalRejected
-from strongroom_cluster.handover import SLOW_PERIOD_SECONDS
+from strongroom_cluster.health.conditions import EFFECTS, Condition, Severity
+from strongroom_cluster.health.handover import SLOW_PERIOD_SECONDS
 from strongroom_cluster.raft import messages as wire
 
 COMMAND = b"\x92\xa1r\x01"

@@ -10,14 +10,14 @@ from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.workers import write_patched_command
 
-from strongroom_cluster.conditions import Condition
-from strongroom_cluster.handover import SETTLE_SECONDS
+from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.handover import SETTLE_SECONDS
 
 pytestmark = pytest.mark.slow
 
 DETECTORS = """
 from functools import partial
-from strongroom_cluster.conditions import Condition
+from strongroom_cluster.health.conditions import Condition
 from strongroom_node.runtime.core import Core
 async def start(core, start=Core.start):
     for condition in Condition:

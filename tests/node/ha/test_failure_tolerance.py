@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.conditions import HEALTHY, Condition, NodeConditions
+from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions
 from strongroom_node.ha.failure_tolerance import ClusterHealth, compute_failure_tolerance
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker, build_status, encode_echo

@@ -167,8 +167,9 @@ async def test_active_node_never_removes_or_demotes_itself(active, operation, vo
 
 async def run_autopilot(active, verified):
     checks = SimpleNamespace(may_promote=verified.__contains__, forget_node=bool)
+    options = {"checks": checks, "cluster_health": SimpleNamespace(find_faults=lambda _node_id: None)}
     autopilot = Autopilot(
-        active.barrier, active.log, active.membership, active.node_records, active.now, active.now, checks=checks
+        active.barrier, active.log, active.membership, active.node_records, active.now, active.now, **options
     )
     for _ in range(5):
         await autopilot._reconcile_members()

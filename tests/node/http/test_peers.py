@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from strongroom_cluster.conditions import ConditionMonitor
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.health.conditions import ConditionMonitor
 from strongroom_cluster.membership import Members
 from strongroom_node.ha.clock.monitor import CLOCK_QUERY_KIND
 from strongroom_node.ha.forwarder import KIND_FIELD, TERM_FIELD

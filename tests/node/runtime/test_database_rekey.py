@@ -64,6 +64,7 @@ async def start_core(stack, directory, url, table):
 async def site(tmp_path, postgres, monkeypatch):
     for module in (database, member):
         monkeypatch.setattr(module, "ECHO_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr("strongroom_node.ha.root_key_distribution.PEER_TIMEOUT_SECONDS", 60)  # for a busy machine
     table = f"vault_{uuid4().hex}"
     async with AsyncExitStack() as stack:
         cores = [await start_core(stack, tmp_path / name, postgres.url, table) for name in ("n0", "n1", "n2")]

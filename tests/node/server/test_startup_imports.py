@@ -11,7 +11,7 @@ IN_USE = {
     "engines": {"registry", "cubbyhole", "identity", "kv"},  # two are always mounted, and tools below sys/ build on KV
     "auth": {"registry"},
     "seals": {"registry", "metered", "stanza", "deferred", "seal_set", "shamir", "static"},
-    "storages": {"registry", "raft_settings", "raft", "vault_data"},
+    "storages": {"registry", "member", "raft_settings", "raft", "vault_data"},
 }
 UNUSED = (
     *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.recovery.verification.checks"),

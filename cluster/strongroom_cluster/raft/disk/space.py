@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
-from strongroom_cluster.conditions import Condition
+from strongroom_cluster.health.conditions import Condition
 
 # The free space below which a leader rejects commands. It is several times what can be in flight: two commands, the
 # unacknowledged entries sent to a follower, and a journal segment.

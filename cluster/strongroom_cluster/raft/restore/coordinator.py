@@ -19,8 +19,8 @@ from typing import Final, NamedTuple, Protocol
 import structlog
 from msgspec import structs
 
-from strongroom_cluster.conditions import Condition
 from strongroom_cluster.errors import ProposalRejected
+from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.raft import messages as wire
 from strongroom_cluster.raft.clock import now
 from strongroom_cluster.raft.configuration import ClusterConfiguration

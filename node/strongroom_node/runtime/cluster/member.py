@@ -14,9 +14,9 @@ from typing import Any, Final, Protocol
 import structlog
 from msgspec.structs import replace
 
-from strongroom_cluster.conditions import Condition, Severity
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.health.conditions import Condition, Severity
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.backup.services import BackupHooks, SnapshotServices
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer

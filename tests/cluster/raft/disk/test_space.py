@@ -5,9 +5,9 @@ import pytest
 from sim.fault_free import build_fault_free_world
 from sim.world import SimNode, World
 
-from strongroom_cluster.conditions import NodeConditions
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
-from strongroom_cluster.handover import HandoverPolicy, NodeReport
+from strongroom_cluster.health.conditions import NodeConditions
+from strongroom_cluster.health.handover import HandoverPolicy, NodeReport
 from strongroom_cluster.membership import Members
 from strongroom_cluster.raft import messages
 from strongroom_cluster.raft.disk.space import (

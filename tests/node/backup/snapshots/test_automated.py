@@ -17,7 +17,6 @@ from strongroom_node.backup.snapshots.schedule import (
 )
 from strongroom_node.backup.snapshots.verdict import Verdict
 from strongroom_node.sdk.errors import BadRequest, NotFound, PolicyDenied
-from strongroom_node.telemetry.consensus import register_raft_metrics
 from strongroom_node.telemetry.metrics import Metrics
 
 pytestmark = pytest.mark.integration
@@ -261,7 +260,7 @@ async def test_last_success_metric_survives_a_restart(node):
     await configure(node)
 
     metrics = Metrics()
-    register_raft_metrics(node.cluster, lambda: True, metrics)
+    node.cluster.register_metrics(metrics)
 
     def read_metric():
         families = {family.name: family for family in metrics.collect_families()}

@@ -14,7 +14,7 @@ from support.harness.polling import wait_until
 
 from strongroom_client.client import Client
 from strongroom_client.errors import RequestFailed
-from strongroom_cluster.conditions import EFFECTS, Condition
+from strongroom_cluster.health.conditions import EFFECTS, Condition
 from strongroom_node.http import local
 from strongroom_node.http.server.health import GRACE_SECONDS, IDLE_SECONDS_MIN, ListenerHealth
 from strongroom_node.http.server.listener import Listener

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final, NamedTuple
 
-from strongroom_cluster.conditions import HEALTHY, Condition, NodeConditions, Severity
 from strongroom_cluster.disks.health import DEADLINE_SECONDS
+from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions, Severity
 
 SETTLE_SECONDS: Final = 2.5
 """How long other nodes must be better without interruption. It lets them report a condition that all nodes share."""

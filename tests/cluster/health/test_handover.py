@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from strongroom_cluster.conditions import HEALTHY, Condition, NodeConditions
-from strongroom_cluster.handover import (
+from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions
+from strongroom_cluster.health.handover import (
     SLOW_COOLDOWN_SECONDS,
     SLOW_PERIOD_SECONDS,
     HandoverPolicy,
