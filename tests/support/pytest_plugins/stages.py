@@ -65,6 +65,13 @@ RULES = (
         " interop/test_disaster.py interop/test_http_proxies.py interop/test_kubernetes_engine.py"
         " interop/test_pki_contents.py",
     ),
+    # The gate has the unit tests of extensions and offline tools, and their conformance scenarios.
+    Rule(
+        "extended",
+        FAST,
+        "node/engines node/auth node/agent node/sync node/takeover node/handback node/backup/object_stores"
+        " node/system/kv_tools",
+    ),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),
     Rule(
