@@ -4,6 +4,7 @@ import functools
 import gc
 import importlib.metadata
 import os
+import signal
 import socket
 import sys
 import urllib.request
@@ -42,6 +43,9 @@ SERVER_FIXTURES = frozenset({"dev_server", "slapd", "freeradius", "postgres", "m
 
 # Test servers run as one process, except in the tests of workers (`support.harness.clusters.workers`).
 os.environ["VAULT_WORKERS"] = "0"
+
+# A background job, such as a lane of `.ci/run`, ignores SIGINT. The programs that tests interrupt would inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # The default opener would keep the proxy of whichever test calls `urlopen` first, such as that of a fake cloud.
 urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHandler({})))

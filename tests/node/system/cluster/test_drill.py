@@ -75,7 +75,6 @@ class Stage:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
-            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509  -- background jobs ignore it
         )
 
     def run_cli(self, address: str, *words: str) -> tuple[int, str, str]:
