@@ -5,7 +5,9 @@ import os
 import platform
 import signal
 import sys
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, TextIO
 
 import structlog
@@ -84,7 +86,9 @@ async def _serve_node(
         log.reopen()
         reload_requested.set()  # the node may already serve requests, with the configuration that it read earlier
 
-    loop.add_signal_handler(signal.SIGHUP, defer_reload)
+    # The loop may have queued the handler before the phase changes, so one handler serves all phases.
+    handle_hangup: Callable[[], None] = defer_reload
+    loop.add_signal_handler(signal.SIGHUP, lambda: handle_hangup())  # noqa: PLW0108 -- it is reassigned
     pid_file.write()  # only now, because without a handler a SIGHUP to this PID would kill the process
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
@@ -99,7 +103,7 @@ async def _serve_node(
         if unseal_key is not None:
             for kind, publisher in registrations.items():
                 registration_tasks.start(f"registration {kind}", publisher.run)
-            loop.add_signal_handler(signal.SIGHUP, _reload_node, node)
+            handle_hangup = partial(_reload_node, node)
             tuning.tune_interpreter()
             notify(READY)  # systemd's sd_notify
             _print_banner(node, unseal_key, root_token, certificates)
@@ -109,7 +113,7 @@ async def _serve_node(
         notify(STOPPING)
         _print_line(banner.SHUTDOWN)
     finally:
-        loop.add_signal_handler(signal.SIGHUP, log.reopen)  # a reload would use components that have stopped
+        handle_hangup = log.reopen  # a reload would use components that have stopped
         await registration_tasks.stop()  # first, so that clients are no longer routed here
         await node.stop()
     if node.failure is not None:

@@ -270,10 +270,15 @@ async def start_and_stop(node):
     global started_node
     started_node = node
     unseal_key = await node.start()
-    node.shutdown_requested.set()
+    if sys.argv[1] == "ready":  # the loop queues the handler behind the task that completes the start
+        pathlib.Path("extra.hcl").write_text('log_level = "error"')
+        os.kill(os.getpid(), signal.SIGHUP)
+        await asyncio.sleep(0)
+    asyncio.get_running_loop().call_later(0.01, node.shutdown_requested.set)
     return unseal_key
 
-hang_up_before(sys.argv[1])
+if sys.argv[1] != "ready":
+    hang_up_before(sys.argv[1])
 start.start_unless_stopped = start_and_stop
 status = start.run(ServerOptions(config_paths=("extra.hcl",), dev=True, dev_listen_address="127.0.0.1:0"))
 print("level:", started_node.config.log_level)
@@ -281,7 +286,7 @@ raise SystemExit(status)
 """
 
 
-@pytest.mark.parametrize(("step", "level"), [("__init__", "error"), ("start", "error"), ("stop", "info")])
+@pytest.mark.parametrize(("step", "level"), [("__init__", "error"), ("start", "error"), ("ready", "error"), ("stop", "info")])
 def test_sighup_reloads_the_configuration_of_a_starting_server_but_not_of_a_stopping_one(tmp_path, step, level):
     (tmp_path / "extra.hcl").write_text('log_level = "info"\npid_file = "pid"')
     process = subprocess.run(
