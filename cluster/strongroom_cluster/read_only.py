@@ -6,6 +6,7 @@ The writer, which is the process that writes the store, confirms that the mapped
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
+from strongroom_storage.errors import StoreCorrupt
 
 APPLIED_POLL_SECONDS: Final = 0.01
 """How often the store is polled while a caller waits for an index to be applied."""
@@ -48,6 +50,8 @@ class ReadOnlyLog:
         get_single_node_store_generation: Callable[[], int],
     ) -> None:
         self.store_generation = -1
+        self.has_mismatch = False
+        """Whether this process has read a corrupt page, and must serve nothing until `reopen_after_mismatch`."""
         self.on_applied: list[Callable[[], None]] = []
         self.on_replaced: list[Callable[[], None]] = []
         self._backend = backend
@@ -56,6 +60,17 @@ class ReadOnlyLog:
         self._reopen_lock = asyncio.Lock()
         self._request_writer_generation = request_writer_generation
         self._get_single_node_store_generation = get_single_node_store_generation
+        backend.on_mismatch.append(self._record_mismatch)
+
+    def _record_mismatch(self) -> None:
+        self.has_mismatch = True
+
+    async def reopen_after_mismatch(self) -> None:
+        """Map the repaired file once the writer serves again. A request may fail before it reaches `read_index`."""
+        with suppress(ProposalRejected, StoreCorrupt):
+            await self._confirm_generation()
+            self.has_mismatch = False
+            self.poll_changes()
 
     @property
     def applied_index(self) -> int:

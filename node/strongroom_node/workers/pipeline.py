@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from msgspec import msgpack
 
 from strongroom_cluster.forwarding.sender import LocalProcessSender
-from strongroom_cluster.read_only import ReadOnlyStore
+from strongroom_cluster.read_only import ReadOnlyLog, ReadOnlyStore
 from strongroom_node.audit.broker import AuditBroker
 from strongroom_node.audit.table import DeviceTable
 from strongroom_node.audit.writer import RecordWriter
@@ -132,11 +132,11 @@ class WorkerMetrics(Metrics):
 
 
 class WorkerPipeline(NamedTuple):
-    """The objects that a worker's listeners use. `poll_changes` picks up newly applied entries."""
+    """The objects that a worker's listeners use."""
 
     components: Components
     dispatcher: RequestDispatcher
-    poll_changes: Callable[[], None]
+    log: ReadOnlyLog
     namespaces: NamespaceTree
 
 
@@ -170,7 +170,7 @@ def build_pipeline(
     read_only_store.log.on_applied.append(site_gate.store.refresh)
     read_only_store.log.on_replaced.append(site_gate.store.reload)
     read_only_store.log.on_replaced.append(namespaces.close_engines)
-    return WorkerPipeline(namespaces.root.components, dispatcher, read_only_store.log.poll_changes, namespaces)
+    return WorkerPipeline(namespaces.root.components, dispatcher, read_only_store.log, namespaces)
 
 
 async def _raise_not_active() -> None:
@@ -206,7 +206,7 @@ class WorkerResponder(Responder):
         """
         super().__init__(pipeline.dispatcher.handle, pipeline.components, pipeline.namespaces.router, settings)
         self._forwarder = cast("RequestForwarder", pipeline.dispatcher.forwarder)  # a worker always has one
-        self._poll_changes = pipeline.poll_changes
+        self._log = pipeline.log
         self._namespaces = pipeline.namespaces.store
         self._listener_index = listener_index
         self._send_socket_to_core = send_socket_to_core
@@ -220,6 +220,8 @@ class WorkerResponder(Responder):
         self, head: RequestHead, body: bytes, connection: HTTPConnection, upload: Upload | None = None
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
         """Start handling a request. Relay the connection to the core process for a path that declares `streams`."""
+        if self._log.has_mismatch:
+            return self._relay_to_core_process(connection, serialize_request(head, body if upload is None else None))
         path = head.target.partition("?")[0]
         if path in _STREAMING_TARGETS or (
             (path.endswith(_TENANT_STREAMING_SUFFIXES) or _STREAMING_INFIX in path)
@@ -230,16 +232,16 @@ class WorkerResponder(Responder):
             serialized_request = serialize_request(head, body if upload is None else None)
             return self._relay_to_core_process(connection, serialized_request)
         if "Origin" in head.headers:  # CORS is checked before anything else refreshes the state
-            self._poll_changes()
+            self._log.poll_changes()
         return super().start_response(head, body, connection, upload)
 
     def _require_slash_trimming(self, request: Request) -> None:
-        self._poll_changes()  # nothing has refreshed the mount table for this request yet
+        self._log.poll_changes()  # nothing has refreshed the mount table for this request yet
         super()._require_slash_trimming(request)
 
     def _is_namespace_streaming_path(self, head: RequestHead, path: str) -> bool:
         """Return whether the segments before `sys/` are namespaces, rather than a mount and a path in it."""
-        self._poll_changes()
+        self._log.poll_changes()
         requested_namespace = normalize_namespace_path(head.headers.get(NAMESPACE_HEADER, ""))
         header = f"{self.settings.chroot_namespace}/{requested_namespace}".strip("/")
         try:

@@ -116,7 +116,7 @@ class WorkerService:
             self._read_index.request_read_index,
             lambda: self._shared_memory.single_node_store_generation,
         )
-        read_only_store.backend.on_mismatch.append(partial(self._channel.send, STORE_MISMATCH))
+        read_only_store.backend.on_mismatch.append(partial(self._report_mismatch, read_only_store))
         read_only_store.log.on_applied.append(partial(self._refresh_keys, read_only_store.barrier.keys.refresh))
         read_only_store.log.on_replaced.append(partial(self._refresh_keys, read_only_store.barrier.on_store_replaced))
         await read_only_store.start()
@@ -176,8 +176,14 @@ class WorkerService:
 
     # --- background tasks
 
+    def _report_mismatch(self, store: ReadOnlyStore) -> None:
+        if not store.backend.find_lost_file():  # otherwise a repair has already replaced the mapped file
+            self._channel.send(STORE_MISMATCH)
+
     async def _poll_store(self) -> None:
         while self._store is not None:
+            if self._store.log.has_mismatch:
+                await self._store.log.reopen_after_mismatch()
             self._store.log.poll_changes()
             self._read_index.send_overdue_request()
             next_trim_delay_seconds = self._store.backend.trim()

@@ -98,14 +98,17 @@ def test_standby_that_fails_its_digest_forwards_although_a_node_is_down(tmp_path
         assert node.request("GET", "kv/payroll", token=token).status == 403
 
 
+@pytest.mark.parametrize("key", [b"/secret-050", b"core/mounts/"])  # a worker routes before it checks its file
 @pytest.mark.parametrize("storage", ["file", "raft"])
-def test_corrupt_page_that_only_a_worker_reads_starts_a_repair(tmp_path, storage):
+def test_corrupt_page_that_only_a_worker_reads_starts_a_repair(tmp_path, storage, key):
     with running_single_node(tmp_path, storage, write_workers_only_command(tmp_path)) as (cluster, node):
         cluster.wait(lambda: len(workers(node)) == 2, "the workers serve")
         cluster.root(node, "PUT", "sys/mounts/kv", {"type": "kv"})
         for number in range(100):
             cluster.root(node, "PUT", f"kv/secret-{number:03}", {"value": "x" * 300})
-        zero_leaf_pages(find_file(node.data, "store"), b"/secret-050")
-        node.request("GET", "kv/secret-050", token=cluster.token)
+        zero_leaf_pages(find_file(node.data, "store"), key)
+        for _ in workers(node):
+            node.request("GET", "kv/secret-050", token=cluster.token)
         cluster.wait(lambda: "corrupt storage repaired" in node.log, "it repairs itself", 60)
-        cluster.root(node, "GET", "kv/secret-050")
+        for _ in range(4):
+            cluster.root(node, "GET", "kv/secret-050")

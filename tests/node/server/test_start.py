@@ -286,7 +286,9 @@ raise SystemExit(status)
 """
 
 
-@pytest.mark.parametrize(("step", "level"), [("__init__", "error"), ("start", "error"), ("ready", "error"), ("stop", "info")])
+@pytest.mark.parametrize(
+    ("step", "level"), [("__init__", "error"), ("start", "error"), ("ready", "error"), ("stop", "info")]
+)
 def test_sighup_reloads_the_configuration_of_a_starting_server_but_not_of_a_stopping_one(tmp_path, step, level):
     (tmp_path / "extra.hcl").write_text('log_level = "info"\npid_file = "pid"')
     process = subprocess.run(
