@@ -97,6 +97,7 @@ class ClusterMember:
         self._now = hooks.now
         self._events = hooks.events
         self._echo_requested = asyncio.Event()
+        self._own_record_lock = asyncio.Lock()
         self.ca_store = ClusterCAStore(store.barrier, hooks.now, hooks.is_time_trusted)
         self.certificate = NodeCertificate(self.ca_store, self.node_id, store.connect)
         self.node_records = NodeRecordStore(store.barrier, time.monotonic)
@@ -163,7 +164,7 @@ class ClusterMember:
         await self._maintain_cas()
         self._renew_certificate()
         self.node_records.reset_echo_times()
-        await self.store_node_record(self.node_id, self.ca_store.add_ca_fingerprints(self.own_record))
+        await self._store_own_record(self.ca_store.add_ca_fingerprints(self.own_record))
 
     async def leave(self) -> None:
         """Stop participating in the cluster."""
@@ -245,7 +246,7 @@ class ClusterMember:
                     self.coordination.refresh_addresses()
                     record = self.ca_store.add_ca_fingerprints(self.own_record)
                 if self.log.is_active:
-                    await self.store_node_record(self.node_id, record)
+                    await self._store_own_record(record)
                     await self._maintain_cas()
                 else:
                     await self.forwarder.send(ECHO_HEADER, encode_echo(record, self._read_status()))
@@ -270,6 +271,11 @@ class ClusterMember:
         """Handle another node's echo on the active node. Raises BadRequest."""
         self.statuses.record_echo(node_id, payload)
         await self.store_node_record(node_id, decode_echo(payload))
+
+    async def _store_own_record(self, record: NodeRecord) -> None:
+        """Store this node's record. The echo loop and the duties take turns, because either may change the members."""
+        async with self._own_record_lock:
+            await self.store_node_record(self.node_id, record)
 
     async def store_node_record(self, node_id: str, record: NodeRecord) -> None:
         """Store the record that a node reports, unless it has a new cluster address that the node does not confirm."""
