@@ -68,6 +68,7 @@ def test_diagnose_reports_unsafe_settings_and_an_unreachable_server(mariadb):
 def test_vaults_stanza_works_unchanged_and_vaults_table_is_untouched(tmp_path, mariadb):
     storage = VAULT_STANZA.removeprefix("\nstorage ").replace("ADDRESS", mariadb.address)
     cluster = Cluster(tmp_path, 1, SHAMIR, storage=storage)
+    mariadb.create_storage_user()
     mariadb.sql("CREATE DATABASE IF NOT EXISTS vault", "CREATE TABLE vault.vault AS SELECT 'kept' AS vault_key")
     node = cluster["n0"]
     node.environment["PYTHONPROFILEIMPORTTIME"] = "1"

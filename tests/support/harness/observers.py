@@ -21,6 +21,7 @@ class MappedStore:
 
     def __init__(self, store) -> None:
         self._store, self._epochs_before = store, 0
+        self.on_mismatch = []
         self.refresh()
 
     def refresh(self) -> None:

@@ -20,12 +20,16 @@ class MySQLServer(DatabaseServer):
         """Command-line options that override the defaults at the next start."""
         self._has_user = False
 
-    @property
-    def url(self) -> str:
-        """Return the storage's settings as a URL. Its user has only the privileges of `deploy/mysql/grants.sql`."""
+    def create_storage_user(self) -> None:
+        """Create the user `vault` once, with only the privileges of `deploy/mysql/grants.sql`."""
         if not self._has_user:
             self.sql(*(line for line in GRANTS.read_text().splitlines() if not line.startswith("--")))
             self._has_user = True
+
+    @property
+    def url(self) -> str:
+        """Return the storage's settings as a URL, whose user exists."""
+        self.create_storage_user()
         return f"mysql://vault:vault_password@{self.address}/vault?plaintext_connection_allowed=true"
 
     def sql(self, *statements: str) -> list[tuple[Any, ...]]:
