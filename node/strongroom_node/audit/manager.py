@@ -118,7 +118,7 @@ class AuditManager:
         self.broker = AuditBroker(self.table, self.writer, headers, now)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._reconciled_devices: Mapping[str, AuditDevice] = {}
-        self._devices_by_id: dict[str, AuditDevice] = {}
+        self._devices_by_id: Mapping[str, AuditDevice] = {}
         """The enabled devices by ID, for delivery, which continues while the barrier is sealed."""
         self._final_deadlines: dict[str, float] = {}
         """When the deliveries to disabled devices end, by device ID."""
@@ -232,17 +232,10 @@ class AuditManager:
         """Wake each device's delivery task, because new records are durable."""
         for delivery, _ in self._deliveries.values():
             delivery.wake()
-        self._wake_idle_maintenance()
-        with suppress(StorageError):  # the maintenance reports it
-            if not self._barrier.is_sealed and (devices := self.table.all()) is not self._reconciled_devices:
-                self._reopen_changed_devices(devices)  # at once: the new records may be raw, and meant for a new file
-                self._devices_changed.set()
-
-    def _reopen_changed_devices(self, devices: Mapping[str, AuditDevice]) -> None:
-        for device in devices.values():
-            if device.uuid in self._deliveries and device != self._devices_by_id.get(device.uuid):
-                self._devices_by_id[device.uuid] = device
-                self._deliveries[device.uuid][0].reopen()
+        if self._is_maintenance_idle or (
+            not self._barrier.is_sealed and self.table.all() is not self._reconciled_devices
+        ):
+            self._devices_changed.set()
 
     def _wake_idle_maintenance(self) -> None:
         if self._is_maintenance_idle:
@@ -300,13 +293,14 @@ class AuditManager:
             delivery.close(is_disabled=True)
             self.spool.drop_chain(uuid)
             _log.info("audit device disabled", device=delivery.path, behind_seconds=round(delivery.lag_seconds))
-        self._reopen_changed_devices(devices)
-        self._devices_by_id = enabled
+        previous_devices, self._devices_by_id = self._devices_by_id, enabled
         for uuid, device in enabled.items():
             if uuid not in self._deliveries:
                 self._start_device_delivery(device)
                 continue
             delivery, task = self._deliveries[uuid]
+            if device != previous_devices.get(uuid):
+                delivery.reopen()
             if task.done():
                 _log.error("audit delivery task failed", device=device.path, error=str(task.exception())[:200])
                 delivery.close(is_disabled=False)

@@ -89,17 +89,6 @@ async def test_changed_stanza_keeps_the_salt_and_takes_effect(node, rules, tmp_p
     await wait_for_text(tmp_path / "b.log", "plain-value")
 
 
-async def test_raw_records_go_to_the_new_file_before_the_maintenance_runs(node, rules, tmp_path, monkeypatch):
-    await node.request("read", "sys/mounts")
-    manager = node.core.audit_manager
-    await wait_for_text(tmp_path / "logs/a.log", "sys/mounts")
-    monkeypatch.setattr(manager, "_reconcile_deliveries", lambda devices: None)
-    manager.reload(rules(format_stanza(tmp_path / "b.log", options="log_raw = true")))
-    await wait_until(lambda: "log_raw" in get_devices(node)["main/"].options)
-    await node.request("update", "secret/data/a", data={"key": "plain-value"})
-    await wait_for_text(tmp_path / "b.log", "plain-value")
-
-
 async def test_audit_format_options_are_not_changed_while_a_node_runs_an_older_version(node, rules, monkeypatch):
     monkeypatch.setattr(node.core.store.barrier, "is_format_readable", lambda number: number < 4)
     node.core.audit_manager.reload(rules(format_stanza("discard", options="log_raw = true")))
