@@ -125,7 +125,7 @@ class DeviceDelivery:
             try:
                 sink = self._sink = self._sink or self._create_sink()
                 self.position, delivered_bytes = await asyncio.get_running_loop().run_in_executor(
-                    self._executor, self._deliver_chunk, sink
+                    self._executor, self._deliver_chunk, sink, end
                 )
             except (SinkFailed, BadRequest, OSError) as error:
                 await self._back_off_after_failure(error)
@@ -179,9 +179,12 @@ class DeviceDelivery:
 
     # --- on the delivery thread
 
-    def _deliver_chunk(self, sink: Sink) -> tuple[SpoolPosition, int]:
-        """Deliver the next chunk of the spool. Return the position after it, and the number of bytes delivered."""
-        block, position = self._spool.read(self._device_id, self.position)
+    def _deliver_chunk(self, sink: Sink, end: SpoolPosition) -> tuple[SpoolPosition, int]:
+        """Deliver the next chunk of the spool. Return the position after it, and the number of bytes delivered.
+
+        Records after `end` may follow a reload, and belong to another sink.
+        """
+        block, position = self._spool.read(self._device_id, self.position, end)
         if block:
             sink.write(block)
             if isinstance(sink, FileSink):

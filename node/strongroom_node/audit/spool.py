@@ -312,9 +312,11 @@ class Spool:
 
     # --- delivery
 
-    def read(self, device: str, position: SpoolPosition) -> tuple[bytes, SpoolPosition]:
+    def read(
+        self, device: str, position: SpoolPosition, end: SpoolPosition | None = None
+    ) -> tuple[bytes, SpoolPosition]:
         """Read about 1 MiB from `position`. Return the device's lines in it and the next position. Raises OSError."""
-        end = self.end
+        end = self.end if end is None else end
         with self._sizes_lock:
             position = max(position, SpoolPosition(min(self._segment_sizes, default=0)))
         line_prefix = device.encode() + b" "

@@ -1,6 +1,7 @@
 """Audit devices that `audit` stanzas declare."""
 
 import json
+import threading
 
 import pytest
 from support.harness.node import running_node
@@ -87,6 +88,26 @@ async def test_changed_stanza_keeps_the_salt_and_takes_effect(node, rules, tmp_p
     assert (get_devices(node)["main/"].uuid, get_devices(node)["main/"].salt) == (before.uuid, before.salt)
     await node.request("update", "secret/data/a", data={"key": "plain-value"})
     await wait_for_text(tmp_path / "b.log", "plain-value")
+
+
+async def test_delayed_delivery_to_the_old_file_omits_later_raw_records(node, rules, tmp_path):
+    await node.request("read", "sys/mounts")
+    await wait_for_text(tmp_path / "logs/a.log", "sys/mounts")
+    (delivery,) = node.core.audit_manager.deliveries
+    await delivery.wait_until_delivered()
+    resume = threading.Event()
+    delivery._executor.submit(resume.wait)
+    try:
+        delivery.wake()
+        await wait_until(lambda: not delivery._wake_event.is_set())
+        node.core.audit_manager.reload(rules(format_stanza(tmp_path / "b.log", options="log_raw = true")))
+        await wait_until(lambda: "log_raw" in get_devices(node)["main/"].options)
+        await node.request("update", "secret/data/a", data={"key": "plain-value"})
+    finally:
+        resume.set()
+    await delivery.wait_until_delivered()
+    assert "plain-value" not in (tmp_path / "logs/a.log").read_text()
+    assert "plain-value" in (tmp_path / "b.log").read_text()
 
 
 async def test_audit_format_options_are_not_changed_while_a_node_runs_an_older_version(node, rules, monkeypatch):
