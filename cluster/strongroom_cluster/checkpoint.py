@@ -3,7 +3,7 @@
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
@@ -70,6 +70,7 @@ class Checkpointer:
         self._next_checkpoint_at_index = max(journal.first_index + entries_min, journal.last_index)
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="checkpoint")
         self._copy_future: asyncio.Future[bool] | None = None
+        self._deletion_future: Future[None] | None = None
         self._is_stopping = False
         self._is_paused = False
         self._is_deferred = False
@@ -96,12 +97,14 @@ class Checkpointer:
                 self.start_checkpoint()
 
     async def create_now(self) -> None:
-        """Create a checkpoint of the current state. Raises StorageError or OSError."""
+        """Create a checkpoint now, and delete the segments that it replaces. Raises StorageError or OSError."""
         if self._copy_future is not None:
             await asyncio.wait([self._copy_future])
         self.start_checkpoint()
         if self._copy_future is None or not await asyncio.shield(self._copy_future):
             raise InterruptedError
+        if self._deletion_future is not None:
+            await asyncio.shield(asyncio.wrap_future(self._deletion_future))
 
     def after_apply(self, index: int) -> None:
         """Start a checkpoint if one is due."""
@@ -147,7 +150,7 @@ class Checkpointer:
             self._next_checkpoint_at_bytes = written_bytes + max(self._bytes_min, self._backend.size_bytes() // 2)
             self._next_checkpoint_at_index = index + self._entries_min
             paths = self._journal.drop_segments_before(index + 1, self._compute_retention_bytes())
-            self._executor.submit(_delete_files, paths)
+            self._deletion_future = self._executor.submit(_delete_files, paths)
 
     def _compute_retention_bytes(self) -> int:
         """Return how many bytes of the journal to retain: at most (journal size + free disk space) / 2."""

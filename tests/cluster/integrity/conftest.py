@@ -70,7 +70,7 @@ async def node(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
     await single.put("large", bytes(20_000))  # the checkpoint drops the first segments
     await single.put("before")
     await single.checkpoint()
-    await wait_until(lambda: len(list(single.directory.glob("journal/*.log"))) == 1)
+    assert len(list(single.directory.glob("journal/*.log"))) == 1
     await single.put("since")
     await single.put("tail")
     yield single

@@ -4,6 +4,7 @@ import asyncio
 import errno
 import os
 import shutil
+import time
 from contextlib import closing, suppress
 
 import pytest
@@ -11,6 +12,7 @@ from support.harness.faults.corruption import edit_marker, find_file, flip_after
 from support.harness.faults.full_disk import FullDisk
 from support.harness.polling import wait_until
 
+from strongroom_cluster import checkpoint as checkpoint_module
 from strongroom_cluster.errors import ProposalQuarantined
 from strongroom_cluster.integrity import checker
 from strongroom_cluster.recovery import StoreDirectory
@@ -191,6 +193,15 @@ async def test_files_that_are_lost_while_in_use_are_written_again(node, loss: st
     await node.start()
     await node.assert_intact()
     assert not node.store.local_repair_count
+
+
+async def test_repair_is_reported_only_after_the_corrupt_segment_is_deleted(node, monkeypatch) -> None:
+    delete_files = checkpoint_module._delete_files
+    monkeypatch.setattr(checkpoint_module, "_delete_files", lambda paths: time.sleep(0.2) or delete_files(paths))
+    segment = find_file(node.directory, "journal")
+    flip_after(segment, b"k/since")
+    assert (await node.store.checker.check(verifies_store=False)).is_intact
+    assert not segment.exists()
 
 
 async def test_corrupt_store_is_rebuilt_from_a_deleted_journal(node) -> None:
