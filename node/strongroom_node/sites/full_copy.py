@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_replicated_key
 from strongroom_cluster.snapshots.staging import StageDraft, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
-from strongroom_node.backup.io_thread import IOThread
 from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
@@ -34,6 +33,7 @@ from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.crypto.frame import seal_frame
 from strongroom_storage.entry import FLAGS_BARRIER, FLAGS_OFFSET, FLAGS_ROOT_KEY, INDEX, KEYRING_KEY, is_bootstrap_key
 from strongroom_storage.files import sync_directory
+from strongroom_storage.io_thread import IOThread
 
 _log = structlog.get_logger("replication")
 

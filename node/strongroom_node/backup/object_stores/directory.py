@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from strongroom_cluster.snapshots import staging
-from strongroom_node.backup.io_thread import IOThread
 from strongroom_node.backup.object_stores.store import (
     ObjectExists,
     ObjectMissing,
@@ -25,6 +24,7 @@ from strongroom_node.backup.object_stores.store import (
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import open_subdirectory
+from strongroom_storage.io_thread import IOThread
 
 _CHUNK_BYTES: Final = 1 << 20
 LIST_PAGE_OBJECTS: Final = 5000

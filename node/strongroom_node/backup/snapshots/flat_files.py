@@ -5,7 +5,6 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
-from strongroom_node.backup.io_thread import IOThread
 from strongroom_node.backup.object_stores.store import StoredObject
 from strongroom_node.backup.snapshots.directory import (
     INCOMPLETE_SUFFIX,
@@ -19,6 +18,7 @@ from strongroom_node.backup.snapshots.schedule import ScheduleStatus, SnapshotSc
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, VerificationFailed
 from strongroom_node.backup.snapshots.verifier import SnapshotVerifier
+from strongroom_storage.io_thread import IOThread
 
 _TIME_AND_INDEX: Final = r"-\d{8}T\d{6}Z-\d+"
 

@@ -29,7 +29,6 @@ from strongroom_cluster.snapshots.staging import (
     StagingRejected,
 )
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
-from strongroom_node.backup.io_thread import IOThread
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.layout import (
     DRILL_RESULT_KEY,
@@ -48,6 +47,7 @@ from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import INDEX, KEYRING_KEY
 from strongroom_storage.errors import FrameInvalid
+from strongroom_storage.io_thread import IOThread
 
 _log = structlog.get_logger("core.snapshot")
 

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from strongroom_node.backup.io_thread import IOThread
+from strongroom_storage.io_thread import IOThread
 
 
 async def test_results_and_exceptions_are_propagated():
