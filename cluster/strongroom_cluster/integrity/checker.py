@@ -19,7 +19,7 @@ from strongroom_cluster.errors import ClusterError, DiskTimedOut, JournalFull
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
 from strongroom_cluster.integrity.journal_cursor import find_replay_obstacle
-from strongroom_cluster.integrity.live_store import REMEDY
+from strongroom_cluster.integrity.live_store_check import REMEDY
 from strongroom_cluster.integrity.rebuild import (
     ApplyEntry,
     CheckpointStatus,

@@ -15,7 +15,7 @@ from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.compaction import compact_live_store
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.journal_cursor import JournalCursor, find_replay_obstacle, is_journal_cut_off
-from strongroom_cluster.integrity.live_store import ACCEPT_FILE, LiveStoreCheck
+from strongroom_cluster.integrity.live_store_check import ACCEPT_FILE, LiveStoreCheck
 from strongroom_cluster.integrity.rebuild import REBUILD_DIRECTORY, ApplyEntry, CheckpointStatus, verify_checkpoint
 from strongroom_cluster.journal import FileJournal, JournalEntry
 from strongroom_cluster.recovery import StoreDirectory, StoreSource, has_unfinished_import, read_boot_id

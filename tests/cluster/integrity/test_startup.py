@@ -12,7 +12,7 @@ from strongroom_cluster.database.local_copy import open_backend
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity import compaction, rebuild, startup
 from strongroom_cluster.integrity.evidence import keep_corrupt
-from strongroom_cluster.integrity.live_store import ACCEPT_FILE
+from strongroom_cluster.integrity.live_store_check import ACCEPT_FILE
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots.intent import write_intent
 from strongroom_storage.digest import DIGEST_KEY

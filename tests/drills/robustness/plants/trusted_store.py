@@ -2,7 +2,7 @@
 
 from unittest.mock import patch
 
-from strongroom_cluster.integrity.live_store import LiveStoreCheck
+from strongroom_cluster.integrity.live_store_check import LiveStoreCheck
 from strongroom_cluster.replicas.service import ReplicaChecks
 
 patch.object(LiveStoreCheck, "run", return_value=None).start()
