@@ -18,6 +18,7 @@ from strongroom_cluster.errors import (
 )
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import Journal
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.replicas.quarantine import Quarantine
@@ -41,10 +42,9 @@ class _Proposal(NamedTuple):
 class LocalLog:
     """An `OrderedLog` without peers. If a write or an apply fails, it stops and calls `on_failure` once.
 
-    `is_volatile` means that the journal is in memory.
+    `is_volatile` means that the journal is in memory. `live_store` is given if a repair can replace the store.
     """
 
-    store_generation = 0  # counts repairs; this log never restores snapshots
     in_flight_limit = ONE_IN_FLIGHT
 
     def __init__(
@@ -54,7 +54,9 @@ class LocalLog:
         on_failure: Callable[[BaseException], None],
         *,
         is_volatile: bool = False,
+        live_store: LiveStore | None = None,
     ) -> None:
+        self._live_store = live_store
         self._journal = journal
         self._state_machine = machine
         self._on_failure = on_failure
@@ -98,6 +100,11 @@ class LocalLog:
         """Return the index of the last applied command."""
         return self._state_machine.applied_index
 
+    @property
+    def store_generation(self) -> int:
+        """Return how many times a repair has replaced the store. This log never restores snapshots."""
+        return 0 if self._live_store is None else self._live_store.generation
+
     async def start(self) -> None:
         """Replay the journal entries that the store lacks, then accept writes."""
         replayed_count = 0
@@ -121,10 +128,6 @@ class LocalLog:
         """Call `listener` with the state now and whenever it changes."""
         self._listeners.append(listener)
         listener(self._state)
-
-    def on_repaired(self) -> None:
-        """Record that a repair has replaced the store with a copy at the same index."""
-        self.store_generation += 1
 
     def after_apply(self, listener: Callable[[int], None]) -> None:
         """Call `listener` with the applied index after each batch, for housekeeping."""

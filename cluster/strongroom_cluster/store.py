@@ -19,6 +19,7 @@ from strongroom_cluster.history import LogHistory
 from strongroom_cluster.integrity.checker import CheckerHooks, StoreChecker
 from strongroom_cluster.integrity.startup import StorageRules, open_verified_files
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, JournalEntry, MemoryJournal
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
@@ -55,13 +56,15 @@ class StoreFiles:
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
 
-    def create_checker(self, group_commit: GroupCommit, quarantine: Quarantine, hooks: CheckerHooks) -> StoreChecker:
+    def create_checker(
+        self, live_store: LiveStore, group_commit: GroupCommit, quarantine: Quarantine, hooks: CheckerHooks
+    ) -> StoreChecker:
         """Create the checker of a store that has a journal. Close it before the log."""
         if self.journal is None or self.checkpointer is None:
             raise ValueError("the store has no journal")
         return StoreChecker(
             self.store_directory,
-            self.backend,
+            live_store,
             self.journal,
             self.checkpointer,
             group_commit=group_commit,
@@ -104,6 +107,7 @@ class LocalStore:
         history: LogHistory,
         clock: Callable[[], float],
         files: StoreFiles | None = None,
+        live_store: LiveStore | None = None,
     ) -> None:
         self.backend = backend
         self.log = log
@@ -118,15 +122,16 @@ class LocalStore:
         )
         self._files = files
         self._is_closed = False
-        self.on_replaced: list[Callable[[], None]] = []
+        self.on_replaced = live_store.on_replaced if live_store else []
         self.quarantine = log.quarantine
         self.conditions = ConditionMonitor()
         self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
         self.conditions.add_detector(Condition.QUARANTINED, lambda: self.quarantine.is_active)
-        hooks = CheckerHooks(
-            apply_entry=_apply_entry, on_repaired=self._on_repaired, get_store_generation=lambda: log.store_generation
-        )
-        self.checker = files.create_checker(self.group_commit, self.quarantine, hooks) if files else None
+        self.checker: StoreChecker | None = None
+        if files is not None and live_store is not None:
+            hooks = CheckerHooks(apply_entry=_apply_entry)
+            self.checker = files.create_checker(live_store, self.group_commit, self.quarantine, hooks)
+            self.on_replaced += [self.barrier.on_store_replaced, self.checker.on_store_replaced]
 
     def set_format_limit(self, limit: int) -> None:
         """Set the format that the store adopts, at once if it has started. Raises OSError."""
@@ -141,14 +146,6 @@ class LocalStore:
         if self._files is not None:
             self._files.store_directory.raise_format(number)
         self.format = number
-
-    def _on_repaired(self) -> None:
-        self.log.on_repaired()
-        self.barrier.on_store_replaced()
-        for listener in self.on_replaced:
-            listener()
-        if self.checker is not None:
-            self.checker.on_store_replaced()
 
     @property
     def local_repair_count(self) -> int:
@@ -225,10 +222,12 @@ def open_store(
         directory.unlock()
         raise
     machine = StateMachine(backend)
-    log = LocalLog(journal, machine, on_failure)
+    live_store = LiveStore(backend, machine)
+    log = LocalLog(journal, machine, on_failure, live_store=live_store)
     checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, sync_speed=log.sync_speed)
     log.after_apply(checkpointer.after_apply)
-    return LocalStore(backend, log, checkpointer.history, clock, StoreFiles(directory, backend, journal, checkpointer))
+    files = StoreFiles(directory, backend, journal, checkpointer)
+    return LocalStore(backend, log, checkpointer.history, clock, files, live_store)
 
 
 def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:

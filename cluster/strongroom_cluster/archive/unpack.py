@@ -18,7 +18,8 @@ from strongroom_cluster.archive.reader import ArchiveReader
 from strongroom_cluster.archive.tar import ArchiveInvalid
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN, StageDraft, StagingRejected, require_space
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN, CheckpointDraft, require_space
+from strongroom_cluster.snapshots.staging import StagingRejected
 from strongroom_cluster.snapshots.stream import SnapshotForeign, SnapshotInvalid, SnapshotParser
 from strongroom_storage.backend import Get
 from strongroom_storage.barrier.keyring import Keyring
@@ -38,6 +39,7 @@ from strongroom_storage.entry import (
     VALUE_BYTES_MAX,
 )
 from strongroom_storage.errors import FrameInvalid, StoreCorrupt
+from strongroom_storage.files import free_bytes
 
 _CHUNK_BYTES: Final = 256 << 10
 # Room for an encrypted value of the maximum size; some records combine several values.
@@ -100,7 +102,7 @@ class UnpackedArchive:
 
 def unpack_archive(
     file: Path,
-    draft: StageDraft,
+    draft: CheckpointDraft,
     context: RestoreContext,
     validate: Callable[[Get], None],
     *,
@@ -112,16 +114,16 @@ def unpack_archive(
 
     `validate` inspects the unencrypted records and may raise ArchiveInvalid. `is_forced` accepts any archive, with
     its own keys. Without it, the archive must be this cluster's, and gets the cluster's current keys; if it is from
-    before a rekey, `unwrap_root_key` finds its root key. Raises ArchiveInvalid, ArchiveKeysMismatch, or
-    StagingRejected if disk space is short or the node is stopping.
+    before a rekey, `unwrap_root_key` finds its root key. Raises ArchiveInvalid, ArchiveKeysMismatch,
+    StoreFull, or StagingRejected if the node is stopping.
     """
-    require_space(draft.directory, file.stat().st_size)
+    require_space(draft.directory, file.stat().st_size, FREE_BYTES_MIN)
 
     def require_running(_read_bytes: int) -> None:
         if is_stopping():
             raise StagingRejected("the node is stopping")
 
-    limit = max(draft.free_bytes() - FREE_BYTES_MIN, 0)
+    limit = max(free_bytes(draft.directory) - FREE_BYTES_MIN, 0)
     with file.open("rb") as stream:
         contents = read_archive_records(stream, partial(_stage_records, draft, context), limit, require_running)
     if contents.format > context.format:
@@ -207,7 +209,7 @@ def _validate_records(records: list[tuple[bytes, bytes]], snapshot_index: int) -
             raise ArchiveInvalid("the snapshot contains a record whose index exceeds the snapshot index")
 
 
-def _stage_records(draft: StageDraft, context: RestoreContext, records: list[tuple[bytes, bytes]]) -> None:
+def _stage_records(draft: CheckpointDraft, context: RestoreContext, records: list[tuple[bytes, bytes]]) -> None:
     """Stage the records outside `context.local_prefixes`, with their indexes clamped to `context.index`."""
     staged = []
     for key, record in records:
@@ -242,7 +244,7 @@ def _shares_key_term(keyring: Keyring, keys: ClusterKeys | None) -> bool:
 
 
 def _install_cluster_keys(
-    draft: StageDraft, archived: Keyring, context: RestoreContext, keys: ClusterKeys, *, is_rekeyed: bool
+    draft: CheckpointDraft, archived: Keyring, context: RestoreContext, keys: ClusterKeys, *, is_rekeyed: bool
 ) -> Keyring:
     """Replace the archive's keys, so that no former seal or key holder decrypts later writes. Return the keyring."""
     if keys.keyring.extends(archived):
@@ -258,7 +260,7 @@ def _install_cluster_keys(
     return keyring
 
 
-def _add_overrides(draft: StageDraft, keyring: Keyring, overrides: Mapping[str, bytes | None], index: int) -> None:
+def _add_overrides(draft: CheckpointDraft, keyring: Keyring, overrides: Mapping[str, bytes | None], index: int) -> None:
     """Add the overriding records to the draft, encrypted with the keyring's active key."""
     active_key = keyring.active
     cipher = AEAD(active_key.key.reveal(), active_key.encryptions)

@@ -1,8 +1,6 @@
 """A node's local copy of the state: a cache that can be rebuilt from the database at any time."""
 
 import shutil
-from collections.abc import Callable
-from pathlib import Path
 from typing import Final
 
 import structlog
@@ -12,6 +10,7 @@ from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.compaction import compact_live_store
 from strongroom_cluster.integrity.evidence import keep_corrupt
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.record import KIND_COMMAND, KIND_NOOP
 from strongroom_cluster.recovery import StoreDirectory, read_boot_id
 from strongroom_cluster.replicas.quarantine import Quarantine
@@ -66,20 +65,13 @@ def _verify_or_discard(directory: StoreDirectory) -> bool:
     return verified.has_digest
 
 
-class LocalCopy:
-    """Applies entries to the local copy.
-
-    `store_generation` counts replacements of the entire copy. The `on_replaced` callbacks run after each one.
-    """
+class LocalCopy(LiveStore):
+    """Applies entries to the local copy."""
 
     def __init__(self, backend: LMDBBackend, quarantine: Quarantine | None = None) -> None:
+        super().__init__(backend, StateMachine(backend))
         self.quarantine = quarantine or Quarantine()
-        self.machine = StateMachine(backend)
-        self.backend = backend
-        self.store_generation = 0
         self.applied_bytes = 0  # since startup
-        self.is_restored = False
-        self.on_replaced: list[Callable[[], None]] = []
 
     @property
     def position(self) -> LocalCopyPosition:
@@ -102,17 +94,3 @@ class LocalCopy:
             self.machine.apply_noop(index, term)
         else:
             raise CommandInvalid(f"entry {index} has the unsupported type {kind.hex()}")
-
-    def replace(self, file: Path, *, is_restored: bool) -> None:
-        """Replace the entire copy with a synced store file."""
-        old_file = self.backend.replace_with(file)
-        old_file.unlink(missing_ok=True)
-        self.announce_replacement(is_restored=is_restored)
-
-    def announce_replacement(self, *, is_restored: bool = False) -> None:
-        """Reread the position and call the listeners, after the backend's file was replaced."""
-        self.machine.reload()
-        self.store_generation += 1
-        self.is_restored = is_restored
-        for listener in self.on_replaced:
-            listener()

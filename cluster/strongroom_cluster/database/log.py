@@ -161,7 +161,7 @@ class DatabaseLog(NotifyingLog):
     @property
     def store_generation(self) -> int:
         """Return how many times the entire state was replaced on this node."""
-        return self._copy.store_generation
+        return self._copy.generation
 
     def propose(self, command: bytes) -> asyncio.Future[int]:
         """Append a command; see `OrderedLog`."""

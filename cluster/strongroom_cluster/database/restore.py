@@ -7,7 +7,8 @@ from strongroom_cluster.database.connector import DatabaseConnector
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.snapshots.staging import StageDraft, StagingRejected, write_restore_metadata
+from strongroom_cluster.snapshots.draft import CheckpointDraft
+from strongroom_cluster.snapshots.staging import StagingRejected, write_restore_metadata
 from strongroom_storage.backend import Backend
 from strongroom_storage.backends.lmdb import LMDBBackend
 
@@ -41,14 +42,14 @@ class DatabaseRestorer:
         self._log = log
         self._is_aborted = False
 
-    async def restore(self, draft: StageDraft) -> int:
+    async def restore(self, draft: CheckpointDraft) -> int:
         """Replace the entire state with a finished draft, and return the index at which it takes effect.
 
         Raises ProposalRejected if nothing was changed, or ProposalOutcomeUnknown.
         """
         self._is_aborted = False
-        write_restore_metadata(draft.finished_directory, self._backend, index=0, term=0)
-        store = LMDBBackend(draft.finished_directory, has_digest=True)
+        write_restore_metadata(draft.file.parent, self._backend, index=0, term=0)
+        store = LMDBBackend(draft.file.parent, has_digest=True)
         try:
             read_view = store.open_read_view()
             session = await self._database.open()

@@ -1,24 +1,19 @@
 """Snapshots of the state, stored in the database in parts. They bootstrap new nodes and allow log compaction."""
 
-import asyncio
-import shutil
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from struct import Struct
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
 from strongroom_cluster.database.local_copy import HISTORY_KEY
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, StoredSnapshot
-from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, stream_snapshot
-from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_cluster.snapshots.draft import StoreDraft
+from strongroom_cluster.snapshots.stream import SnapshotInvalid, stream_snapshot
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import APPLIED_KEY
-
-T = TypeVar("T")
+from strongroom_storage.io_thread import IOThread
 
 _log = structlog.get_logger("strongroom.database")
 
@@ -32,7 +27,7 @@ class DatabaseSnapshots:
     def __init__(self, database: DatabaseConnector, get_term: Callable[[], int]) -> None:
         self._database = database
         self._get_term = get_term
-        self._executor = ThreadPoolExecutor(1, thread_name_prefix="state")
+        self._thread = IOThread("state")
         # IDs of snapshots being written, whose parts `delete_obsolete` must keep.
         self._active_uploads: set[int] = set()
 
@@ -47,7 +42,7 @@ class DatabaseSnapshots:
         snapshot = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
         self._active_uploads.add(snapshot.id)
         try:
-            while (part := await self._run_in_executor(next, parts, None)) is not None:
+            while (part := await self._thread.run(next, parts, None)) is not None:
                 await session.put_part(snapshot.id, snapshot.part_count, part)
                 snapshot = snapshot._replace(part_count=snapshot.part_count + 1)
         except BaseException:
@@ -86,11 +81,11 @@ class DatabaseSnapshots:
         while await session.delete_orphaned_parts(term, self._active_uploads):
             pass
 
-    async def load(self, session: DatabaseSession, directory: Path, after_index: int) -> Path:
-        """Download the latest snapshot into a new store in `directory`, and return the path of its data file.
+    async def load(self, session: DatabaseSession, draft: StoreDraft, after_index: int) -> None:
+        """Download the latest snapshot into an empty draft, and sync it.
 
-        Raises DatabaseUnreachable, DatabaseRejected, or LocalCopyDiverged if there is no complete snapshot after index
-        `after_index`.
+        Raises DatabaseUnreachable, DatabaseRejected, StoreFull, or LocalCopyDiverged if there is no complete snapshot
+        after index `after_index`.
         """
         failed_snapshot = None
         while True:
@@ -101,47 +96,30 @@ class DatabaseSnapshots:
                 )
             if snapshot is None or snapshot.log_index <= after_index:
                 raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no later snapshot")
-            if await self._fetch(session, snapshot, directory):
+            if await self._fetch(session, snapshot, draft):
                 _log.info("snapshot loaded from the database", index=snapshot.log_index)
-                return directory / DATA_FILE
+                return
             failed_snapshot = snapshot
+            await self._thread.run(draft.clear)
 
-    async def _fetch(self, session: DatabaseSession, snapshot: StoredSnapshot, directory: Path) -> bool:
-        """Download a snapshot into a new directory. Return False if a newer one replaced it meanwhile."""
-        temporary_store, parser = await self._run_in_executor(_create_temporary_store, directory), SnapshotParser()
-        try:
-            for part in range(snapshot.part_count):
-                data = await session.get_part(snapshot.id, part)
-                if data is None:
-                    return False
-                await self._run_in_executor(_append_records, parser, temporary_store, data)
-            if not parser.is_complete:
-                raise SnapshotInvalid(f"the snapshot at index {snapshot.log_index} in the database is truncated")
-            applied = _APPLIED_POSITION.pack(snapshot.log_index, snapshot.term)
-            # The history ID identifies the database that this store is a copy of.
-            temporary_store.apply([(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history_id.encode())])
-            await self._run_in_executor(temporary_store.sync)
-        finally:
-            temporary_store.close()
+    async def _fetch(self, session: DatabaseSession, snapshot: StoredSnapshot, draft: StoreDraft) -> bool:
+        """Download a snapshot. Return False if a newer one replaced it meanwhile."""
+        for part in range(snapshot.part_count):
+            data = await session.get_part(snapshot.id, part)
+            if data is None:
+                return False
+            await self._thread.run(draft.feed, data)
+        if not draft.parser.is_complete:
+            raise SnapshotInvalid(f"the snapshot at index {snapshot.log_index} in the database is truncated")
+        applied = _APPLIED_POSITION.pack(snapshot.log_index, snapshot.term)
+        # The history ID identifies the database that this store is a copy of.
+        await self._thread.run(draft.put, [(APPLIED_KEY, applied), (HISTORY_KEY, self._database.history_id.encode())])
+        await self._thread.run(draft.store.sync)
         return True
-
-    async def _run_in_executor(self, function: Callable[..., T], *arguments: object) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
 
     def close(self) -> None:
         """Shut down the worker thread."""
-        self._executor.shutdown(wait=True)
-
-
-def _create_temporary_store(directory: Path) -> LMDBBackend:
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(mode=0o700)
-    return LMDBBackend(directory, has_digest=True)
-
-
-def _append_records(parser: SnapshotParser, temporary_store: LMDBBackend, data: bytes) -> None:
-    if records := parser.feed(data):
-        temporary_store.append(records)
+        self._thread.close()
 
 
 def _split_into_parts(chunks: Iterator[bytes]) -> Iterator[bytes]:

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -31,6 +32,7 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
+from strongroom_cluster.snapshots.draft import StoreDraft
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
@@ -118,13 +120,10 @@ class DatabaseStore:
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,
-            backend=self.backend,
-            machine=copy.machine,
+            live_store=copy,
             barrier=self.barrier,
             log=log,
             quarantine=self.quarantine,
-            on_replaced=self.on_replaced,
-            on_repaired=copy.announce_replacement,
             load_from_database=partial(rebuild_state, database, snapshots),
         )
 
@@ -284,19 +283,18 @@ def open_database_store(
         If the node loses leadership while it loads a restored snapshot, it calls this function again as a follower.
         Only the first call loads the snapshot.
         """
-        initial_generation = copy.store_generation
+        initial_generation = copy.generation
         async with load_lock:
-            if copy.store_generation != initial_generation:
+            if copy.generation != initial_generation:
                 return
-            load_session = session or await database.open()
-            try:
-                file = await snapshots.load(
-                    load_session, directory.path / LOADING_DIRECTORY, after_index=copy.position.index
-                )
-            finally:
+            with ExitStack() as cleanup:
+                load_session = session or await database.open()
                 if session is None:
-                    load_session.terminate()
-            copy.replace(file, is_restored=session is None)
+                    cleanup.callback(load_session.terminate)
+                draft = cleanup.enter_context(closing(StoreDraft(directory.path / LOADING_DIRECTORY)))
+                await snapshots.load(load_session, draft, after_index=copy.position.index)
+                draft.store.close()
+                copy.replace(draft.file, is_restored=session is None).unlink(missing_ok=True)
 
     log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
     store = DatabaseStore(

@@ -17,19 +17,18 @@ import structlog
 from strongroom_cluster.checkpoint import Checkpointer
 from strongroom_cluster.errors import ClusterError, DiskTimedOut, JournalFull
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.integrity.evidence import keep_corrupt, name_differences
+from strongroom_cluster.integrity.evidence import keep_corrupt, keep_replaced_store, name_differences
 from strongroom_cluster.integrity.journal_cursor import find_replay_obstacle
 from strongroom_cluster.integrity.live_store_check import REMEDY
 from strongroom_cluster.integrity.rebuild import (
     ApplyEntry,
     CheckpointStatus,
     RebuiltStore,
-    install_repaired_store,
     verify_checkpoint,
 )
 from strongroom_cluster.journal import FileJournal, JournalEntry
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.recovery import StoreDirectory
-from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 from strongroom_storage.backends.lmdb_verify import verify_pages
 from strongroom_storage.errors import StorageError, StoreCorrupt
@@ -85,9 +84,6 @@ class CheckerHooks:
     """What a checker needs from its type of storage."""
 
     apply_entry: ApplyEntry
-    on_repaired: Callable[[], None]
-    """Announces that the store's file was replaced."""
-    get_store_generation: Callable[[], int]
     can_replay: Callable[[JournalEntry], bool] = lambda _entry: True
     restore_state_files: Callable[[], Awaitable[list[Path]]] = _restore_nothing
     """Writes the storage's other files again from memory if they were lost or changed, and returns their paths."""
@@ -104,7 +100,7 @@ class StoreChecker:
     def __init__(
         self,
         directory: StoreDirectory,
-        backend: LMDBBackend,
+        live_store: LiveStore,
         journal: FileJournal,
         checkpointer: Checkpointer,
         *,
@@ -113,7 +109,8 @@ class StoreChecker:
         hooks: CheckerHooks,
     ) -> None:
         self._directory = directory
-        self._backend = backend
+        self._live_store = live_store
+        self._backend = live_store.backend
         self._journal = journal
         self._checkpointer = checkpointer
         self._group_commit = group_commit
@@ -185,7 +182,7 @@ class StoreChecker:
         problems: list[str] = []
         while not self._is_closed:
             verifies_store = self._is_store_check_due or self._quarantine.has_mismatch
-            self._store_generation = self._hooks.get_store_generation()
+            self._store_generation = self._live_store.generation
             try:
                 await self._check_and_repair(problems, verifies_store=verifies_store)
             except (ClusterError, StorageError, OSError) as error:
@@ -310,15 +307,12 @@ class StoreChecker:
         try:
             await asyncio.to_thread(self._replay_and_compare, rebuilt, snapshot, index, problems)
             await self._catch_up(rebuilt, snapshot)
-            await install_repaired_store(
-                self._directory.path, self._backend, rebuilt.backend, on_replaced=self._announce_repair
-            )
+            rebuilt.store.close()
+            old_file = self._live_store.replace(rebuilt.file)  # unsynced, like every live store
+            self._store_generation = self._live_store.generation
+            await keep_replaced_store(self._directory.path, old_file)
         finally:
             await asyncio.to_thread(rebuilt.close)
-
-    def _announce_repair(self) -> None:
-        self._hooks.on_repaired()
-        self._store_generation = self._hooks.get_store_generation()
 
     def _replay_and_compare(
         self, rebuilt: RebuiltStore, snapshot: LMDBSnapshot, index: int, problems: list[str]
@@ -354,7 +348,7 @@ class StoreChecker:
         return self._is_closed or snapshot.is_invalidated
 
     def _is_outdated(self) -> bool:
-        return self._is_closed or self._store_generation != self._hooks.get_store_generation()
+        return self._is_closed or self._store_generation != self._live_store.generation
 
     def _require_current(self) -> None:
         if self._is_outdated():

@@ -1,5 +1,6 @@
 """Keep corrupt files for diagnosis, and name the records in which two stores differ."""
 
+import asyncio
 import heapq
 import shutil
 import time
@@ -36,6 +37,12 @@ def keep_corrupt(directory: Path, path: Path, kind: str) -> Path:
     sync_directory(parent)
     sync_directory(path.parent)
     return target
+
+
+async def keep_replaced_store(directory: Path, old_file: Path) -> None:
+    """Keep the file of a store that a repair has replaced."""
+    with suppress(OSError):  # a file system without hard links has not kept it
+        await asyncio.to_thread(keep_corrupt, directory, old_file, "store")
 
 
 def name_differences(records: Iterator[tuple[bytes, bytes]], reference: Path, until_index: int | None = None) -> str:

@@ -115,7 +115,7 @@ class LiveStoreCheck:
                     names = self._name_records(checkpoint.file, checkpoint.applied_index)
                 details = f" ({names})" if names else ""
                 return f"{problem}{details}, and it cannot be rebuilt, because {checkpoint.problem or obstacle}"
-            rebuilt.backend.sync()
+            rebuilt.store.sync()
             kept = keep_corrupt(self._directory.path, self._file, "store") if self._file.exists() else ""
             self._directory.replace_live_store(rebuilt.file)
         self.is_rebuilt = True

@@ -113,13 +113,19 @@ class ReplicatedStateMachine(Protocol):
     """The state machine, which applies commands and supports snapshots.
 
     `stages` holds the staged snapshots that a restore can install.
-    `store_generation` counts replacements of the entire state.
-    `is_restored` is true if the last replacement was a restore rather than a leader's snapshot.
     """
 
     stages: StagedSnapshots
-    store_generation: int
-    is_restored: bool
+
+    @property
+    def store_generation(self) -> int:
+        """Return how many times the entire state was replaced."""
+        ...
+
+    @property
+    def is_restored(self) -> bool:
+        """Return whether the last replacement was a restore rather than a leader's snapshot or a repair."""
+        ...
 
     @property
     def applied_index(self) -> int:

@@ -1,10 +1,10 @@
 """The Raft state machine: applies the four kinds of log entries to the store."""
 
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY, decode_members
 from strongroom_cluster.raft.context import SnapshotWriter, StagedSnapshots
 from strongroom_cluster.raft.progress import SnapshotReader
@@ -18,8 +18,8 @@ class SnapshotStore(Protocol):
         """Open a reader on the current state."""
         ...
 
-    def open_writer(self, index: int, term: int, on_installed: Callable[[], None]) -> SnapshotWriter:
-        """Open a writer for an incoming snapshot. `on_installed` is called once the snapshot has replaced the store."""
+    def open_writer(self, index: int, term: int) -> SnapshotWriter:
+        """Open a writer for an incoming snapshot."""
         ...
 
 
@@ -34,20 +34,25 @@ class StagedSnapshotInstaller(StagedSnapshots, Protocol):
 class RaftStateMachine:
     """Applies commands and configurations to the store, and provides its snapshots.
 
-    The `on_replaced` callbacks run after a restore or a leader's snapshot has replaced the entire store.
-    `store_generation` counts these replacements. Data read before a replacement must not be written after it, or sent
-    together with data read after it.
-    `is_restored` is true if the last replacement was a restore. `stages` holds the snapshots staged for a restore.
+    `stages` holds the snapshots staged for a restore.
     """
 
-    def __init__(self, machine: StateMachine, snapshots: SnapshotStore, stages: StagedSnapshotInstaller) -> None:
-        self.machine: Final = machine
+    def __init__(self, live_store: LiveStore, snapshots: SnapshotStore, stages: StagedSnapshotInstaller) -> None:
+        self.live_store: Final = live_store
+        self.machine: Final = live_store.machine
         self.stages: StagedSnapshots = stages
-        self.store_generation = 0
-        self.is_restored = False
-        self.on_replaced: list[Callable[[], None]] = []
         self._stages = stages
         self._snapshots = snapshots
+
+    @property
+    def store_generation(self) -> int:
+        """Return how many times the entire store was replaced."""
+        return self.live_store.generation
+
+    @property
+    def is_restored(self) -> bool:
+        """Return whether the last replacement of the store was a restore."""
+        return self.live_store.is_restored
 
     @property
     def applied_index(self) -> int:
@@ -76,11 +81,7 @@ class RaftStateMachine:
 
     def begin_snapshot(self, index: int, term: int) -> SnapshotWriter:
         """Prepare to receive the snapshot at `index`."""
-        return self._snapshots.open_writer(index, term, lambda: self._on_installed(is_restored=False))
-
-    def on_repaired(self) -> None:
-        """Announce that a repair has replaced the store with a copy at the same index."""
-        self._on_installed(is_restored=False)
+        return self._snapshots.open_writer(index, term)
 
     def _restore(self, index: int, term: int, stage_id: bytes) -> None:
         if index != self.machine.applied_index + 1:
@@ -88,14 +89,6 @@ class RaftStateMachine:
         if not self._stages.has(stage_id):
             raise CommandInvalid(f"entry {index} restores a snapshot that is not staged here")
         self._stages.install(stage_id, index, term)
-        self._on_installed(is_restored=True)
-
-    def _on_installed(self, *, is_restored: bool) -> None:
-        self.is_restored = is_restored
-        self.machine.reload()
-        self.store_generation += 1
-        for listener in self.on_replaced:
-            listener()
 
 
 def apply_in_place(machine: StateMachine, index: int, term: int, kind: int, payload: bytes) -> None:

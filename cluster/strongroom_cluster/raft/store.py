@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.checkpoint import JOURNAL_BYTES_MIN, Checkpointer
+from strongroom_cluster.disks.reserve import compute_reserved_disk_bytes
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.errors import DiskTimedOut, JournalCorrupt, JournalFull
 from strongroom_cluster.forwarding.outcome import (
@@ -27,6 +28,7 @@ from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.history import LogHistory, decode_typed_entry
 from strongroom_cluster.integrity.checker import CheckerHooks
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
@@ -43,7 +45,7 @@ from strongroom_cluster.raft.disk.quorum_recovery import (
     read_pending_recovery,
     save_fence,
 )
-from strongroom_cluster.raft.disk.space import DiskSpace, compute_reserved_disk_bytes, describe_disk_shortage
+from strongroom_cluster.raft.disk.space import DiskSpace, describe_disk_shortage
 from strongroom_cluster.raft.disk.state_files import RaftStateFiles
 from strongroom_cluster.raft.disk.vote_store import WatchedVoteStore
 from strongroom_cluster.raft.disk.watermark import EMPTY_LOG_END
@@ -145,11 +147,12 @@ class RaftStore:
         self.history = components.history
         # Lets a standby find the writes of a request that it forwarded in the log.
         self.traces = components.machine.machine.traces
-        self.on_replaced: list[Callable[[], None]] = []
+        live_store = components.machine.live_store
+        self.on_replaced = live_store.on_replaced  # a listener must seal the barrier if its keys no longer work
         self._files = files
         self._components = components
         self.quarantine = log.core.quarantine
-        self.checker = files.create_checker(self.group_commit, self.quarantine, self._build_checker_hooks())
+        self.checker = files.create_checker(live_store, self.group_commit, self.quarantine, self._build_checker_hooks())
         self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
@@ -157,31 +160,25 @@ class RaftStore:
         log.watch_leader(lambda _leader: transport.disconnect_non_members())
         log.watch_leader(self._on_leader_change)
         log.watch_disk_full(self.group_commit.reject_queued_writes)
-        components.machine.on_replaced.append(self._on_store_replaced)
+        self.on_replaced += [self.group_commit.reject_stale_writes, self.checker.on_store_replaced]
         self.quarantine.on_change.append(log.core.wake)
         if files.checkpointer is not None:  # the last checkpoint may be a copy of the corrupt store
             self.quarantine.on_released.append(files.checkpointer.start_checkpoint)
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,
-            backend=self.backend,
-            machine=components.machine.machine,
+            live_store=live_store,
             barrier=self.barrier,
             log=log,
             quarantine=self.quarantine,
-            on_replaced=self.on_replaced,
-            on_repaired=components.machine.on_repaired,
             checker=self.checker,
             is_disk_hung=lambda: log.disk_watch.health.is_hung,
         )
 
     def _build_checker_hooks(self) -> CheckerHooks:
         core = self.log.core
-        machine = self._components.machine
         return CheckerHooks(
             apply_entry=apply_journal_entry,
-            on_repaired=machine.on_repaired,
-            get_store_generation=lambda: machine.store_generation,
             can_replay=can_replay_entry,
             restore_state_files=partial(self._state_files.restore, core.journal),
             is_last_resort=lambda: core.raft.is_established_leader and not core.transfer.list_candidates(),
@@ -318,13 +315,6 @@ class RaftStore:
         machine = self._components.machine
         return self._files.backend.open_read_view(), machine.applied_index, machine.applied_term
 
-    def _on_store_replaced(self) -> None:
-        """Notify listeners that the store was replaced. They must seal the barrier if its keys no longer work."""
-        self.group_commit.reject_stale_writes()
-        self.checker.on_store_replaced()
-        for listener in self.on_replaced:
-            listener()
-
     def _after_apply(self, index: int) -> None:
         if self.log.members is not self._members:
             self._members = self.log.members
@@ -388,11 +378,12 @@ def _open_store(
         cleanup.callback(journal.close)
         machine = StateMachine(backend, _STARTUP_KEYS)
         _require_raft_store(path, machine)
-        snapshots = FileSnapshots(directory, backend, machine)
+        live_store = LiveStore(backend, machine)
+        snapshots = FileSnapshots(directory, live_store)
         cleanup.callback(snapshots.close)
-        stages = FileStagedStates(directory, backend)
+        stages = FileStagedStates(directory, live_store)
         cleanup.callback(stages.close)
-        raft_machine = RaftStateMachine(machine, snapshots, stages)
+        raft_machine = RaftStateMachine(live_store, snapshots, stages)
         state_files = RaftStateFiles(path, state_thread)
         cleanup.callback(state_files.watermark.close)
         raft_journal = _load_log(journal, backend, raft_machine, state_files, settings)

@@ -138,7 +138,7 @@ class ReplicaAgent:
         self.file_repairs = replica.checker.repairs if replica.checker else []
         """The problems that this node has repaired by itself, until a check has reported them."""
         self._shared_keys: set[bytes] = set()  # unreadable on the other nodes too
-        replica.on_replaced.append(self._abort_all)
+        replica.live_store.on_replaced.append(self._abort_all)
         replica.quarantine.is_suspect = lambda: not self._shared_keys.issuperset(replica.barrier.unreadable.list_keys())
 
     def start(self) -> None:

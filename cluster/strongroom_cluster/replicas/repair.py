@@ -10,24 +10,24 @@ from collections import deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import structlog
 
+from strongroom_cluster.disks.reserve import compute_reserved_disk_bytes
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.integrity.rebuild import install_repaired_store
+from strongroom_cluster.integrity.evidence import keep_replaced_store
 from strongroom_cluster.replicas.decision import UNREADABLE
 from strongroom_cluster.replicas.messages import CheckFailed, ChunkQuery, SendMessage
 from strongroom_cluster.replicas.replica import CopySource, Replica
 from strongroom_cluster.replicas.scan import ReplicaScan
-from strongroom_cluster.snapshots.staging import require_space
-from strongroom_cluster.snapshots.stream import SnapshotParser
+from strongroom_cluster.snapshots.draft import StoreDraft, require_space
 from strongroom_storage.backend import Change
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.unreadable import format_key
 from strongroom_storage.entry import is_bootstrap_key
 from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.io_thread import IOThread
 
 _log = structlog.get_logger("strongroom.replicas")
 
@@ -75,16 +75,14 @@ class ChangeBuffer:
             self._machine.on_changes = None
 
 
-async def load_from_peer(send: SendMessage, peer: str, directory: Path, index: int) -> None:
+async def load_from_peer(send: SendMessage, peer: str, draft: StoreDraft, index: int) -> None:
     """Download the active node's state at a check's index; see `CopySource`."""
-    parser = SnapshotParser()
-    with closing(LMDBBackend(directory, has_digest=True)) as copy:
-        while not parser.is_complete:
+    with closing(IOThread("repair")) as thread:
+        while not draft.parser.is_complete:
             chunk = (await send(peer, ChunkQuery(index))).chunk
             if not chunk:
                 raise CheckFailed("the copy is truncated")
-            if records := parser.feed(chunk):
-                copy.append(records)
+            await thread.run(draft.feed, chunk)
 
 
 class ReplicaRepairer:
@@ -104,38 +102,38 @@ class ReplicaRepairer:
     async def repair(self, source: CopySource, changes: ChangeBuffer, agreed_digest: bytes | None) -> None:
         """Replace the live store and release the quarantine. Only the database is trusted without `agreed_digest`."""
         replica = self._replica
-        async with self._open_copy(source, changes.index) as (copy, digest):
+        async with self._open_copy(source, changes.index) as (draft, digest):
             if agreed_digest not in {None, digest}:
                 raise CheckFailed("the copy differs from the majority's state")
             if replica.log.leader == replica.node_id:  # a database's only node has served until now
                 replica.quarantine.enter("the local copy differs from the database")
                 await replica.log.transfer_leadership()
-            await changes.apply_to(copy)
-            await install_repaired_store(replica.directory, replica.backend, copy, on_replaced=self._on_replaced)
+            await changes.apply_to(draft.store)
+            draft.store.close()
+            old_file = replica.live_store.replace(draft.file)  # unsynced, like every live store
+            replica.quarantine.release()
+            self.repair_count += 1
+            await keep_replaced_store(replica.directory, old_file)
             _log.warning("store repaired", index=changes.index)
 
-    def _on_replaced(self) -> None:
-        self._replica.on_repaired()
-        self._replica.quarantine.release()
-        self.repair_count += 1
-
     @asynccontextmanager
-    async def _open_copy(self, source: CopySource, index: int) -> AsyncIterator[tuple[LMDBBackend, bytes]]:
+    async def _open_copy(self, source: CopySource, index: int) -> AsyncIterator[tuple[StoreDraft, bytes]]:
+        """Build and hash a copy. It leaves the space that the node needs to apply the log meanwhile."""
         replica = self._replica
-        directory = replica.directory / COPY_DIRECTORY
         async with self._directory_lock:
-            require_space(replica.directory, replica.backend.size_bytes())
+            reserve_bytes = compute_reserved_disk_bytes(shutil.disk_usage(replica.directory).total)
+            require_space(replica.directory, replica.backend.used_bytes(), reserve_bytes)
+            draft = StoreDraft(replica.directory / COPY_DIRECTORY, reserve_bytes=reserve_bytes)
             try:
-                directory.mkdir(mode=0o700)
-                await source(directory, index)
-                with closing(LMDBBackend(directory, has_digest=True)) as copy:
-                    with closing(copy.open_read_view()) as view:
-                        digest = await ReplicaScan(view, partial(_require_no_loss, replica)).compute_digest()
-                    if digest == UNREADABLE or StateMachine(copy).applied_index != index:
-                        raise CheckFailed("the copy is corrupt, or is not that of the check")
-                    yield copy, digest
+                await source(draft, index)
+                with closing(draft.store.open_read_view()) as view:
+                    digest = await ReplicaScan(view, partial(_require_no_loss, replica)).compute_digest()
+                if digest == UNREADABLE or StateMachine(draft.store).applied_index != index:
+                    raise CheckFailed("the copy is corrupt, or is not that of the check")
+                yield draft, digest
             finally:
-                await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
+                with closing(IOThread("repair")) as thread:
+                    await thread.run(draft.close)
 
 
 def _require_no_loss(replica: Replica, key: bytes, record: bytes) -> None:

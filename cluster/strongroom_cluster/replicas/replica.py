@@ -7,13 +7,15 @@ from typing import Protocol
 
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.checker import CheckResult
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import Members
 from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_cluster.snapshots.draft import StoreDraft
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 
-CopySource = Callable[[Path, int], Awaitable[None]]
-"""Writes the state at a log index as a store in an empty directory. Raises ClusterError, StorageError or OSError."""
+CopySource = Callable[[StoreDraft, int], Awaitable[None]]
+"""Writes the state at a log index into an empty draft. Raises ClusterError, StorageError or OSError."""
 
 
 class ReplicaLog(Protocol):
@@ -55,15 +57,20 @@ class Replica:
 
     node_id: str
     directory: Path
-    backend: LMDBBackend
-    machine: StateMachine
+    live_store: LiveStore
     barrier: Barrier
     log: ReplicaLog
     quarantine: Quarantine
-    on_replaced: list[Callable[[], None]]
-    """The listeners that are called after any replacement of the store."""
-    on_repaired: Callable[[], None]
-    """Announces that a repair has replaced the store's file."""
     load_from_database: CopySource | None = None
     checker: FileChecker | None = None
     is_disk_hung: Callable[[], bool] = lambda: False
+
+    @property
+    def backend(self) -> LMDBBackend:
+        """Return the live store's backend."""
+        return self.live_store.backend
+
+    @property
+    def machine(self) -> StateMachine:
+        """Return the state machine that writes to the live store."""
+        return self.live_store.machine

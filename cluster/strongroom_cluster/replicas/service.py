@@ -74,7 +74,7 @@ class ReplicaChecks:
         self._verified_learners: set[str] = set()
         self._learner_retry_at: dict[str, float] = {}
         self._is_file_check_requested = False
-        replica.on_replaced.append(self._on_store_replaced)
+        replica.live_store.on_replaced.append(self._on_store_replaced)
         replica.quarantine.on_change.append(self._require_check)
         replica.barrier.unreadable.on_found.append(lambda _key: self._require_check())
 

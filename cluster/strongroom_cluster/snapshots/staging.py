@@ -1,18 +1,16 @@
 """Staged states: restored snapshots that are held on disk next to the store until a Raft log entry installs one.
 
-`staged/<id>/` holds two copies of an LMDB file, because a store and its checkpoint must not share one. `checkpoint/`
-becomes the latest checkpoint and `live/` the live store. Applying the entry therefore takes a few renames, however
-large the state is. A crash at any step leaves either the old or the new store: the checkpoint is in place before the
-live store is replaced, and an intent file tells the next start to rebuild the live store from it.
+`staged/<id>/` holds a finished `CheckpointDraft`. A crash at any step of its installation leaves either the old or the
+new store: the checkpoint is in place before the live store is replaced, and an intent file tells the next start to
+rebuild the live store from it.
 
 Parameters named `stage` hold the ID of a staged state.
 """
 
 import asyncio
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from struct import Struct
 from typing import Final
@@ -20,34 +18,26 @@ from typing import Final
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
 from strongroom_cluster.errors import ClusterError, JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.draft import CHECKPOINT_DIRECTORY, FREE_BYTES_MIN, LIVE_DIRECTORY, CheckpointDraft
 from strongroom_cluster.snapshots.intent import read_intent, write_intent
 from strongroom_cluster.snapshots.stream import (
     SNAPSHOT_WINDOW_BYTES,
     SnapshotInvalid,
-    SnapshotParser,
     SnapshotStreamReader,
 )
 from strongroom_storage.backend import Backend, Change
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.entry import APPLIED_KEY, GENERATION_PREFIX, INDEX
-from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import sync_directory
 
 STAGED_DIRECTORY: Final = "staged"
 INTENT_FILE: Final = "restoring"
-_CHECKPOINT_DIRECTORY: Final = "checkpoint"
-_LIVE_DIRECTORY: Final = "live"
 _RECEIVED_DRAFT: Final = "received"  # the draft that the leader is sending
 UNPACKED_DRAFT: Final = "built"  # the draft that is unpacked from an archive
 UPLOAD_FILE: Final = "upload"  # the file of an uploaded archive
-
-# Space that must stay free (64 journal segments). A full disk would stop the journal, and with it the node.
-FREE_BYTES_MIN: Final = 1 << 30
-# Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
-_SYNC_INTERVAL_BYTES: Final = 16 << 20
 
 _APPLIED_POSITION: Final = Struct(">QQ")
 StoredCallback = Callable[[BaseException | None], None]
@@ -79,93 +69,19 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
     sync_directory(directory.path)
 
 
-def require_space(directory: Path, needed_bytes: int = 0) -> None:
-    """Raise StagingRejected unless writing `needed_bytes` would leave enough space for the journal."""
-    free = shutil.disk_usage(directory).free
-    if free - needed_bytes < FREE_BYTES_MIN:
-        raise StagingRejected(
-            f"there is not enough space in {directory}: {free >> 20} MiB are free, {needed_bytes >> 20} MiB are needed,"
-            f" and {FREE_BYTES_MIN >> 20} MiB must stay free"
-        )
-
-
-@contextmanager
-def _translate_store_full() -> Iterator[None]:
-    """Translate StoreFull to StagingRejected. A quota can allow less than the disk's free space."""
-    try:
-        yield
-    except StoreFull as error:
-        raise StagingRejected(str(error)) from error
-
-
-class StageDraft:
-    """A draft: a state that is being staged, and has no ID yet. Only one thread may use it at a time."""
-
-    def __init__(self, staged: Path, name: str) -> None:
-        self.directory = staged / name
-        self.finished_directory = self.directory / _CHECKPOINT_DIRECTORY  # holds the state once it is finished
-        shutil.rmtree(self.directory, ignore_errors=True)
-        (self.directory / _LIVE_DIRECTORY).mkdir(mode=0o700, parents=True)
-        (self.directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700)
-        self.store = LMDBBackend(self.directory / _CHECKPOINT_DIRECTORY, has_digest=True)
-        self._bytes_since_check = _SYNC_INTERVAL_BYTES
-
-    def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
-        """Append records, which must be in key order. Raises StagingRejected if the disk fills up."""
-        self._check_space_if_due()
-        with _translate_store_full():
-            self.store.append(records)
-        self._bytes_since_check += sum([len(key) + len(record) for key, record in records])
-
-    def put(self, changes: Iterable[Change]) -> None:
-        """Write a few records in any key order. Raises StagingRejected if the disk fills up."""
-        self._check_space_if_due()
-        with _translate_store_full():
-            self.store.apply(list(changes))
-
-    def take_store(self, directory: Path) -> None:
-        """Replace the records with those of a closed store on the same file system, whose file is moved."""
-        self.store.close()
-        (self.finished_directory / "lock.mdb").unlink(missing_ok=True)
-        (directory / DATA_FILE).replace(self.finished_directory / DATA_FILE)
-        self.store = LMDBBackend(self.finished_directory, has_digest=True)
-
-    def _check_space_if_due(self) -> None:
-        if self._bytes_since_check >= _SYNC_INTERVAL_BYTES:
-            self._bytes_since_check = 0
-            self.store.sync()
-            require_space(self.directory)
-
-    def free_bytes(self) -> int:
-        """Return the free disk space."""
-        return shutil.disk_usage(self.directory).free
-
-    def finish(self) -> None:
-        """Create and sync both copies. Raises StagingRejected if the disk fills up."""
-        self.store.sync()
-        self.store.close()
-        file = self.directory / _CHECKPOINT_DIRECTORY / DATA_FILE
-        (file.parent / "lock.mdb").unlink(missing_ok=True)
-        require_space(self.directory, file.stat().st_size)
-        copy_file(file, self.directory / _LIVE_DIRECTORY / DATA_FILE)
-        for subdirectory in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY):
-            sync_directory(self.directory / subdirectory)
-        sync_directory(self.directory)
-
-    def discard(self) -> None:
-        """Delete the draft. Idempotent."""
-        self.store.close()
-        shutil.rmtree(self.directory, ignore_errors=True)
+def create_staged_draft(staged_directory: Path, name: str) -> CheckpointDraft:
+    """Create the draft of a state that is being staged, and has no ID yet. Raises StoreFull or OSError."""
+    return CheckpointDraft(staged_directory / name, reserve_bytes=FREE_BYTES_MIN)
 
 
 class FileStagedStates:
     """A node's staged states. Used on the event loop thread; copying and receiving run on a background thread."""
 
-    def __init__(self, store_directory: StoreDirectory, backend: LMDBBackend) -> None:
+    def __init__(self, store_directory: StoreDirectory, live_store: LiveStore) -> None:
         self._store_directory = store_directory.path
         self.directory = store_directory.path / STAGED_DIRECTORY
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        self._backend = backend
+        self._live_store = live_store
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="stage")
         self._staged_ids = {bytes.fromhex(path.name) for path in self.directory.iterdir() if _is_stage_id(path.name)}
         self._open_stores: dict[bytes, _SharedStore] = {}
@@ -191,7 +107,7 @@ class FileStagedStates:
         shared = self._open_stores.get(stage)
         if shared is None:
             shared = self._open_stores[stage] = _SharedStore(
-                self.directory / stage.hex() / _CHECKPOINT_DIRECTORY, lambda: self._on_stage_closed(stage)
+                self.directory / stage.hex() / CHECKPOINT_DIRECTORY, lambda: self._on_stage_closed(stage)
             )
         return SnapshotStreamReader(shared.open_read_view(), 0, 0, SNAPSHOT_WINDOW_BYTES)
 
@@ -202,7 +118,7 @@ class FileStagedStates:
             self._close_stage(stage)
             self._executor.submit(shutil.rmtree, self.directory / stage.hex(), ignore_errors=True)
 
-    def adopt(self, draft: StageDraft, stage: bytes) -> None:
+    def adopt(self, draft: CheckpointDraft, stage: bytes) -> None:
         """Store a finished draft under the ID `stage`."""
         draft.directory.rename(self.directory / stage.hex())
         sync_directory(self.directory)
@@ -216,18 +132,18 @@ class FileStagedStates:
         """
         self._close_stage(stage)
         source = self.directory / stage.hex()
-        for subdirectory in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY):
-            write_restore_metadata(source / subdirectory, self._backend, index, term)
+        for subdirectory in (CHECKPOINT_DIRECTORY, LIVE_DIRECTORY):
+            write_restore_metadata(source / subdirectory, self._live_store.backend, index, term)
         write_intent(self._store_directory / INTENT_FILE, index)
         target = self._store_directory / f"{CHECKPOINT_PREFIX}{index:020d}"
         shutil.rmtree(target, ignore_errors=True)
-        (source / _CHECKPOINT_DIRECTORY).rename(target)
+        (source / CHECKPOINT_DIRECTORY).rename(target)
         sync_directory(self._store_directory)
-        old_file = self._backend.replace_with(source / _LIVE_DIRECTORY / DATA_FILE)
+        old_file = self._live_store.replace(source / LIVE_DIRECTORY / DATA_FILE, is_restored=True)
         (self._store_directory / INTENT_FILE).unlink()
         sync_directory(self._store_directory)
         self._staged_ids.discard(stage)
-        self._executor.submit(_delete_replaced_files, self._store_directory, source, old_file, index)
+        self._executor.submit(delete_replaced_files, self._store_directory, source, old_file, index)
 
     def _close_stage(self, stage: bytes) -> None:
         shared = self._open_stores.get(stage)
@@ -285,8 +201,7 @@ class StageReceiver:
         self._stages = stages
         self._stage = stage
         self._executor = executor
-        self._parser = SnapshotParser()
-        self._draft: StageDraft | None = None
+        self._draft: CheckpointDraft | None = None
         self._is_closed = False
 
     def write(self, data: bytes, on_stored: StoredCallback) -> None:
@@ -316,19 +231,18 @@ class StageReceiver:
 
     def _put(self, data: bytes) -> None:
         if self._draft is None:
-            self._draft = StageDraft(self._stages.directory, _RECEIVED_DRAFT)
-        records = self._parser.feed(data)
-        if records:
-            self._draft.append(records)
+            self._draft = create_staged_draft(self._stages.directory, _RECEIVED_DRAFT)
+        self._draft.feed(data)
 
     def _finish_draft(self) -> None:
-        if not self._parser.is_complete or self._draft is None:
-            raise SnapshotInvalid("the snapshot is truncated")
+        if self._draft is None:
+            raise SnapshotInvalid("the snapshot is empty")
+        self._draft.require_complete_stream()
         self._draft.finish()
 
     def _discard_draft(self) -> None:
         if self._draft is not None:
-            self._draft.discard()
+            self._draft.close()
             self._draft = None
 
 
@@ -364,8 +278,8 @@ def _list_generation_keys(backend: Backend) -> set[bytes]:
     return keys
 
 
-def _delete_replaced_files(directory: Path, source: Path, old_file: Path, index: int) -> None:
-    """Delete the leftovers of a restore: the staging directory, the previous store and its checkpoints."""
+def delete_replaced_files(directory: Path, source: Path, old_file: Path, index: int) -> None:
+    """Delete what an installation at `index` has left: its draft, the previous store and the earlier checkpoints."""
     old_file.unlink(missing_ok=True)
     shutil.rmtree(source, ignore_errors=True)
     for checkpoint_index, path in list_checkpoints(directory).items():

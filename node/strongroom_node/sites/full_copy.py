@@ -16,7 +16,7 @@ from msgspec import msgpack
 from msgspec.structs import replace
 
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_replicated_key
-from strongroom_cluster.snapshots.staging import StageDraft, require_space
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN, CheckpointDraft, require_space
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
@@ -56,7 +56,7 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
     snapshot_services = require_snapshot_support(context)
     store = context.store
 
-    async def stage_full_copy(staged_state: StageDraft, index: int, thread: IOThread) -> None:
+    async def stage_full_copy(staged_state: CheckpointDraft, index: int, thread: IOThread) -> None:
         last_part = await _download(
             client, link, partial(thread.run, _stage_part, staged_state, index, SnapshotParser())
         )
@@ -96,8 +96,8 @@ async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], 
             return part
 
 
-def _stage_part(staged_state: StageDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
-    """Stage a part's records, stamped with this site's log index `index`. Raises SnapshotInvalid or StagingRejected."""
+def _stage_part(staged_state: CheckpointDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
+    """Stage a part's records, stamped with this site's log index `index`. Raises SnapshotInvalid or StoreFull."""
     encoded_index = INDEX.pack(index)
     records = [
         (key, encoded_index + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_replicated_key(key)
@@ -157,7 +157,7 @@ async def _write_snapshot(snapshot_services: SnapshotServices, path: Path, threa
     try:
         with os.fdopen(descriptor, "wb") as file, closing(snapshot_services.snapshots.open_stream()) as chunks:
             async for chunk in chunks:
-                await thread.run(require_space, path.parent, len(chunk))
+                await thread.run(require_space, path.parent, len(chunk), FREE_BYTES_MIN)
                 await thread.run(file.write, chunk)
             await thread.run(file.flush)
             await thread.run(os.fsync, descriptor)

@@ -17,13 +17,14 @@ from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
 from strongroom_cluster.membership import MEMBERS_KEY, Members
 from strongroom_cluster.snapshots import staging
-from strongroom_cluster.snapshots.staging import StageDraft, StagingRejected
+from strongroom_cluster.snapshots.staging import create_staged_draft
 from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_cluster.store import open_store
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring
 from strongroom_storage.entry import APPLIED_KEY
+from strongroom_storage.errors import StoreFull
 
 ROOT, OTHER_ROOT = bytes(range(32)), bytes(range(32))[::-1]
 ORIGIN = ArchiveOrigin("1", "now", 1, "id", "name", {}, 1)
@@ -67,7 +68,7 @@ class Staging:
     ):
         file = self.directory / "upload"
         file.write_bytes(data)
-        draft = StageDraft(self.directory, "built")
+        draft = create_staged_draft(self.directory, "built")
         try:
             return unpack_archive(
                 file,
@@ -78,7 +79,7 @@ class Staging:
                 unwrap_root_key=lambda _get: seal_key,
             )
         except BaseException:
-            draft.discard()
+            draft.close()
             raise
 
     def open(self):
@@ -317,9 +318,10 @@ async def test_state_larger_than_the_free_space_is_rejected(stage, monkeypatch):
     data = build_archive(store)
     for module in (staging, unpacking):
         monkeypatch.setattr(module, "FREE_BYTES_MIN", 1 << 60)
-    with pytest.raises(StagingRejected, match="must stay free"):
+    with pytest.raises(StoreFull, match="must stay free"):
         stage.unpack(data)
     monkeypatch.setattr(staging, "FREE_BYTES_MIN", 0)
+    monkeypatch.setattr(unpacking, "require_space", lambda *_arguments: None)
     with pytest.raises(ArchiveInvalid, match="larger"):
         stage.unpack(data)
 

@@ -9,11 +9,12 @@ from strongroom_cluster.database import appends, compaction
 from strongroom_cluster.database.port import DatabaseRejected
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.snapshots.staging import UNPACKED_DRAFT, StageDraft
+from strongroom_cluster.snapshots.draft import CheckpointDraft
+from strongroom_cluster.snapshots.staging import UNPACKED_DRAFT, create_staged_draft
 
 
-def create_draft(store, records) -> StageDraft:
-    draft = StageDraft(store.restorer.directory, UNPACKED_DRAFT)
+def create_draft(store, records) -> CheckpointDraft:
+    draft = create_staged_draft(store.restorer.directory, UNPACKED_DRAFT)
     draft.append(records)
     draft.finish()
     return draft

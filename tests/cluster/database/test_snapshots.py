@@ -2,8 +2,10 @@ import asyncio
 
 import pytest
 from cluster.database.conftest import DatabaseHarness, write
+from cluster.database.test_restore import create_draft
 from hypothesis import given
 from hypothesis import strategies as st
+from support.harness.faults.kill_points import record_kill_points, restore_image
 from support.harness.polling import wait_until
 
 from strongroom_cluster.database import compaction
@@ -87,6 +89,24 @@ async def test_local_store_is_replaced_by_a_snapshot_if_its_last_entry_cannot_be
     other = await harness.start("b", campaigns=False)
     assert other.log.store_generation == 1
     assert other.backend.get(b"k")[9:] == b"kept"
+
+
+@pytest.mark.parametrize("is_power_cut", [False, True], ids=["kill", "power cut"])
+async def test_kill_at_any_step_of_loading_a_snapshot_loses_nothing(harness: DatabaseHarness, is_power_cut: bool):
+    await harness.start("a")
+    leader = await harness.leader()
+    directory = (await harness.start("b", campaigns=False)).directory
+    await leader.log.propose(write("k", b"replaced"))
+    await harness.stop("b")
+    await leader.restorer.restore(create_draft(leader, [(b"k", bytes(9) + b"restored")]))
+    with record_kill_points(directory) as images:
+        await harness.start("b", campaigns=False)
+    assert sum((image / "loading").exists() for image in images) >= 5
+    for image in images:
+        await harness.stop("b")
+        restore_image(image, directory, is_power_cut=is_power_cut)
+        assert (await harness.start("b", campaigns=False)).backend.get(b"k")[9:] == b"restored"
+    assert not harness.failures
 
 
 async def test_log_without_its_first_entries_is_rejected(harness: DatabaseHarness):

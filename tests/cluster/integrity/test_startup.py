@@ -10,7 +10,7 @@ from support.harness.faults.corruption import edit_marker, edit_record, find_fil
 from strongroom_cluster.checkpoint import list_checkpoints
 from strongroom_cluster.database.local_copy import open_backend
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.integrity import compaction, rebuild, startup
+from strongroom_cluster.integrity import compaction, startup
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.integrity.live_store_check import ACCEPT_FILE
 from strongroom_cluster.recovery import StoreDirectory
@@ -147,7 +147,7 @@ async def test_full_disk_delays_only_the_repair_of_the_live_store(node, monkeypa
     await node.stop()
     remove_digests(node, "store", "checkpoint")
     with monkeypatch.context() as patch:
-        patch.setattr(rebuild, "copy_file", raise_disk_full)
+        patch.setattr("strongroom_cluster.snapshots.draft.copy_file", raise_disk_full)
         patch.setattr(startup, "create_checkpoint", raise_disk_full)
         await node.start()
         await node.stop()

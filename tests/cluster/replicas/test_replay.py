@@ -35,13 +35,10 @@ class Follower:
         replica = Replica(
             node_id="b",
             directory=backend.file.parent,
-            backend=backend,
-            machine=self.machine,
+            live_store=self.copy,
             barrier=Barrier(backend, SimpleNamespace()),
             log=self,
             quarantine=self.copy.quarantine,
-            on_replaced=[],
-            on_repaired=pytest.fail,
         )
         self.agent = ReplicaAgent(replica, pytest.fail, on_check_missed=self.missed.set)
 

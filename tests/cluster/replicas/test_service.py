@@ -5,6 +5,7 @@ import random
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from functools import partial
+from threading import get_ident
 
 import pytest
 from msgspec import msgpack
@@ -15,6 +16,7 @@ from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.integrity.checker import CheckResult
 from strongroom_cluster.journal import MemoryJournal
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.local import LocalLog
 from strongroom_cluster.membership import Members
 from strongroom_cluster.replicas import repair, service
@@ -86,17 +88,15 @@ class Replicas:
 
     def _create_node(self, directory, machine):
         barrier = Barrier(machine.backend, self.commits)
-        listeners = [machine.reload, barrier.on_store_replaced]
+        live_store = LiveStore(machine.backend, machine)
+        live_store.on_replaced.append(barrier.on_store_replaced)
         replica = Replica(
             node_id=directory.name,
             directory=directory,
-            backend=machine.backend,
-            machine=machine,
+            live_store=live_store,
             barrier=barrier,
             log=self,
             quarantine=Quarantine(directory),
-            on_replaced=listeners,
-            on_repaired=lambda: [listener() for listener in listeners],
         )
         return ReplicaChecks(replica, partial(self._forward, directory.name), lambda: self.nodes, lambda: self.time)
 
@@ -136,6 +136,10 @@ class Replicas:
     def corrupt(self, names, fault="flipped value"):
         for name in names:
             self[name].backend.apply(FAULTS[fault](self[name].backend.get(KEY)))
+
+    def announce_replacement(self, name):
+        for listener in self[name].live_store.on_replaced:
+            listener()
 
     async def check(self, times=1):
         for _ in range(times):
@@ -236,10 +240,31 @@ async def test_corrupt_majority_does_not_overwrite_the_only_good_record(replicas
     assert replicas["c"].barrier.read(KEY) == b"good"
 
 
+@pytest.mark.parametrize(("free_mebibytes", "repaired"), [(70, "c"), (60, "")])
+async def test_repair_needs_only_the_space_for_its_copy_and_the_write_reserve(
+    replicas, monkeypatch, free_mebibytes, repaired
+):
+    monkeypatch.setattr("strongroom_cluster.snapshots.draft.free_bytes", lambda _directory: free_mebibytes << 20)
+    replicas.corrupt("c")
+    await replicas.check(2)
+    assert replicas.repaired == repaired
+    assert repaired or "64 MiB must stay free" in replicas.results["c"].error
+
+
+async def test_copy_from_a_peer_is_not_written_on_the_event_loop(replicas, monkeypatch):
+    threads = set()
+    append = LMDBBackend.append
+    monkeypatch.setattr(LMDBBackend, "append", lambda *arguments: threads.add(get_ident()) or append(*arguments))
+    replicas.corrupt("c")
+    await replicas.check(2)
+    assert threads
+    assert get_ident() not in threads
+
+
 @pytest.mark.parametrize("reason", ["differs from the majority", "too much was written", "interrupted"])
 async def test_unusable_copy_is_not_installed(replicas, monkeypatch, reason):
     async def restore():
-        replicas["c"].on_repaired()
+        replicas.announce_replacement("c")
 
     def stream_without_record(items, *position):
         return stream_snapshot((item for item in items if item[0] != KEY), *position)
@@ -318,10 +343,9 @@ async def test_record_that_is_corrupt_everywhere_takes_no_node_out(replicas):
 async def test_suspicion_is_resolved_without_peers_below_format_6(replicas, storage, corrupt, repaired, is_suspect):
     checks = []
 
-    async def load_from_database(directory, _index):
+    async def load_from_database(draft, _index):
         checks.append(storage)
-        with closing(LMDBBackend(directory, has_digest=True)) as copy:
-            copy.append(list(replicas.dump("a").items()))
+        draft.append(list(replicas.dump("a").items()))
 
     async def check_files():
         checks.append(storage)
@@ -447,7 +471,7 @@ async def test_random_events_during_checks_raise_no_alarm(replicas, seed):
             case 0:
                 replicas.down ^= {name}
             case 1:
-                replicas[name].on_repaired()  # as after the installation of a snapshot
+                replicas.announce_replacement(name)  # as after the installation of a snapshot
             case 2:
                 replicas.nodes[name].agent.release_state()
             case 3:
@@ -510,9 +534,8 @@ async def test_node_checks_its_files_daily_without_an_active_node(replicas, monk
 
 
 async def test_deleted_local_copy_is_reloaded_from_the_database(replicas):
-    async def load_from_database(directory, _index):
-        with closing(LMDBBackend(directory, has_digest=True)) as copy:
-            copy.append(list(replicas.dump("a").items()))
+    async def load_from_database(draft, _index):
+        draft.append(list(replicas.dump("a").items()))
 
     replicas.equip("c", load_from_database=load_from_database)
     replicas["c"].backend.file.unlink()
@@ -541,7 +564,7 @@ async def test_mismatch_that_a_scan_cannot_see_is_repaired_by_peers(replicas):
 
 
 async def test_corrupt_local_copy_that_cannot_be_reloaded_serves_only_while_no_other_node_does(replicas, monkeypatch):
-    async def fail_to_load(_directory, _index):
+    async def fail_to_load(_draft, _index):
         raise CheckFailed("no space")
 
     monkeypatch.setattr(service, "LEADERLESS_SECONDS", 0)

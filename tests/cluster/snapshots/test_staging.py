@@ -11,18 +11,18 @@ from support.harness.faults.tiny_disk import tiny_disks
 from strongroom_cluster.checkpoint import create_checkpoint, list_checkpoints
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES, StateMachine
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots import intent, staging
 from strongroom_cluster.snapshots.staging import (
     FileStagedStates,
-    StageDraft,
-    StagingRejected,
+    create_staged_draft,
     finish_interrupted_restore,
 )
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser, stream_snapshot
 from strongroom_storage.backends.lmdb import LMDBBackend
-from strongroom_storage.errors import StoreCorrupt
+from strongroom_storage.errors import StoreCorrupt, StoreFull
 
 STAGE, OTHER = bytes(range(16)), bytes(range(16, 32))
 RECORDS = [(b"key%05d" % number, b"archive %d" % number * 20) for number in range(3000)]
@@ -43,11 +43,10 @@ class Node:
                 changes = [(b"old%d" % index, b"x"), (MEMBERS_KEY, b"members"), (POLICY, index.to_bytes(8, "big"))]
                 self.machine.advance(index, 1, changes)
             self.directory.write_state_marker(is_clean=False)
-        self.stages = FileStagedStates(self.directory, self.backend)
+        self.stages = FileStagedStates(self.directory, LiveStore(self.backend, self.machine))
 
     def install(self) -> None:
         self.stages.install(STAGE, 11, 3)
-        self.machine.reload()
 
     def close(self) -> None:
         self.stages.close()
@@ -56,7 +55,7 @@ class Node:
 
 
 def stage(node: Node, records=RECORDS, name: bytes = STAGE) -> None:
-    draft = StageDraft(node.stages.directory, staging.UNPACKED_DRAFT)
+    draft = create_staged_draft(node.stages.directory, staging.UNPACKED_DRAFT)
     draft.put([*records, (POLICY, (7).to_bytes(8, "big")), (IDENTITY, (40).to_bytes(8, "big"))])
     draft.finish()
     node.stages.adopt(draft, name)
@@ -189,8 +188,8 @@ def test_corrupt_restore_intent_prevents_startup(tmp_path: Path) -> None:
 def test_partially_staged_snapshots_are_deleted_on_restart(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stage(node)
-    StageDraft(node.stages.directory, staging.UNPACKED_DRAFT).store.close()
-    StageDraft(node.stages.directory, "received").store.close()
+    create_staged_draft(node.stages.directory, staging.UNPACKED_DRAFT).store.close()
+    create_staged_draft(node.stages.directory, "received").store.close()
     (node.stages.directory / "upload").write_bytes(b"x")
     node.close()
     restarted = Node(tmp_path)
@@ -271,7 +270,7 @@ async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monk
     node = Node(tmp_path)
     monkeypatch.setattr(staging, "FREE_BYTES_MIN", 1 << 60)
     error = await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0)))
-    assert isinstance(error, StagingRejected)
+    assert isinstance(error, StoreFull)
     assert "must stay free" in str(error)
     node.close()
     assert not any(node.stages.directory.iterdir())
@@ -308,14 +307,14 @@ def test_staging_a_snapshot_fails_when_a_write_hits_a_full_disk(
 ) -> None:
     """The free space check cannot detect a quota."""
     monkeypatch.setattr(staging, "FREE_BYTES_MIN", 0)
-    draft = StageDraft(tmp_path, staging.UNPACKED_DRAFT)
+    draft = create_staged_draft(tmp_path, staging.UNPACKED_DRAFT)
     with tiny_disks(tmp_path / "tiny", mebibytes=3) as (disk,):
         disk.fill(1 << 20)
         draft.store.close()
         draft.store = LMDBBackend(disk.folder)
         records = [(b"%03d" % number, os.urandom(9000)) for number in range(200)]
-        with pytest.raises(StagingRejected, match="no space"):
+        with pytest.raises(StoreFull, match="no space"):
             draft.append(records)
-        with pytest.raises(StagingRejected, match="no space"):
+        with pytest.raises(StoreFull, match="no space"):
             draft.put(records)
-        draft.discard()
+        draft.close()

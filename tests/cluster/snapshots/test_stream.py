@@ -10,18 +10,17 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.harness.memory_snapshots import MemorySnapshots
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.raft.restore import installation
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
     finish_installation,
 )
 from strongroom_cluster.recovery import StoreDirectory
-from strongroom_cluster.snapshots import intent
+from strongroom_cluster.snapshots import draft, intent
 from strongroom_cluster.snapshots.stream import (
     BLOCK_BYTES,
     SnapshotInvalid,
@@ -121,9 +120,13 @@ class Crash(BaseException):
     pass
 
 
-async def receive(source: StateMachine, backend: InmemBackend, snapshots: FileSnapshots, machine: StateMachine):
-    reader = MemorySnapshots(backend, source).open_reader()
-    writer = snapshots.open_writer(reader.index, reader.term, machine.reload)
+def open_reader(source: StateMachine) -> SnapshotStreamReader:
+    return SnapshotStreamReader(source.backend.open_read_view(), source.applied_index, source.applied_term, 1 << 20)
+
+
+async def receive(source: StateMachine, snapshots: FileSnapshots):
+    reader = open_reader(source)
+    writer = snapshots.open_writer(reader.index, reader.term)
     is_last = False
     while not is_last:
         data, is_last = reader.read(writer.offset, 100)
@@ -175,8 +178,8 @@ async def install(tmp_path: Path, steps: CrashInjector | None = None, crash_at: 
         machine.advance(index, 1, [(b"old%d" % index, b"x")])
     journal.sync()
     directory.write_state_marker(is_clean=False)
-    snapshots = FileSnapshots(directory, backend, machine)
-    writer = await receive(source, memory, snapshots, machine)
+    snapshots = FileSnapshots(directory, LiveStore(backend, machine))
+    writer = await receive(source, snapshots)
     assert machine.applied_index == 10
     if steps is not None:
         steps.arm(crash_at)
@@ -268,13 +271,13 @@ async def test_an_installation_copies_nothing_on_the_event_loop(
 ) -> None:
     main = threading.get_ident()
     copied: list[int] = []
-    real = installation.copy_file
+    real = draft.copy_file
 
     def copy(source: Path, target: Path) -> None:
         copied.append(threading.get_ident())
         real(source, target)
 
-    monkeypatch.setattr(installation, "copy_file", copy)
+    monkeypatch.setattr(draft, "copy_file", copy)
     await install(tmp_path)
     assert copied
     assert main not in copied
@@ -311,14 +314,13 @@ async def test_corrupt_snapshot_is_not_installed(tmp_path: Path) -> None:
     directory.prepare()
     backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    snapshots = FileSnapshots(directory, backend, machine)
-    writers = [snapshots.open_writer(20, 2, machine.reload), MemorySnapshots(memory, source).open_writer(20, 2, bool)]
-    for writer in writers:
-        writer.write(bytes(data), bool)
-        done: asyncio.Future[BaseException | None] = asyncio.get_running_loop().create_future()
-        writer.finish(done.set_result)
-        assert isinstance(await done, SnapshotInvalid)
-        writer.close()
+    snapshots = FileSnapshots(directory, LiveStore(backend, machine))
+    writer = snapshots.open_writer(20, 2)
+    writer.write(bytes(data), bool)
+    done: asyncio.Future[BaseException | None] = asyncio.get_running_loop().create_future()
+    writer.finish(done.set_result)
+    assert isinstance(await done, SnapshotInvalid)
+    writer.close()
     snapshots.close()
     assert not (tmp_path / "new-snapshot").exists()
     backend.close()
@@ -335,15 +337,15 @@ async def test_snapshot_is_aborted_on_a_full_disk_and_leaves_no_files(
     directory.prepare()
     backend = LMDBBackend(directory.live)
     machine = StateMachine(backend)
-    snapshots = FileSnapshots(directory, backend, machine)
+    snapshots = FileSnapshots(directory, LiveStore(backend, machine))
 
     def raise_disk_full(_self: LMDBBackend, _changes: object) -> None:
         raise StoreFull("no space")
 
-    reader = MemorySnapshots(memory, source).open_reader()
+    reader = open_reader(source)
     with monkeypatch.context() as patch:
-        patch.setattr(LMDBBackend, "apply", raise_disk_full)
-        writer = snapshots.open_writer(reader.index, reader.term, machine.reload)
+        patch.setattr(LMDBBackend, "append", raise_disk_full)
+        writer = snapshots.open_writer(reader.index, reader.term)
         data, is_last = reader.read(0, 1 << 20)
         writer.write(data, bool)
         assert is_last

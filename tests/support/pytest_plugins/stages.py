@@ -56,7 +56,7 @@ RULES = (
         "guards sim faults/test_sync.py node/system/kv_tools/test_cluster.py node/usage/test_cluster.py"
         " node/test_anonymous_budget.py node/system/test_crowds.py node/system/test_pauses.py"
         " compat/test_agent_templates.py compat/test_bao_client.py compat/test_import.py compat/test_openssh.py"
-        " compat/test_transit_peer.py",
+        " compat/test_transit_peer.py cluster/integrity/test_replacement.py",
     ),
     Rule(
         "extended",

@@ -13,14 +13,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from typing import Final
 
+from strongroom_cluster.disks.reserve import RESERVE_BYTES
 from strongroom_cluster.health.conditions import Condition
 
-# The free space below which a leader rejects commands. It is several times what can be in flight: two commands, the
-# unacknowledged entries sent to a follower, and a journal segment.
-RESERVE_BYTES: Final = 64 << 20
-# On a small disk the full reserve would leave no usable space. The reserve is therefore at most a fifth of the disk,
-# which still holds a journal segment and the in-flight data.
-_RESERVE_DIVISOR: Final = 5
 # Hysteresis: commands are accepted again once the free space exceeds the reserve by 25%. This margin is capped at one
 # journal segment, the amount by which usage fluctuates.
 _MARGIN_DIVISOR: Final = 4
@@ -29,11 +24,6 @@ _MARGIN_BYTES_MAX: Final = 16 << 20
 # Interval of write retries and free space checks: short enough for an operator who has just freed space, and long
 # enough to cost nothing.
 DISK_CHECK_INTERVAL_SECONDS: Final = 1.0
-
-
-def compute_reserved_disk_bytes(disk_bytes: int) -> int:
-    """Return the reserve for a disk of `disk_bytes`."""
-    return min(RESERVE_BYTES, disk_bytes // _RESERVE_DIVISOR)
 
 
 class DiskConsumer(StrEnum):

@@ -192,10 +192,9 @@ class RestoreCoordinator:
             for peer in voters
             if peer == self._context.name or request.stage_id in self._stage_ids_by_peer.get(peer, ())
         }
-        quorum = len(voters) // 2 + 1
         if not self._raft.is_leader or self._raft.term != request.term:
             self.abort("this node is no longer the leader")
-        elif len(staged_voters) >= quorum and self._node.may_propose:
+        elif len(staged_voters) >= members.quorum and self._node.may_propose:
             self._quorum_staged_at = current_time if self._quorum_staged_at is None else self._quorum_staged_at
             has_stragglers = any(
                 peer in members and outgoing.stage_id == request.stage_id and self._is_receiving(peer, current_time)
@@ -208,7 +207,7 @@ class RestoreCoordinator:
                 "committing the snapshot restore", node=self._context.name, staged_on=",".join(sorted(staged_voters))
             )
             request.on_appended(self._node.append(bytes([KIND_RESTORE]) + request.stage_id, request.on_resolved))
-        elif len(voters - set(self._rejected_at)) < quorum:
+        elif len(voters - set(self._rejected_at)) < members.quorum:
             self.abort(
                 f"too many nodes cannot store the snapshot, see their logs: {', '.join(sorted(self._rejected_at))}"
             )

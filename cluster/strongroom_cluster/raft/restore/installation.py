@@ -11,6 +11,7 @@ import asyncio
 import shutil
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -21,26 +22,24 @@ from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.evidence import keep_corrupt
 from strongroom_cluster.journal import FileJournal
+from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import MARKER_FILE
+from strongroom_cluster.snapshots.draft import CHECKPOINT_DIRECTORY, LIVE_DIRECTORY, CheckpointDraft
 from strongroom_cluster.snapshots.intent import read_intent, write_intent
+from strongroom_cluster.snapshots.staging import delete_replaced_files
 from strongroom_cluster.snapshots.stream import (
     SNAPSHOT_WINDOW_BYTES,
     SnapshotInvalid,
-    SnapshotParser,
     SnapshotStreamReader,
 )
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
-from strongroom_storage.backends.lmdb_copy import copy_file
-from strongroom_storage.errors import StorageError
 from strongroom_storage.files import sync_directory
 
 _log = structlog.get_logger("strongroom.store")
 
 # Subdirectory of the store for the incoming snapshot, and for replaced files until they are deleted.
 INCOMING_DIRECTORY: Final = "new-snapshot"
-_CHECKPOINT_DIRECTORY: Final = "checkpoint"
-_LIVE_DIRECTORY: Final = "live"
 _JOURNAL_DIRECTORY: Final = "journal"
 _OLD_JOURNAL: Final = "old-journal"
 _OLD_CHECKPOINT: Final = "old-checkpoint"
@@ -129,31 +128,30 @@ def _resume_installation(directory: StoreDirectory, intent: Path) -> None:
 def _rename_to_checkpoint(directory: Path, index: int) -> None:
     """Rename the received snapshot to a checkpoint, unless that is already done."""
     incoming_directory, target = directory / INCOMING_DIRECTORY, directory / f"{CHECKPOINT_PREFIX}{index:020d}"
-    if (incoming_directory / _CHECKPOINT_DIRECTORY / DATA_FILE).exists():
+    if (incoming_directory / CHECKPOINT_DIRECTORY / DATA_FILE).exists():
         if target.exists():
             target.rename(incoming_directory / _OLD_CHECKPOINT)
-        (incoming_directory / _CHECKPOINT_DIRECTORY).rename(target)
+        (incoming_directory / CHECKPOINT_DIRECTORY).rename(target)
         sync_directory(directory)
 
 
 class FileSnapshots:
     """Snapshots of a durable store."""
 
-    def __init__(self, directory: StoreDirectory, backend: LMDBBackend, machine: StateMachine) -> None:
+    def __init__(self, directory: StoreDirectory, live_store: LiveStore) -> None:
         self._directory = directory.path
-        self._backend = backend
-        self._machine = machine
+        self._live_store = live_store
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
 
     def open_reader(self) -> SnapshotStreamReader:
         """Open a reader on the current state."""
-        machine = self._machine
-        read_view = self._backend.open_read_view()
+        machine = self._live_store.machine
+        read_view = self._live_store.backend.open_read_view()
         return SnapshotStreamReader(read_view, machine.applied_index, machine.applied_term, SNAPSHOT_WINDOW_BYTES)
 
-    def open_writer(self, index: int, term: int, on_installed: Callable[[], None]) -> "FileSnapshotWriter":
+    def open_writer(self, index: int, term: int) -> "FileSnapshotWriter":
         """Open a writer for an incoming snapshot."""
-        return FileSnapshotWriter(self._directory, self._backend, self._executor, index, term, on_installed)
+        return FileSnapshotWriter(self._directory, self._live_store, self._executor, index, term)
 
     def close(self) -> None:
         """Wait for the background thread to finish."""
@@ -161,28 +159,23 @@ class FileSnapshots:
 
 
 class FileSnapshotWriter:
-    """An incoming snapshot. A background thread writes its records in order."""
+    """An incoming snapshot. A background thread writes its records in order.
+
+    Its draft leaves no reserve: the node applies nothing meanwhile, and the installation frees its whole journal.
+    """
 
     def __init__(
-        self,
-        directory: Path,
-        backend: LMDBBackend,
-        executor: ThreadPoolExecutor,
-        index: int,
-        term: int,
-        on_installed: Callable[[], None],
+        self, directory: Path, live_store: LiveStore, executor: ThreadPoolExecutor, index: int, term: int
     ) -> None:
         self.index, self.offset, self.stored_bytes = index, 0, 0
         self._term = term
         self._directory = directory
-        self._backend = backend
+        self._live_store = live_store
         self._executor = executor
-        self._on_installed = on_installed
-        self._parser = SnapshotParser()
         self._incoming_directory = directory / INCOMING_DIRECTORY
-        self._store: LMDBBackend | None = None
+        self._draft: CheckpointDraft | None = None
+        self._old_file: Path
         self.failure: BaseException | None = None
-        executor.submit(self._open_temporary_store)
 
     def write(self, data: bytes, on_stored: Callable[[], None]) -> None:
         """Queue the next chunk and call `on_stored` once it is processed."""
@@ -196,7 +189,7 @@ class FileSnapshotWriter:
 
     def finish(self, on_done: Callable[[BaseException | None], None]) -> None:
         """Verify the hash and sync on the background thread, then call `on_done`."""
-        future = asyncio.wrap_future(self._executor.submit(self._verify_and_sync))
+        future = asyncio.wrap_future(self._executor.submit(self._prepare_files))
         future.add_done_callback(lambda future: on_done(future.exception()))
 
     def install(self) -> None:
@@ -206,81 +199,44 @@ class FileSnapshotWriter:
         """
         write_intent(self._directory / _INTENT_FILE, self.index)
         _rename_to_checkpoint(self._directory, self.index)
-        old_file = self._backend.replace_with(self._incoming_directory / _LIVE_DIRECTORY / DATA_FILE)
-        self._executor.submit(old_file.unlink, missing_ok=True)  # slow for a large file
-        self._on_installed()
+        self._old_file = self._live_store.replace(self._incoming_directory / LIVE_DIRECTORY / DATA_FILE)
 
     def delete_replaced_files(self) -> None:
         """Delete the replaced files once the journal has been reset."""
-        self._executor.submit(self._delete_replaced_files)
+        self._executor.submit(
+            delete_replaced_files, self._directory, self._incoming_directory, self._old_file, self.index
+        )
 
     def close(self) -> None:
         """Discard the snapshot."""
-        self._executor.submit(self._discard_temporary_store)
+        self._executor.submit(self._discard_draft)
 
     # Run on the background thread
 
-    def _open_temporary_store(self) -> None:
-        try:
-            shutil.rmtree(self._incoming_directory, ignore_errors=True)
-            (self._incoming_directory / _CHECKPOINT_DIRECTORY).mkdir(mode=0o700, parents=True)
-            self._store = LMDBBackend(self._incoming_directory / _CHECKPOINT_DIRECTORY, has_digest=True)
-        except (OSError, StorageError) as error:
-            self.failure = error
-
     def _store_chunk(self, data: bytes) -> None:
-        if self.failure is not None or self._store is None:
+        if self.failure is not None:
             return
         try:
-            records = self._parser.feed(data)
-            if records:
-                self._store.apply(records)
+            if self._draft is None:
+                self._draft = CheckpointDraft(self._incoming_directory)
+            self._draft.feed(data)
         except Exception as error:  # noqa: BLE001  -- reported by `finish`
             self.failure = error
 
-    def _verify_and_sync(self) -> None:
-        store, self._store = self._store, None
-        if store is None:
-            raise self.failure or SnapshotInvalid("the temporary store for the snapshot is not open")
-        try:
-            if self.failure is not None:
-                raise self.failure
-            machine = StateMachine(store)
-            stored_position = (machine.applied_index, machine.applied_term)
-            position = (self._parser.index, self._parser.term)
-            if (
-                not self._parser.is_complete
-                or stored_position != (self.index, self._term)
-                or position != stored_position
-            ):
-                raise SnapshotInvalid("the snapshot is truncated, or its index or term differs from the announced one")
-            store.sync()
-        finally:
-            store.close()
-        self._prepare_files()
-
     def _prepare_files(self) -> None:
-        """Create all files in advance, so that the installation only has to rename them."""
-        checkpoint, live, journal = (
-            self._incoming_directory / name for name in (_CHECKPOINT_DIRECTORY, _LIVE_DIRECTORY, _JOURNAL_DIRECTORY)
-        )
-        (checkpoint / "lock.mdb").unlink(missing_ok=True)
-        live.mkdir(mode=0o700)
-        copy_file(checkpoint / DATA_FILE, live / DATA_FILE)
-        empty_journal = FileJournal(journal)
-        empty_journal.reset(self.index)
-        empty_journal.close()
-        for directory in (checkpoint, live, journal, self._incoming_directory):
-            sync_directory(directory)
+        """Verify the snapshot and create all files in advance, so that the installation only has to rename them."""
+        draft = self._draft
+        if self.failure is not None or draft is None:
+            raise self.failure or SnapshotInvalid("the snapshot is empty")
+        draft.require_complete_stream()
+        machine = StateMachine(draft.store)
+        positions = {(machine.applied_index, machine.applied_term), (draft.parser.index, draft.parser.term)}
+        if positions != {(self.index, self._term)}:
+            raise SnapshotInvalid("the snapshot's index or term differs from the announced one")
+        with closing(FileJournal(draft.directory / _JOURNAL_DIRECTORY)) as empty_journal:
+            empty_journal.reset(self.index)
+        draft.finish()  # also syncs the directory that holds the journal
 
-    def _discard_temporary_store(self) -> None:
-        if self._store is not None:
-            self._store.close()
-            self._store = None
-        shutil.rmtree(self._incoming_directory, ignore_errors=True)
-
-    def _delete_replaced_files(self) -> None:
-        shutil.rmtree(self._incoming_directory, ignore_errors=True)
-        for index, path in list_checkpoints(self._directory).items():
-            if index < self.index:
-                shutil.rmtree(path, ignore_errors=True)  # the journal no longer continues from this checkpoint
+    def _discard_draft(self) -> None:
+        if self._draft is not None:
+            self._draft.close()

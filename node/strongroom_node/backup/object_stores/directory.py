@@ -11,7 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from strongroom_cluster.snapshots import staging
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
 from strongroom_node.backup.object_stores.store import (
     ObjectExists,
     ObjectMissing,
@@ -186,8 +186,8 @@ class _Draft:
 
     def write(self, chunk: bytes) -> None:
         filesystem = os.fstatvfs(self._file)
-        if filesystem.f_bavail * filesystem.f_frsize - len(chunk) < staging.FREE_BYTES_MIN:
-            raise OSError(errno.ENOSPC, f"less than {staging.FREE_BYTES_MIN >> 20} MiB would be left")
+        if filesystem.f_bavail * filesystem.f_frsize - len(chunk) < FREE_BYTES_MIN:
+            raise OSError(errno.ENOSPC, f"less than {FREE_BYTES_MIN >> 20} MiB would be left")
         view = memoryview(chunk)
         while view:
             view = view[os.write(self._file, view) :]

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from strongroom_cluster.snapshots.staging import FREE_BYTES_MIN
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
 from strongroom_node.backup.object_stores.store import StoredObject
 from strongroom_node.backup.snapshots.directory import (
     INCOMPLETE_SUFFIX,

@@ -21,13 +21,8 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_cluster.record import STAGE_ID_BYTES
 from strongroom_cluster.replicas.results import RESULT_KEY
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_PREFIX, SITE_STATE_KEY
-from strongroom_cluster.snapshots.staging import (
-    FREE_BYTES_MIN,
-    UNPACKED_DRAFT,
-    UPLOAD_FILE,
-    StageDraft,
-    StagingRejected,
-)
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN, CheckpointDraft
+from strongroom_cluster.snapshots.staging import UNPACKED_DRAFT, UPLOAD_FILE, StagingRejected, create_staged_draft
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.layout import (
@@ -46,7 +41,8 @@ from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.entry import INDEX, KEYRING_KEY
-from strongroom_storage.errors import FrameInvalid
+from strongroom_storage.errors import FrameInvalid, StoreFull
+from strongroom_storage.files import free_bytes
 from strongroom_storage.io_thread import IOThread
 
 _log = structlog.get_logger("core.snapshot")
@@ -71,7 +67,7 @@ class RestoreTarget(Protocol):
         """Return the directory in which drafts (staged states that are not complete yet) are built."""
         ...
 
-    async def restore(self, draft: StageDraft) -> int:
+    async def restore(self, draft: CheckpointDraft) -> int:
         """Replace the state on every node with a finished draft, and return the index at which it takes effect.
 
         Raises ProposalRejected or StagingRejected if nothing changed, or ProposalOutcomeUnknown if the outcome is
@@ -91,7 +87,7 @@ class RaftRestoreTarget:
         self._store = store
         self.directory = store.stages.directory
 
-    async def restore(self, draft: StageDraft) -> int:
+    async def restore(self, draft: CheckpointDraft) -> int:
         """Stage the draft and restore it through the log; see `RestoreTarget`."""
         stage_id = random_bytes(STAGE_ID_BYTES)
         self._store.stages.adopt(draft, stage_id)
@@ -200,7 +196,7 @@ class SnapshotRestorer:
         await asyncio.shield(self._restore_task)
 
     async def install(
-        self, write_state: Callable[[StageDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
+        self, write_state: Callable[[CheckpointDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
     ) -> None:
         """Replace the state on all nodes with one that `write_state` writes. Raises Unavailable or ClusterError.
 
@@ -211,9 +207,9 @@ class SnapshotRestorer:
         if self._is_busy:
             raise Unavailable("a snapshot is being restored")
         self._is_busy = True
-        draft: StageDraft | None = None
+        draft: CheckpointDraft | None = None
         try:
-            draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+            draft = await self._io_thread.run(create_staged_draft, self._target.directory, UNPACKED_DRAFT)
             await write_state(draft, await self._reserve_index(), self._io_thread)
         except BaseException:
             await self._end_installation(draft, on_done)
@@ -222,7 +218,7 @@ class SnapshotRestorer:
         self._restore_task.add_done_callback(self._on_restore_done)
         await asyncio.shield(self._restore_task)
 
-    async def _install_draft(self, draft: StageDraft, on_done: Callable[[], None]) -> None:
+    async def _install_draft(self, draft: CheckpointDraft, on_done: Callable[[], None]) -> None:
         self._membership.is_restore_in_progress = True
         try:
             _log.info("full copy installed", index=await self._target.restore(draft))
@@ -230,11 +226,11 @@ class SnapshotRestorer:
             self._membership.is_restore_in_progress = False
             await self._end_installation(draft, on_done)
 
-    async def _end_installation(self, draft: StageDraft | None, on_done: Callable[[], None]) -> None:
+    async def _end_installation(self, draft: CheckpointDraft | None, on_done: Callable[[], None]) -> None:
         on_done()
         try:
             if draft is not None:
-                await self._io_thread.run(draft.discard)
+                await self._io_thread.run(draft.close)
         finally:
             self._is_busy = False
 
@@ -271,7 +267,7 @@ class SnapshotRestorer:
     async def _spool_upload(self, upload: Upload, file: Path) -> None:
         """Write the body to a file. Raises RequestTooLarge, or the error that interrupted the upload."""
         _remove_file(file)
-        limit = min(UPLOAD_BYTES_MAX, _get_free_bytes(file.parent) - FREE_BYTES_MIN)
+        limit = min(UPLOAD_BYTES_MAX, free_bytes(file.parent) - FREE_BYTES_MIN)
         if (upload.length or 0) > limit:
             raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -282,7 +278,7 @@ class SnapshotRestorer:
                 size += len(data)
                 if size - checked_size > _SPACE_CHECK_INTERVAL_BYTES:
                     checked_size = size
-                    limit = min(UPLOAD_BYTES_MAX, size + _get_free_bytes(file.parent) - FREE_BYTES_MIN)
+                    limit = min(UPLOAD_BYTES_MAX, size + free_bytes(file.parent) - FREE_BYTES_MIN)
                 if size > limit:
                     raise RequestTooLarge(f"the snapshot exceeds this node's size limit of {max(limit, 0)} bytes")
                 await self._io_thread.run(_write_all, descriptor, data)
@@ -295,11 +291,11 @@ class SnapshotRestorer:
     # Restoring
 
     async def _restore(self, file: Path, *, is_forced: bool, on_unpacked: OnUnpacked) -> None:
-        draft: StageDraft | None = None
+        draft: CheckpointDraft | None = None
         self._membership.is_restore_in_progress = self.is_replacing_state = True
         try:
             self._require_primary_site()
-            draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+            draft = await self._io_thread.run(create_staged_draft, self._target.directory, UNPACKED_DRAFT)
             unpacked = await self._unpack_archive(file, draft, is_forced=is_forced, on_unpacked=on_unpacked)
             index = await self._target.restore(draft)
             _log.warning(
@@ -308,7 +304,7 @@ class SnapshotRestorer:
                 snapshot_index=unpacked.contents.index,
                 has_same_keys=unpacked.has_same_keys,
             )
-        except (ProposalRejected, StagingRejected, OSError) as error:
+        except (ProposalRejected, StagingRejected, StoreFull, OSError) as error:
             _log.warning("snapshot not restored", reason=str(error))
             raise Unavailable(f"the snapshot was not restored, nothing has changed: {error}") from error
         except ProposalOutcomeUnknown as error:
@@ -320,30 +316,30 @@ class SnapshotRestorer:
         finally:
             await self._end_replacement(file, draft)
 
-    async def _end_replacement(self, file: Path, draft: StageDraft | None) -> None:
+    async def _end_replacement(self, file: Path, draft: CheckpointDraft | None) -> None:
         self._membership.is_restore_in_progress = self.is_replacing_state = False
         if draft is not None:
-            await self._io_thread.run(draft.discard)
+            await self._io_thread.run(draft.close)
         await self._io_thread.run(_remove_file, file)
         self._is_busy = False
 
     async def _rebuild(self, build: BuildState, guard: AbstractContextManager[None], file: Path) -> None:
-        draft: StageDraft | None = None
+        draft: CheckpointDraft | None = None
         self._membership.is_restore_in_progress = self.is_replacing_state = True
         try:
             with guard:
                 self._require_primary_site()
-                draft = await self._io_thread.run(StageDraft, self._target.directory, UNPACKED_DRAFT)
+                draft = await self._io_thread.run(create_staged_draft, self._target.directory, UNPACKED_DRAFT)
                 if await self._fill_draft(draft, build, file):
                     _log.warning("state replaced", index=await self._target.restore(draft))
-        except (ProposalRejected, StagingRejected, OSError) as error:
+        except (ProposalRejected, StagingRejected, StoreFull, OSError) as error:
             raise Unavailable(f"the data was not replaced, nothing has changed: {error}") from error
         except ProposalOutcomeUnknown as error:
             raise Unavailable(f"it is unknown whether the data was replaced: {error}") from error
         finally:
             await self._end_replacement(file, draft)
 
-    async def _fill_draft(self, draft: StageDraft, build: BuildState, file: Path) -> bool:
+    async def _fill_draft(self, draft: CheckpointDraft, build: BuildState, file: Path) -> bool:
         """Build the state, and finish the draft. Return False if there is nothing to install."""
         barrier, log = self._store.barrier, self._store.log
         log_term = log.active_term
@@ -380,7 +376,7 @@ class SnapshotRestorer:
             raise ProposalRejected("the replication state is being changed")
 
     async def _unpack_archive(
-        self, file: Path, draft: StageDraft, *, is_forced: bool, on_unpacked: OnUnpacked
+        self, file: Path, draft: CheckpointDraft, *, is_forced: bool, on_unpacked: OnUnpacked
     ) -> UnpackedArchive:
         """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
         seal_records: dict[bytes, bytes | None] = {}
@@ -492,7 +488,3 @@ def _write_all(descriptor: int, data: bytes) -> None:
 
 def _remove_file(file: Path) -> None:
     file.unlink(missing_ok=True)
-
-
-def _get_free_bytes(directory: Path) -> int:
-    return shutil.disk_usage(directory).free

@@ -21,6 +21,7 @@ import msgspec
 from msgspec import Struct
 
 from strongroom_cluster.snapshots import staging
+from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.restorer import UPLOAD_BYTES_MAX
 from strongroom_node.backup.snapshots.verdict import FailureReason, Verdict, VerificationFailed
@@ -214,7 +215,7 @@ class SnapshotVerifier:
                 "-m",
                 "strongroom_node.recovery.verification",
                 self._scratch,
-                str(staging.FREE_BYTES_MIN),
+                str(FREE_BYTES_MIN),
             ),
             stdin=archive_descriptor,
             stdout=channel.fileno(),

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from strongroom_cluster.raft.disk.space import RESERVE_BYTES, compute_reserved_disk_bytes
+from strongroom_cluster.disks.reserve import RESERVE_BYTES, compute_reserved_disk_bytes
 from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig

@@ -5,6 +5,7 @@ import pytest
 from sim.fault_free import build_fault_free_world
 from sim.world import SimNode, World
 
+from strongroom_cluster.disks.reserve import compute_reserved_disk_bytes
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected
 from strongroom_cluster.health.conditions import NodeConditions
 from strongroom_cluster.health.handover import HandoverPolicy, NodeReport
@@ -15,7 +16,6 @@ from strongroom_cluster.raft.disk.space import (
     DiskConsumer,
     DiskSpace,
     DiskStatus,
-    compute_reserved_disk_bytes,
     describe_disk_shortage,
     is_space_lacking,
 )

@@ -10,7 +10,7 @@ from strongroom_cluster.archive.unpack import RestoreContext, unpack_archive
 from strongroom_cluster.archive.writer import ArchiveWriter
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.snapshots import staging
-from strongroom_cluster.snapshots.staging import StageDraft
+from strongroom_cluster.snapshots.staging import create_staged_draft
 from strongroom_cluster.write_tracker import CURRENT_WRITES, RequestWrites
 from strongroom_storage.errors import LogBusy, NotActive, RootKeyInvalid
 
@@ -48,7 +48,7 @@ async def stage(store, data, name=STAGE):
     def build():
         file = store.stages.directory / staging.UPLOAD_FILE
         file.write_bytes(data)
-        draft = StageDraft(store.stages.directory, staging.UNPACKED_DRAFT)
+        draft = create_staged_draft(store.stages.directory, staging.UNPACKED_DRAFT)
         unpack_archive(file, draft, RestoreContext(ROOT_KEY, store.applied_index), lambda _get: None, is_forced=False)
         file.unlink()
         return draft

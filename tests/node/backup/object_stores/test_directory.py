@@ -7,7 +7,6 @@ import pytest
 from support.fakes.object_store import MemoryObjectStore
 from support.suites.object_store_suite import ObjectStoreSuite, list_names
 
-from strongroom_cluster.snapshots import staging
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectMissing, read_object
 from strongroom_node.sdk.errors import BadRequest, SystemRejected
@@ -44,7 +43,7 @@ class TestDirectoryObjectStore(ObjectStoreSuite):
             await read_object(store, "fifo", 1)
 
     async def test_write_that_would_fill_the_disk_is_rejected(self, store, tmp_path, monkeypatch):
-        monkeypatch.setattr(staging, "FREE_BYTES_MIN", 1 << 60)
+        monkeypatch.setattr("strongroom_node.backup.object_stores.directory.FREE_BYTES_MIN", 1 << 60)
         with pytest.raises(SystemRejected, match="would be left"):
             await store.create("name", b"x")
         assert list((tmp_path / "store").iterdir()) == []

@@ -18,7 +18,7 @@ from support.harness.raft_node import Body, running_raft_node
 from support.samples.seal_sets import UNREACHABLE, combine_seals
 
 from strongroom_cluster.errors import ProposalRejected, ProposalTimedOut
-from strongroom_cluster.snapshots import staging
+from strongroom_cluster.snapshots import draft, staging
 from strongroom_cluster.write_tracker import CURRENT_WRITES
 from strongroom_node.backup.snapshots import restorer as restoring
 from strongroom_node.core.ceremonies.bodies import RekeyBody
@@ -192,12 +192,9 @@ async def test_restore_is_aborted_if_the_disk_fills_up(node, archive, monkeypatc
     free = shutil.disk_usage(node.store.stages.directory).free
     usage = [free, free, 0, 0, 0, 0, 0, 0]
 
-    class Usage:
-        def __init__(self) -> None:
-            self.free = usage.pop(0) if usage else 0
-
     monkeypatch.setattr(restoring, "_SPACE_CHECK_INTERVAL_BYTES", 2000)
-    monkeypatch.setattr(shutil, "disk_usage", lambda _path: Usage())
+    for module in (restoring, draft):
+        monkeypatch.setattr(module, "free_bytes", lambda _directory: usage.pop(0) if usage else 0)
     error = await node.expect_error("update", SNAPSHOT, upload=Body(archive, length=None, step=1000))
     assert isinstance(error, RequestTooLarge)
     monkeypatch.setattr(restoring, "_SPACE_CHECK_INTERVAL_BYTES", 1 << 30)
@@ -266,15 +263,14 @@ async def test_sealing_aborts_a_restore(node, archive, stage, monkeypatch):
     gate = asyncio.Event()
     if stage == "unpack":
         gate.set()
-        draft = staging.StageDraft
 
-        class BlockingDraft(draft):
+        class BlockingDraft(staging.CheckpointDraft):
             def put(self, changes):
                 while not node.cluster.restorer._is_stopping:
                     os.sched_yield()
                 super().put(changes)
 
-        monkeypatch.setattr(restoring, "StageDraft", BlockingDraft)
+        monkeypatch.setattr(staging, "CheckpointDraft", BlockingDraft)
     request_task = asyncio.ensure_future(node.request("update", SNAPSHOT, upload=Body(archive, gate=gate, step=1000)))
     while not node.cluster.restorer.is_busy or (stage == "unpack" and node.cluster.restorer._restore_task is None):
         await asyncio.sleep(0)

@@ -19,7 +19,6 @@ from support.samples.snapshot import (
     save_snapshot,
 )
 
-from strongroom_cluster.snapshots import staging
 from strongroom_node.sdk.errors import BadRequest, PolicyDenied, Unavailable
 from strongroom_node.telemetry.consensus import collect_snapshot_metrics
 
@@ -142,7 +141,7 @@ async def test_automated_snapshot_verification_is_reported_in_the_status_and_met
     assert (status["verified_result"], status["verified_error"]) == ("bad", "1 of 7 KV versions have no data")
     assert (status["consecutive_errors"], is_overdue(), file.read_bytes()) == (0, True, corrupt)
 
-    monkeypatch.setattr(staging, "FREE_BYTES_MIN", 1 << 60)
+    monkeypatch.setattr("strongroom_node.backup.snapshots.verifier.FREE_BYTES_MIN", 1 << 60)
     await auto.verify_snapshot("daily")
     status = await read_status()
     assert (status["verified_result"], status["verified_error"][:21]) == ("not_verified", "not enough disk space")
