@@ -18,7 +18,10 @@ class LiveStore:
         self.is_restored = False
         """Whether the last replacement was an operator's restore."""
         self.on_replaced: list[Callable[[], None]] = []
-        """The listeners that are called after each replacement, before any other task runs."""
+        """The listeners that are called after each replacement, before any other task runs.
+
+        The store's own come first, and may end its quarantine.
+        """
 
     def replace(self, file: Path, *, is_restored: bool = False) -> Path:
         """Move a closed store's file into place, and call the listeners.

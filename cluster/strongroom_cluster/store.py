@@ -46,25 +46,24 @@ class StoreFiles:
     def __init__(
         self,
         store_directory: StoreDirectory,
-        backend: LMDBBackend,
+        live_store: LiveStore,
         journal: FileJournal | None = None,
         checkpointer: Checkpointer | None = None,
     ) -> None:
         self.store_directory = store_directory
-        self.backend = backend
+        self.live_store = live_store
+        self.backend = live_store.backend
         self.journal = journal
         self.checkpointer = checkpointer
         self._timer: asyncio.TimerHandle | None = None
 
-    def create_checker(
-        self, live_store: LiveStore, group_commit: GroupCommit, quarantine: Quarantine, hooks: CheckerHooks
-    ) -> StoreChecker:
+    def create_checker(self, group_commit: GroupCommit, quarantine: Quarantine, hooks: CheckerHooks) -> StoreChecker:
         """Create the checker of a store that has a journal. Close it before the log."""
         if self.journal is None or self.checkpointer is None:
             raise ValueError("the store has no journal")
         return StoreChecker(
             self.store_directory,
-            live_store,
+            self.live_store,
             self.journal,
             self.checkpointer,
             group_commit=group_commit,
@@ -107,7 +106,6 @@ class LocalStore:
         history: LogHistory,
         clock: Callable[[], float],
         files: StoreFiles | None = None,
-        live_store: LiveStore | None = None,
     ) -> None:
         self.backend = backend
         self.log = log
@@ -122,15 +120,15 @@ class LocalStore:
         )
         self._files = files
         self._is_closed = False
-        self.on_replaced = live_store.on_replaced if live_store else []
+        self.on_replaced = files.live_store.on_replaced if files else []
         self.quarantine = log.quarantine
         self.conditions = ConditionMonitor()
         self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
         self.conditions.add_detector(Condition.QUARANTINED, lambda: self.quarantine.is_active)
         self.checker: StoreChecker | None = None
-        if files is not None and live_store is not None:
+        if files is not None:
             hooks = CheckerHooks(apply_entry=_apply_entry)
-            self.checker = files.create_checker(live_store, self.group_commit, self.quarantine, hooks)
+            self.checker = files.create_checker(self.group_commit, self.quarantine, hooks)
             self.on_replaced += [self.barrier.on_store_replaced, self.checker.on_store_replaced]
 
     def set_format_limit(self, limit: int) -> None:
@@ -226,8 +224,8 @@ def open_store(
     log = LocalLog(journal, machine, on_failure, live_store=live_store)
     checkpointer = Checkpointer(path, backend, journal, machine, checkpoint_bytes_min, sync_speed=log.sync_speed)
     log.after_apply(checkpointer.after_apply)
-    files = StoreFiles(directory, backend, journal, checkpointer)
-    return LocalStore(backend, log, checkpointer.history, clock, files, live_store)
+    files = StoreFiles(directory, live_store, journal, checkpointer)
+    return LocalStore(backend, log, checkpointer.history, clock, files)
 
 
 def _open_files(directory: StoreDirectory) -> tuple[LMDBBackend, FileJournal]:

@@ -21,6 +21,7 @@ async def rebuild_state(
         copy.record_history_id(database.history_id)
         while (applied_index := copy.machine.applied_index) != index:
             _, entries = await session.fetch_entries(applied_index)
+            draft.require_reserve()
             for entry in entries:
                 if copy.machine.applied_index + 1 == entry.log_index <= index:
                     copy.apply(*entry)

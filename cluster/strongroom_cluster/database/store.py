@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -32,7 +31,7 @@ from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
-from strongroom_cluster.snapshots.draft import StoreDraft
+from strongroom_cluster.snapshots.draft import open_draft
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.backends.lmdb import LMDBBackend, LMDBReadView
@@ -287,18 +286,19 @@ def open_database_store(
         async with load_lock:
             if copy.generation != initial_generation:
                 return
-            with ExitStack() as cleanup:
+            async with open_draft(directory.path / LOADING_DIRECTORY) as draft:
                 load_session = session or await database.open()
-                if session is None:
-                    cleanup.callback(load_session.terminate)
-                draft = cleanup.enter_context(closing(StoreDraft(directory.path / LOADING_DIRECTORY)))
-                await snapshots.load(load_session, draft, after_index=copy.position.index)
+                try:
+                    await snapshots.load(load_session, draft, after_index=copy.position.index)
+                finally:
+                    if session is None:
+                        load_session.terminate()
                 draft.store.close()
                 copy.replace(draft.file, is_restored=session is None).unlink(missing_ok=True)
 
     log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
     store = DatabaseStore(
-        settings, StoreFiles(directory, backend), copy, database, log, handle_forwarded, clock, snapshots
+        settings, StoreFiles(directory, copy), copy, database, log, handle_forwarded, clock, snapshots
     )
     compactor.get_history_retention_bytes = lambda: store.history.keep_bytes
     return store

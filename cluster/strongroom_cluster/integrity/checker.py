@@ -17,7 +17,12 @@ import structlog
 from strongroom_cluster.checkpoint import Checkpointer
 from strongroom_cluster.errors import ClusterError, DiskTimedOut, JournalFull
 from strongroom_cluster.group_commit import GroupCommit
-from strongroom_cluster.integrity.evidence import keep_corrupt, keep_replaced_store, name_differences
+from strongroom_cluster.integrity.evidence import (
+    delete_if_space_is_short,
+    keep_corrupt,
+    keep_replaced_store,
+    name_differences,
+)
 from strongroom_cluster.integrity.journal_cursor import find_replay_obstacle
 from strongroom_cluster.integrity.live_store_check import REMEDY
 from strongroom_cluster.integrity.rebuild import (
@@ -310,6 +315,7 @@ class StoreChecker:
             rebuilt.store.close()
             old_file = self._live_store.replace(rebuilt.file)  # unsynced, like every live store
             self._store_generation = self._live_store.generation
+            delete_if_space_is_short(old_file)
             await keep_replaced_store(self._directory.path, old_file)
         finally:
             await asyncio.to_thread(rebuilt.close)

@@ -10,12 +10,17 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
+import structlog
+
+from strongroom_storage.backends.lmdb_growth import RESERVED_DISK_BYTES
 from strongroom_storage.backends.lmdb_pages import format_key
 from strongroom_storage.backends.lmdb_verify import open_pages
 from strongroom_storage.digest import DIGEST_KEY
 from strongroom_storage.entry import FIRST_DATA_KEY, GENERATION_PREFIX, INDEX
 from strongroom_storage.errors import StoreCorrupt
-from strongroom_storage.files import sync_directory
+from strongroom_storage.files import free_bytes, sync_directory
+
+_log = structlog.get_logger("strongroom.store")
 
 CORRUPT_DIRECTORY: Final = "corrupt"
 _NAMED_RECORDS_MAX: Final = 10
@@ -39,9 +44,17 @@ def keep_corrupt(directory: Path, path: Path, kind: str) -> Path:
     return target
 
 
+def delete_if_space_is_short(old_file: Path) -> None:
+    """Delete the file of a store that a repair has replaced, if the next checkpoint would not fit beside it."""
+    with suppress(OSError):
+        if free_bytes(old_file.parent) < old_file.stat().st_size + RESERVED_DISK_BYTES:
+            old_file.unlink()
+            _log.warning("corrupt store not kept for diagnosis, because the disk needs its space")
+
+
 async def keep_replaced_store(directory: Path, old_file: Path) -> None:
     """Keep the file of a store that a repair has replaced."""
-    with suppress(OSError):  # a file system without hard links has not kept it
+    with suppress(OSError):  # it was deleted, or the file system has no hard links
         await asyncio.to_thread(keep_corrupt, directory, old_file, "store")
 
 

@@ -147,12 +147,12 @@ class RaftStore:
         self.history = components.history
         # Lets a standby find the writes of a request that it forwarded in the log.
         self.traces = components.machine.machine.traces
-        live_store = components.machine.live_store
+        live_store = files.live_store
         self.on_replaced = live_store.on_replaced  # a listener must seal the barrier if its keys no longer work
         self._files = files
         self._components = components
         self.quarantine = log.core.quarantine
-        self.checker = files.create_checker(live_store, self.group_commit, self.quarantine, self._build_checker_hooks())
+        self.checker = files.create_checker(self.group_commit, self.quarantine, self._build_checker_hooks())
         self._startup_records: list[bytes | None] = []  # the `_STARTUP_KEYS` records at the last `save_commit_index`
         self._is_closed = False
         self._members = log.members
@@ -412,7 +412,7 @@ def _open_store(
         context.sync_speed, decode_typed_entry,
     )  # fmt: skip
     log.after_apply(lambda index: None if context.quarantine.is_active else checkpointer.after_apply(index))
-    files = StoreFiles(directory, backend, journal, checkpointer)
+    files = StoreFiles(directory, live_store, journal, checkpointer)
     components = StateComponents(raft_machine, snapshots, stages, checkpointer.history)
     return RaftStore(settings, files, components, log, transport, clock, handler, state_files, pending)
 

@@ -16,14 +16,13 @@ import structlog
 
 from strongroom_cluster.disks.reserve import compute_reserved_disk_bytes
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.integrity.evidence import keep_replaced_store
+from strongroom_cluster.integrity.evidence import delete_if_space_is_short, keep_replaced_store
 from strongroom_cluster.replicas.decision import UNREADABLE
 from strongroom_cluster.replicas.messages import CheckFailed, ChunkQuery, SendMessage
 from strongroom_cluster.replicas.replica import CopySource, Replica
 from strongroom_cluster.replicas.scan import ReplicaScan
-from strongroom_cluster.snapshots.draft import StoreDraft, require_space
+from strongroom_cluster.snapshots.draft import StoreDraft, open_draft, require_space
 from strongroom_storage.backend import Change
-from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.unreadable import format_key
 from strongroom_storage.entry import is_bootstrap_key
 from strongroom_storage.errors import StoreCorrupt
@@ -57,11 +56,11 @@ class ChangeBuffer:
         if self._size_bytes > BUFFER_BYTES_MAX:
             self.close("too much was written during the repair")
 
-    async def apply_to(self, copy: LMDBBackend) -> None:
-        """Bring a copy from `index` to the applied index. Raises CheckFailed if the buffer is closed."""
+    async def apply_to(self, draft: StoreDraft) -> None:
+        """Bring a draft from `index` to the applied index. Raises CheckFailed if the buffer is closed."""
         while self._entries:
             for _ in range(min(len(self._entries), _ENTRIES_PER_STEP)):
-                copy.apply(self._entries.popleft())
+                draft.put(self._entries.popleft())
             if self._entries:
                 await asyncio.sleep(0)
         if self._failure:
@@ -108,10 +107,11 @@ class ReplicaRepairer:
             if replica.log.leader == replica.node_id:  # a database's only node has served until now
                 replica.quarantine.enter("the local copy differs from the database")
                 await replica.log.transfer_leadership()
-            await changes.apply_to(draft.store)
+            await changes.apply_to(draft)
             draft.store.close()
             old_file = replica.live_store.replace(draft.file)  # unsynced, like every live store
-            replica.quarantine.release()
+            delete_if_space_is_short(old_file)
+            replica.quarantine.release()  # starts a checkpoint
             self.repair_count += 1
             await keep_replaced_store(replica.directory, old_file)
             _log.warning("store repaired", index=changes.index)
@@ -123,17 +123,13 @@ class ReplicaRepairer:
         async with self._directory_lock:
             reserve_bytes = compute_reserved_disk_bytes(shutil.disk_usage(replica.directory).total)
             require_space(replica.directory, replica.backend.used_bytes(), reserve_bytes)
-            draft = StoreDraft(replica.directory / COPY_DIRECTORY, reserve_bytes=reserve_bytes)
-            try:
+            async with open_draft(replica.directory / COPY_DIRECTORY, reserve_bytes=reserve_bytes) as draft:
                 await source(draft, index)
                 with closing(draft.store.open_read_view()) as view:
                     digest = await ReplicaScan(view, partial(_require_no_loss, replica)).compute_digest()
                 if digest == UNREADABLE or StateMachine(draft.store).applied_index != index:
                     raise CheckFailed("the copy is corrupt, or is not that of the check")
                 yield draft, digest
-            finally:
-                with closing(IOThread("repair")) as thread:
-                    await thread.run(draft.close)
 
 
 def _require_no_loss(replica: Replica, key: bytes, record: bytes) -> None:

@@ -1,7 +1,9 @@
 """Drafts: second stores that are built beside the live store, in order to replace it."""
 
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import asynccontextmanager, closing
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -11,6 +13,7 @@ from strongroom_storage.backends.lmdb import DATA_FILE, LOCK_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import copy_file
 from strongroom_storage.errors import StoreFull
 from strongroom_storage.files import free_bytes, sync_directory
+from strongroom_storage.io_thread import IOThread
 
 CHECKPOINT_DIRECTORY: Final = "checkpoint"
 LIVE_DIRECTORY: Final = "live"
@@ -18,7 +21,7 @@ LIVE_DIRECTORY: Final = "live"
 FREE_BYTES_MIN: Final = 1 << 30
 """The space that restores and backups leave free (64 journal segments), so that they never stop a healthy node."""
 
-# Bytes written between syncs and free space checks, so that no sync occupies the disk for long.
+# Bytes written between syncs, so that no sync occupies the disk for long.
 _SYNC_INTERVAL_BYTES: Final = 16 << 20
 
 
@@ -50,10 +53,11 @@ class StoreDraft:
 
     def _create_store(self, source: Path | None) -> None:
         self.parser = SnapshotParser()
-        self._unsynced_bytes = _SYNC_INTERVAL_BYTES
+        self._unsynced_bytes = 0
         shutil.rmtree(self.directory, ignore_errors=True)
         try:
-            self.file.parent.mkdir(mode=0o700, parents=True)
+            self.directory.mkdir(mode=0o700)
+            self.file.parent.mkdir(mode=0o700, exist_ok=True)
             if source is not None:
                 copy_file(source, self.file)
             self.store = LMDBBackend(self.file.parent, has_digest=True)
@@ -78,20 +82,23 @@ class StoreDraft:
 
     def append(self, records: Sequence[tuple[bytes, bytes]]) -> None:
         """Append records, which must be in key order."""
-        self._sync_if_due()
+        size_bytes = sum([len(key) + len(record) for key, record in records])
+        self.require_reserve(2 * size_bytes)  # a record can take twice its size in pages
         self.store.append(records)
-        self._unsynced_bytes += sum([len(key) + len(record) for key, record in records])
-
-    def put(self, changes: Iterable[Change]) -> None:
-        """Write a few records in any key order."""
-        self._sync_if_due()
-        self.store.apply(list(changes))
-
-    def _sync_if_due(self) -> None:
+        self._unsynced_bytes += size_bytes
         if self._unsynced_bytes >= _SYNC_INTERVAL_BYTES:
             self._unsynced_bytes = 0
             self.store.sync()
-            require_space(self.directory, 0, self._reserve_bytes)
+
+    def put(self, changes: Iterable[Change]) -> None:
+        """Write a few records in any key order."""
+        self.require_reserve()
+        self.store.apply(list(changes))
+
+    def require_reserve(self, needed_bytes: int = 0) -> None:
+        """Raise StoreFull unless writing `needed_bytes` would leave the reserve free."""
+        if self._reserve_bytes:
+            require_space(self.directory, needed_bytes, self._reserve_bytes)
 
     def finish(self) -> None:
         """Sync and close the store."""
@@ -125,9 +132,21 @@ class CheckpointDraft(StoreDraft):
         """Create and sync both copies."""
         super().finish()
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
-        require_space(self.directory, self.file.stat().st_size, self._reserve_bytes)
+        self.require_reserve(self.file.stat().st_size)
         live_directory = self.directory / LIVE_DIRECTORY
         live_directory.mkdir(mode=0o700)
         copy_file(self.file, live_directory / DATA_FILE)
         for directory in (self.file.parent, live_directory, self.directory):
             sync_directory(directory)
+
+
+@asynccontextmanager
+async def open_draft(directory: Path, *, reserve_bytes: int = 0) -> AsyncIterator[StoreDraft]:
+    """Create a draft and delete it afterward, without blocking the event loop on the deletion of a large file."""
+    with closing(IOThread("draft")) as thread:
+        await thread.run(partial(shutil.rmtree, directory, ignore_errors=True))
+        draft = StoreDraft(directory, reserve_bytes=reserve_bytes)
+        try:
+            yield draft
+        finally:
+            await thread.run(draft.close)

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from strongroom_cluster.shipping.local_keys import LOCAL_PREFIXES, SITE_STATE_KEY, is_replicated_key
 from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN, CheckpointDraft, require_space
-from strongroom_cluster.snapshots.stream import SnapshotInvalid, SnapshotParser
 from strongroom_node.backup.services import SnapshotServices
 from strongroom_node.sdk.errors import BadRequest, Unavailable
 from strongroom_node.sites import loss_report
@@ -57,9 +56,7 @@ async def copy_primary(context: SiteContext, client: LinkClient, link: Link, on_
     store = context.store
 
     async def stage_full_copy(staged_state: CheckpointDraft, index: int, thread: IOThread) -> None:
-        last_part = await _download(
-            client, link, partial(thread.run, _stage_part, staged_state, index, SnapshotParser())
-        )
+        last_part = await _download(client, link, partial(thread.run, _stage_part, staged_state, index))
         on_received()
         state = store.read_latest()
         if state.phase is not Phase.COPYING or state.links[state.upstream].peer_keys != link.peer_keys:
@@ -96,16 +93,18 @@ async def _download(client: LinkClient, link: Link, stage: Callable[[CopyPart], 
             return part
 
 
-def _stage_part(staged_state: CheckpointDraft, index: int, parser: SnapshotParser, part: CopyPart) -> None:
+def _stage_part(staged_state: CheckpointDraft, index: int, part: CopyPart) -> None:
     """Stage a part's records, stamped with this site's log index `index`. Raises SnapshotInvalid or StoreFull."""
     encoded_index = INDEX.pack(index)
     records = [
-        (key, encoded_index + record[FLAGS_OFFSET:]) for key, record in parser.feed(part.data) if is_replicated_key(key)
+        (key, encoded_index + record[FLAGS_OFFSET:])
+        for key, record in staged_state.parser.feed(part.data)
+        if is_replicated_key(key)
     ]
     if records:
         staged_state.append(records)
-    if part.position is not None and not parser.is_complete:
-        raise SnapshotInvalid("the full copy is truncated")
+    if part.position is not None:
+        staged_state.require_complete_stream()
 
 
 def _reencrypt_local_records(

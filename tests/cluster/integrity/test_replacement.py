@@ -1,4 +1,4 @@
-"""A kill or a power cut at any step of a store's replacement loses nothing, whichever draft replaces it."""
+"""A kill at any step of a store's replacement loses nothing, even if a power cut also tears the live store."""
 
 from collections.abc import AsyncIterator
 from contextlib import closing

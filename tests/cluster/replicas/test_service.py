@@ -251,6 +251,18 @@ async def test_repair_needs_only_the_space_for_its_copy_and_the_write_reserve(
     assert repaired or "64 MiB must stay free" in replicas.results["c"].error
 
 
+@pytest.mark.parametrize(("free_mebibytes", "kept_count"), [(100, 1), (90, 0)])
+async def test_corrupt_store_is_kept_only_if_a_checkpoint_still_fits(replicas, monkeypatch, free_mebibytes, kept_count):
+    monkeypatch.setattr("strongroom_cluster.integrity.evidence.free_bytes", lambda _directory: free_mebibytes << 20)
+    directory = replicas["c"].directory
+    counts_at_release = []
+    replicas["c"].quarantine.on_released.append(lambda: counts_at_release.append(len([*directory.glob("*/retired-*")])))
+    replicas.corrupt("c")
+    await replicas.check(2)
+    assert counts_at_release == [kept_count]
+    assert len([*directory.glob("corrupt/*")]) == kept_count
+
+
 async def test_copy_from_a_peer_is_not_written_on_the_event_loop(replicas, monkeypatch):
     threads = set()
     append = LMDBBackend.append

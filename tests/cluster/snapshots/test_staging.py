@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots import intent, staging
+from strongroom_cluster.snapshots.draft import StoreDraft
 from strongroom_cluster.snapshots.staging import (
     FileStagedStates,
     create_staged_draft,
@@ -274,6 +276,18 @@ async def test_state_larger_than_the_free_space_is_rejected(tmp_path: Path, monk
     assert "must stay free" in str(error)
     node.close()
     assert not any(node.stages.directory.iterdir())
+
+
+def test_draft_checks_its_reserve_before_every_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    free = [1300, 1100, 999]
+    monkeypatch.setattr("strongroom_cluster.snapshots.draft.free_bytes", lambda _directory: free.pop(0))
+    with closing(StoreDraft(tmp_path / "draft", reserve_bytes=1000)) as draft:
+        draft.append([(b"a", bytes(100))])
+        with pytest.raises(StoreFull):
+            draft.append([(b"b", bytes(100))])
+        with pytest.raises(StoreFull):
+            draft.put([(b"c", b"1")])
+        assert draft.store.count_records() == 1
 
 
 async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:

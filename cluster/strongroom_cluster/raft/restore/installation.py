@@ -174,7 +174,7 @@ class FileSnapshotWriter:
         self._executor = executor
         self._incoming_directory = directory / INCOMING_DIRECTORY
         self._draft: CheckpointDraft | None = None
-        self._old_file: Path
+        self._old_file: Path  # set by `install`
         self.failure: BaseException | None = None
 
     def write(self, data: bytes, on_stored: Callable[[], None]) -> None:

@@ -198,7 +198,7 @@ class SnapshotRestorer:
     async def install(
         self, write_state: Callable[[CheckpointDraft, int, IOThread], Awaitable[None]], on_done: Callable[[], None]
     ) -> None:
-        """Replace the state on all nodes with one that `write_state` writes. Raises Unavailable or ClusterError.
+        """Replace the state everywhere with what `write_state` writes. Raises Unavailable, ClusterError or StoreFull.
 
         `write_state` receives an empty draft, the log index to store with its records, and the I/O thread. It must
         write the records and finish the draft. Once it returns, the installation completes even if the caller is
@@ -378,7 +378,7 @@ class SnapshotRestorer:
     async def _unpack_archive(
         self, file: Path, draft: CheckpointDraft, *, is_forced: bool, on_unpacked: OnUnpacked
     ) -> UnpackedArchive:
-        """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, or BadRequest for a different seal."""
+        """Verify and stage the archive. Raises ArchiveInvalid, StagingRejected, StoreFull or BadRequest."""
         seal_records: dict[bytes, bytes | None] = {}
 
         def collect_seal_records(get: Get) -> None:
