@@ -76,7 +76,7 @@ def test_plugins_keep_their_data_logins_and_leases_after_the_takeover(tmp_path):
         server = source.take_over()
         trial.result()
         assert server.report["omitted"] == []
-        assert before["db/config/one"].pop("running_plugin_version", "v1.0.0") == "v1.0.0"
+        assert before["db/config/one"].setdefault("running_plugin_version", "v1.0.0") == "v1.0.0"
         assert {path: server.get(path) for path in paths} == before
         assert server.get("sys/mounts/shop")["running_plugin_version"] == "v1.0.0"
         server.post("sys/leases/renew", lease_id=account)
