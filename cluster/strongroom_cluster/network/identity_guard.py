@@ -23,7 +23,7 @@ from strongroom_cluster.network.identity import (
     Verdict,
     judge_process,
 )
-from strongroom_cluster.tls.certificates import CertificateInvalid, identify_peer
+from strongroom_cluster.tls.certificates import CertificateInvalid, claims_node_id, identify_peer
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_storage.crypto.entropy import random_bytes
 
@@ -219,10 +219,7 @@ class IdentityGuard:
             self._own_nonces.discard(query.nonce)
 
     async def _exchange(self, peer: str, address: str, query: IdentityQuery) -> IdentityReport | None:
-        host, _, port = address.rpartition(":")
-        reader, writer = await asyncio.open_connection(
-            host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
-        )
+        reader, writer = await _connect(address, self._context)
         try:
             tls = writer.get_extra_info("ssl_object")
             if tls is None or identify_peer(tls, _OFFERED_PROTOCOLS)[0] != peer:
@@ -233,6 +230,26 @@ class IdentityGuard:
             return msgspec.json.decode(await reader.readline(), type=IdentityReport)
         finally:
             _abort(writer)
+
+    async def is_id_claimed_at(self, address: str) -> bool:
+        """Return whether another process presents this node's ID at `address`. The result is not authenticated.
+
+        A copy that was taken before a rotation of the CA cannot complete a handshake with its original.
+        """
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE  # nothing is sent
+        try:
+            async with asyncio.timeout(self.timeout_seconds):
+                _, writer = await _connect(address, context)
+        except (OSError, ValueError):
+            return False
+        tls = writer.get_extra_info("ssl_object")
+        der = None if tls is None else tls.getpeercert(binary_form=True)
+        _abort(writer)
+        if der is None or hashlib.sha256(der).hexdigest() in self._own_fingerprints:
+            return False
+        return claims_node_id(der, self._node_id)
 
     # Responses
 
@@ -272,6 +289,11 @@ class IdentityGuard:
         fingerprints = frozenset(self._own_fingerprints.intersection(query.fingerprints))
         is_dialing = self._get_peer_state(peer).is_dialed
         return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view())
+
+
+async def _connect(address: str, context: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    host, _, port = address.rpartition(":")
+    return await asyncio.open_connection(host.strip("[]"), int(port), ssl=context, server_hostname="strongroom")
 
 
 def _abort(writer: asyncio.StreamWriter) -> None:

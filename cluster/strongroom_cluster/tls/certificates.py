@@ -30,6 +30,7 @@ RETIRED_CA_GRACE_SECONDS: Final = 5.0
 # Releases up to 0.6.0 check the dates. The second is RFC 5280's value for a certificate without an expiry.
 _NOT_BEFORE: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
+_CA_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
 
 
 class CertificateInvalid(ClusterError):
@@ -47,11 +48,10 @@ class ClusterCA:
 def generate_ca() -> ClusterCA:
     """Generate a CA."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "strongroom cluster")])
     certificate = (
         x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
+        .subject_name(_CA_NAME)
+        .issuer_name(_CA_NAME)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(_NOT_BEFORE)
@@ -111,6 +111,22 @@ def identify_peer(tls: ssl.SSLObject, protocols: Mapping[str, int]) -> tuple[str
             return name, peer_format
         case _:
             raise CertificateInvalid("the peer certificate must have exactly one DNS SAN, the node ID")
+
+
+def claims_node_id(der: bytes, node_id: str) -> bool:
+    """Return whether an unverified certificate has the form of this node's, from any cluster's CA."""
+    try:
+        certificate = x509.load_der_x509_certificate(der)
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        return certificate.issuer == _CA_NAME and names.get_values_for_type(x509.DNSName) == [node_id]
+    except (
+        ValueError,
+        x509.InvalidVersion,
+        x509.ExtensionNotFound,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):
+        return False
 
 
 def is_trusted(tls: ssl.SSLObject | None, trusted_cas: bytes) -> bool:

@@ -197,6 +197,9 @@ class Participation:
             *(self._guard.query(peer, address, last_index=last_index) for peer, address in addresses.items())
         )
         verdicts = [report.verdict for report in reports if report is not None]
+        # If a member responds, this node's CA is current, and a process with another CA belongs to another cluster.
+        if own_report is None and not verdicts and await self._guard.is_id_claimed_at(own_address):
+            return Verdict.DUPLICATE, False
         return combine_verdicts(own_report, verdicts), is_at_stored_address
 
     def _log_verdict(self, verdict: Verdict) -> None:

@@ -27,6 +27,7 @@ from strongroom_cluster.raft.disk.watermark import WATERMARK_FILE, FileWatermark
 from strongroom_cluster.raft.startup import leader_search, participation
 from strongroom_cluster.raft.store import open_raft_store
 from strongroom_cluster.stalls.supervisor import ReporterSupervisor
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_storage.errors import StorageError
 
 pytestmark = pytest.mark.integration
@@ -91,6 +92,33 @@ async def test_copy_stays_out_and_keeps_reporting_even_after_its_original_stops(
     copy.connect(copies.credentials(name))
     await assert_stays_out(copy)
     assert not copy.peer_connections.is_open
+
+
+@pytest.mark.parametrize("trusts_new_ca", [False, True], ids=["before the rotation", "during the rotation"])
+async def test_copy_from_before_its_ca_was_retired_stays_out(cluster, copies, trusts_new_ca):
+    await start_production(cluster, 2)
+    copy_directory(cluster, copies, "n0")
+    other_ca = cluster.ca.certificate if trusts_new_ca else b""
+    copies.credentials = lambda name: issue_node_certificate(generate_ca(), name, other_ca=other_ca)
+    copy = await copies.start("n0")
+    await assert_stays_out(copy)
+    assert not copy.peer_connections.is_open
+    await copies.kill("n0")
+    (copies.folder / "n0" / "peers.json").write_text(json.dumps([{"id": "n0", "address": copies.addresses["n0"]}]))
+    await copies.start("n0")
+    assert read(await copies.leader(), 0)
+
+
+@pytest.mark.parametrize(("name", "stranger"), [("n1", "n1"), ("n0", "another")])
+async def test_node_moves_although_another_cluster_has_its_old_address(cluster, copies, name, stranger):
+    await start_production(cluster, 2)
+    await kill(cluster, *{name, "n1"})
+    copies.ca = generate_ca()
+    copies.addresses = {stranger: cluster.addresses.pop(name)}
+    await copies.start(stranger, bootstrap=False)
+    moved = await cluster.start(name)
+    await wait_until(lambda: moved.log.is_running)
+    assert moved.participation.conflict is None
 
 
 async def test_running_copy_of_a_nodes_memory_gets_no_link_and_withdraws(cluster, copies):
