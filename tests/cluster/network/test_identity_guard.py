@@ -1,9 +1,11 @@
 """The cluster port accepts a member on every protocol, and its copy on none."""
 
 import asyncio
+import ssl
 from contextlib import suppress
 
 import pytest
+from cryptography import x509
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 from support.servers.server import free_port
@@ -14,6 +16,7 @@ from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerS
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
+from strongroom_cluster.tls import certificates
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_cluster.tls.credentials import create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
@@ -232,3 +235,23 @@ async def test_held_connection_is_closed(network, event):
     assert await read_byte(reader) == b""
     network.writers += queries
     paused_member.close()
+
+
+async def test_only_another_process_claims_a_nodes_id(network):
+    address = network.addresses["n0"]
+    assert await IdentityGuard("n0", dict, timeout_seconds=60).is_id_claimed_at(address)
+    assert not await network.server.guard.is_id_claimed_at(address)
+    assert not await network.member.guard.is_id_claimed_at(address)
+    assert not await network.member.guard.is_id_claimed_at(network.addresses["n1"])
+
+
+def test_only_a_certificate_from_a_clusters_ca_claims_a_node_id(monkeypatch):
+    def issue():
+        return ssl.PEM_cert_to_DER_cert(issue_node_certificate(generate_ca(), "n0").certificate.decode())
+
+    with monkeypatch.context() as patch:
+        patch.setattr(certificates, "_CA_NAME", x509.Name.from_rfc4514_string("CN=web servers"))
+        web_certificate = issue()
+    ca_certificate = ssl.PEM_cert_to_DER_cert(CA.certificate.decode())
+    assert certificates.claims_node_id(issue(), "n0")
+    assert not any(certificates.claims_node_id(der, "n0") for der in (web_certificate, ca_certificate, b"x"))

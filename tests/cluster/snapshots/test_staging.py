@@ -290,6 +290,12 @@ def test_draft_checks_its_reserve_before_every_write(tmp_path: Path, monkeypatch
         assert draft.store.count_records() == 1
 
 
+def test_draft_is_not_copied_into_its_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("strongroom_cluster.snapshots.draft.free_bytes", lambda _directory: staging.FREE_BYTES_MIN + 1)
+    with closing(create_staged_draft(tmp_path, "draft")) as draft, pytest.raises(StoreFull):
+        draft.finish()
+
+
 async def test_receiver_closed_early_leaves_no_files(tmp_path: Path) -> None:
     node = Node(tmp_path)
     receiver = node.stages.receive(STAGE)
