@@ -19,11 +19,11 @@ from strongroom_cluster.history import LogHistory
 from strongroom_cluster.integrity.checker import CheckerHooks, StoreChecker
 from strongroom_cluster.integrity.startup import StorageRules, open_verified_files
 from strongroom_cluster.journal import SEGMENT_BYTES, FileJournal, JournalEntry, MemoryJournal
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.local import TERM, LocalLog
 from strongroom_cluster.port import LeadershipState
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.backends.inmem import InmemBackend

@@ -32,8 +32,8 @@ from strongroom_cluster.integrity.rebuild import (
     verify_checkpoint,
 )
 from strongroom_cluster.journal import FileJournal, JournalEntry
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 from strongroom_storage.backends.lmdb_verify import verify_pages
 from strongroom_storage.errors import StorageError, StoreCorrupt

@@ -4,11 +4,11 @@ from typing import Final, Protocol
 
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY, decode_members
 from strongroom_cluster.raft.context import SnapshotWriter, StagedSnapshots
 from strongroom_cluster.raft.progress import SnapshotReader
 from strongroom_cluster.record import KIND_COMMAND, KIND_MEMBERS, KIND_NOOP, KIND_RESTORE
+from strongroom_cluster.snapshots.live_store import LiveStore
 
 
 class SnapshotStore(Protocol):

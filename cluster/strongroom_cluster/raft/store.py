@@ -28,7 +28,6 @@ from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.history import LogHistory, decode_typed_entry
 from strongroom_cluster.integrity.checker import CheckerHooks
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY, Members, MembersInvalid, decode_stored_members
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
@@ -65,6 +64,7 @@ from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.shipping.local_keys import SITE_STATE_KEY
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.staging import FileStagedStates, finish_interrupted_restore
 from strongroom_cluster.store import StoreFiles
 from strongroom_cluster.tls.credentials import NodeCredentials

@@ -18,11 +18,11 @@ from typing import Final
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, list_checkpoints
 from strongroom_cluster.errors import ClusterError, JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots.draft import CHECKPOINT_DIRECTORY, FREE_BYTES_MIN, LIVE_DIRECTORY, CheckpointDraft
 from strongroom_cluster.snapshots.intent import read_intent, write_intent
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.stream import (
     SNAPSHOT_WINDOW_BYTES,
     SnapshotInvalid,

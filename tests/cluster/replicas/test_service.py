@@ -16,7 +16,6 @@ from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.integrity.checker import CheckResult
 from strongroom_cluster.journal import MemoryJournal
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.local import LocalLog
 from strongroom_cluster.membership import Members
 from strongroom_cluster.replicas import repair, service
@@ -32,6 +31,7 @@ from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.replicas.results import read_result
 from strongroom_cluster.replicas.service import ReplicaChecks
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.stream import stream_snapshot
 from strongroom_storage.backends.lmdb import LMDBBackend
 from strongroom_storage.barrier.barrier import Barrier

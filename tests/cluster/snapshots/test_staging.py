@@ -12,11 +12,11 @@ from support.harness.faults.tiny_disk import tiny_disks
 from strongroom_cluster.checkpoint import create_checkpoint, list_checkpoints
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import GENERATION_CLASSES, StateMachine
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.membership import MEMBERS_KEY
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots import intent, staging
 from strongroom_cluster.snapshots.draft import StoreDraft
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.staging import (
     FileStagedStates,
     create_staged_draft,

@@ -13,7 +13,6 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_cluster.fsm import StateMachine
-from strongroom_cluster.live_store import LiveStore
 from strongroom_cluster.raft.restore.installation import (
     FileSnapshots,
     RaftFileJournal,
@@ -21,6 +20,7 @@ from strongroom_cluster.raft.restore.installation import (
 )
 from strongroom_cluster.recovery import StoreDirectory
 from strongroom_cluster.snapshots import draft, intent
+from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_cluster.snapshots.stream import (
     BLOCK_BYTES,
     SnapshotInvalid,
