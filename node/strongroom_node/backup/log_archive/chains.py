@@ -34,6 +34,10 @@ class SegmentChains:
         parent = self._by_id.get(segment.parent_id)
         return parent if parent is not None and segment.follows(parent) else None
 
+    def find_rivals(self) -> tuple[SegmentName, SegmentName] | None:
+        """Return two names with one ID. The later one hides the other from its children."""
+        return next(((name, self._by_id[name.id]) for name in self.segments if self._by_id[name.id] != name), None)
+
     def list_live_segments(self) -> list[SegmentName]:
         """Return the segments that lead to one of the `leaves`."""
         return [*self._next, *self.leaves]

@@ -234,6 +234,8 @@ def _build_snapshot_plan(
 def _describe_gap(chains: SegmentChains, prefix: str, reachable_time: float) -> str:
     later = (segment for segment in chains.segments if segment.time > reachable_time)
     resumed = next((segment for segment in later if chains.find_parent(segment) is None), None)
+    if resumed is None and (rivals := chains.find_rivals()):
+        return f"{prefix}{rivals[0].path} and {prefix}{rivals[1].path} claim to be the same segment"
     if resumed is None and chains.leaves and chains.leaves[0].time > reachable_time:
         return f"no snapshot leads to {prefix}{chains.leaves[0].path}, or another object claims to replace it"
     if resumed is None:

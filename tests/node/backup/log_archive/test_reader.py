@@ -67,7 +67,13 @@ async def test_time_after_the_archive_gives_the_latest_state_but_a_later_index_i
         await sample.recover(index=last + 1)
 
 
-@pytest.mark.parametrize("damage", ["truncated", "modified", "removed", "duplicated", "foreign", "swapped"])
+DUPLICATE_DIGITS = {
+    "duplicated earlier": "01",
+    "duplicated later": "fe",
+}  # the second is used if the name has the first
+
+
+@pytest.mark.parametrize("damage", ["truncated", "modified", "removed", *DUPLICATE_DIGITS, "foreign", "swapped"])
 async def test_damaged_object_gives_a_correct_state_or_an_error_that_names_it(sample, foreign_sample, damage):
     for suffix in (".snap", ".keys", ".seg"):
         names = list_names(sample, suffix)
@@ -78,8 +84,8 @@ async def test_damaged_object_gives_a_correct_state_or_an_error_that_names_it(sa
             middle = len(data) // 2
             if damage == "removed":
                 del objects[name]
-            elif damage == "duplicated":
-                objects[name[: -len(suffix) - 1] + "01"[name[-len(suffix) - 1] == "0"] + suffix] = data
+            elif digits := DUPLICATE_DIGITS.get(damage):
+                objects[name[: -len(suffix) - 1] + digits[name[-len(suffix) - 1] == digits[0]] + suffix] = data
             else:
                 objects[name] = {
                     "truncated": data[:middle],
