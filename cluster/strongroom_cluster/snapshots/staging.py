@@ -71,6 +71,7 @@ def finish_interrupted_restore(directory: StoreDirectory) -> None:
 
 def create_staged_draft(staged_directory: Path, name: str) -> CheckpointDraft:
     """Create the draft of a state that is being staged, and has no ID yet. Raises StoreFull or OSError."""
+    staged_directory.mkdir(mode=0o700, exist_ok=True)  # it may have been deleted while the node runs
     return CheckpointDraft(staged_directory / name, reserve_bytes=FREE_BYTES_MIN)
 
 

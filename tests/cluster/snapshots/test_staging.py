@@ -259,6 +259,15 @@ async def test_received_snapshot_is_staged_and_can_be_installed(tmp_path: Path) 
     node.close()
 
 
+async def test_snapshot_is_staged_although_the_staging_directory_was_deleted(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    node.stages.directory.rmdir()
+    error = await receive(node, b"".join(stream_snapshot(iter(RECORDS), 0, 0)))
+    node.close()
+    assert error is None
+    assert node.stages.has(STAGE)
+
+
 async def test_corrupt_or_truncated_state_is_discarded(tmp_path: Path) -> None:
     node = Node(tmp_path)
     stream = b"".join(stream_snapshot(iter(RECORDS), 0, 0))
