@@ -245,11 +245,10 @@ class IdentityGuard:
         except (OSError, ValueError):
             return False
         tls = writer.get_extra_info("ssl_object")
-        der = None if tls is None else tls.getpeercert(binary_form=True)
         _abort(writer)
-        if der is None or hashlib.sha256(der).hexdigest() in self._own_fingerprints:
+        if tls is None or compute_fingerprint(tls) in self._own_fingerprints:
             return False
-        return claims_node_id(der, self._node_id)
+        return claims_node_id(tls.getpeercert(binary_form=True) or b"", self._node_id)
 
     # Responses
 

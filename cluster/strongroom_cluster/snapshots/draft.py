@@ -100,11 +100,6 @@ class StoreDraft:
         if self._reserve_bytes:
             require_space(self.directory, needed_bytes, self._reserve_bytes)
 
-    def finish(self) -> None:
-        """Sync and close the store."""
-        self.store.sync()
-        self.store.close()
-
     def close(self) -> None:
         """Delete the draft, without the files that were moved out of it. Idempotent."""
         self.store.close()
@@ -130,7 +125,8 @@ class CheckpointDraft(StoreDraft):
 
     def finish(self) -> None:
         """Create and sync both copies."""
-        super().finish()
+        self.store.sync()
+        self.store.close()
         self.file.with_name(LOCK_FILE).unlink(missing_ok=True)
         self.require_reserve(self.file.stat().st_size)
         live_directory = self.directory / LIVE_DIRECTORY
