@@ -414,6 +414,7 @@ class World:
         self._report_rng = random.Random(f"reports {seed}")  # so that periodic reports shift no other event
         self.clock = 1000.0
         self.is_hostile = True
+        self._last_arrivals: defaultdict[tuple[str, str], float] | None = None  # once links deliver in order
         self.history = History()
         self.trace: list[str] = []
         self.acknowledged: dict[int, tuple[str, int]] = {}
@@ -512,6 +513,9 @@ class World:
             delay = rng.expovariate(1 / plan.delay_mean)
             if self.is_hostile and rng.random() < plan.delay_long:
                 delay = rng.uniform(0, plan.delay_seconds_max)
+            if self._last_arrivals is not None:
+                delay = max(delay, self._last_arrivals[source, target] - self.clock + 1e-9)
+                self._last_arrivals[source, target] = self.clock + delay
             self.at(delay, lambda: self._deliver(source, target, handle))
 
     def _deliver(self, source: str, target: str, handle: Callable[[RaftCore], None]) -> None:
@@ -807,6 +811,7 @@ class World:
     def heal(self) -> None:
         """End all faults. A leader must then be elected, and every member must catch up."""
         self.is_hostile = False
+        self._last_arrivals = defaultdict(float)  # reordering is a fault too: it loses snapshot chunks
         self._cut.clear()
         for node in list(self.nodes.values()):  # a step that has waited may add a node
             node.resume()
