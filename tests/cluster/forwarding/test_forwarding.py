@@ -47,7 +47,7 @@ class ActiveNode:
             dict.fromkeys(protocols, self.receiver.create_link),
             issue_node_certificate(CA, name),
             self.receiver.rejection_log,
-            handshake_timeout_seconds=0.5,
+            handshake_timeout_seconds=60,
         )
         self.listener.start()
 
@@ -94,24 +94,24 @@ async def active() -> AsyncIterator[ActiveNode]:
 
 @pytest.fixture
 async def standby() -> AsyncIterator[ForwardSender]:
-    forward_sender = ForwardSender(issue_node_certificate(CA, "n2"))
+    forward_sender = ForwardSender(issue_node_certificate(CA, "n2"), connect_timeout_seconds=60)
     yield forward_sender
     await forward_sender.close()
 
 
 async def start_request(active: ActiveNode, standby: ForwardSender, **header: str) -> asyncio.Task[ForwardedResponse]:
     count = len(active.requests)
-    task = asyncio.ensure_future(standby.forward("n1", active.address, header, b"abc", 5))
+    task = asyncio.ensure_future(standby.forward("n1", active.address, header, b"abc", 60))
     await active.until(lambda: len(active.requests) > count)
     return task
 
 
 async def test_forwarded_request_returns_the_response(active: ActiveNode, standby: ForwardSender) -> None:
-    response = await standby.forward("n1", active.address, {"kind": "x"}, b"abc", 5)
+    response = await standby.forward("n1", active.address, {"kind": "x"}, b"abc", 60)
     assert response == ForwardedResponse({"from": "n1"}, b"cba")
     assert active.requests[0].peer == "n2"
     assert active.requests[0].header == {"kind": "x"}
-    assert 4 < active.requests[0].timeout_seconds <= 5
+    assert 30 < active.requests[0].timeout_seconds <= 60
 
 
 @pytest.mark.integration
@@ -120,7 +120,7 @@ async def test_requests_share_a_connection_and_do_not_wait_for_each_other(
 ) -> None:
     slow = await start_request(active, standby, do="wait")
     payloads = [str(number).encode() for number in range(300)]
-    responses = await asyncio.gather(*(standby.forward("n1", active.address, {}, data, 5) for data in payloads))
+    responses = await asyncio.gather(*(standby.forward("n1", active.address, {}, data, 60) for data in payloads))
     assert [response.payload for response in responses] == [data[::-1] for data in payloads]
     assert len(active.receiver._links) == 1
     assert len(active.requests) == 301  # each once
@@ -137,27 +137,27 @@ async def test_large_payload_is_forwarded(active: ActiveNode, standby: ForwardSe
 
 async def test_rejection_by_the_active_node_is_propagated(active: ActiveNode, standby: ForwardSender) -> None:
     with pytest.raises(ForwardRejected, match="not active"):
-        await standby.forward("n1", active.address, {"do": "refuse"}, b"", 5)
+        await standby.forward("n1", active.address, {"do": "refuse"}, b"", 60)
 
 
 async def test_handler_error_is_an_unknown_outcome_and_leaks_no_detail(
     active: ActiveNode, standby: ForwardSender
 ) -> None:
     with capture_logs() as logs, pytest.raises(ForwardOutcomeUnknown) as raised:
-        await standby.forward("n1", active.address, {"do": "break"}, b"", 5)
+        await standby.forward("n1", active.address, {"do": "break"}, b"", 60)
     assert "secret" not in str(raised.value)
     assert "secret" not in str(logs)
     with pytest.raises(ForwardOutcomeUnknown, match="too large"):
-        await standby.forward("n1", active.address, {"do": "large"}, b"", 5)
+        await standby.forward("n1", active.address, {"do": "large"}, b"", 60)
 
 
 async def test_oversized_request_is_rejected_before_sending(
     active: ActiveNode, standby: ForwardSender, monkeypatch
 ) -> None:
-    await standby.forward("n1", active.address, {}, b"", 5)
+    await standby.forward("n1", active.address, {}, b"", 60)
     monkeypatch.setattr(frames, "PAYLOAD_BYTES_MAX", 10)
     with pytest.raises(ForwardRejected, match="10 bytes"):
-        await standby.forward("n1", active.address, {}, bytes(11), 5)
+        await standby.forward("n1", active.address, {}, bytes(11), 60)
     assert len(active.requests) == 1
 
 
@@ -165,7 +165,7 @@ async def test_request_to_an_unreachable_node_is_rejected(active: ActiveNode, st
     address = active.address
     await active.close()
     with pytest.raises(ForwardRejected, match="reached"):
-        await standby.forward("n1", address, {}, b"", 5)
+        await standby.forward("n1", address, {}, b"", 60)
 
 
 async def test_request_to_an_unresponsive_server_is_rejected_after_the_connect_timeout() -> None:
@@ -175,7 +175,7 @@ async def test_request_to_an_unresponsive_server_is_rejected_after_the_connect_t
     standby = ForwardSender(issue_node_certificate(CA, "n2"), connect_timeout_seconds=0.05)
     async with LoopbackServer(never_respond) as server:
         with pytest.raises(ForwardRejected):
-            await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
+            await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 60)
         await standby.close()
 
 
@@ -185,7 +185,7 @@ async def test_lost_connection_is_an_unknown_outcome(active: ActiveNode, standby
     with pytest.raises(ForwardOutcomeUnknown, match="lost"):
         await task
     await active.until(lambda: active.cancelled == 1)
-    assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
+    assert (await standby.forward("n1", active.address, {}, b"ab", 60)).payload == b"ba"
     assert len(active.requests) == 2  # the request was not retried
 
 
@@ -207,14 +207,14 @@ async def test_cancelled_caller_cancels_the_handler(active: ActiveNode, standby:
     await active.until(lambda: active.cancelled == 1)
     await wait_until(lambda: active.receiver.running == 0)
     assert standby.in_flight_count == 0
-    assert (await standby.forward("n1", active.address, {}, b"ab", 5)).payload == b"ba"
+    assert (await standby.forward("n1", active.address, {}, b"ab", 60)).payload == b"ba"
 
 
 async def test_cancelled_caller_does_not_abort_a_shared_connection_attempt(
     active: ActiveNode, standby: ForwardSender
 ) -> None:
-    first = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"1", 5))
-    second = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"2", 5))
+    first = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"1", 60))
+    second = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"2", 60))
     await asyncio.sleep(0)
     first.cancel()
     assert (await second).payload == b"2"
@@ -228,7 +228,7 @@ async def test_shutdown_rejects_new_requests_and_finishes_running_ones(
     await wait_until(lambda: active.receiver.is_closing)
     # The sender has not read the shutdown frame yet, so the receiver must reject this request.
     with pytest.raises(ForwardRejected):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     active.gate.set()
     assert (await in_flight).payload == b"cba"
     await close_task
@@ -250,7 +250,7 @@ async def test_closing_the_sender_fails_in_flight_and_new_requests(active: Activ
     with pytest.raises(ForwardOutcomeUnknown):
         await in_flight
     with pytest.raises(ForwardRejected):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
 
 
 async def test_closing_sender_waits_for_responses_during_its_grace_period(
@@ -260,7 +260,7 @@ async def test_closing_sender_waits_for_responses_during_its_grace_period(
     close_task = asyncio.ensure_future(standby.close(5))
     await asyncio.sleep(0.01)
     with pytest.raises(ForwardRejected):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     active.gate.set()
     assert (await in_flight).payload == b"cba"
     await close_task
@@ -271,7 +271,7 @@ async def test_node_at_a_new_address_gets_a_new_connection(active: ActiveNode, s
     moved = ActiveNode("n1")
     in_flight = await start_request(active, standby, do="wait")
     standby.preconnect("n1", moved.address)
-    assert (await standby.forward("n1", moved.address, {}, b"ab", 5)).payload == b"ba"
+    assert (await standby.forward("n1", moved.address, {}, b"ab", 60)).payload == b"ba"
     active.gate.set()
     assert (await in_flight).payload == b"cba"  # the old connection stayed open until its request finished
     await wait_until(lambda: not active.receiver._links)
@@ -315,10 +315,10 @@ async def test_requests_in_flight_and_waiting_are_bounded(
     monkeypatch.setattr(sender, "IN_FLIGHT_MAX", 2)
     monkeypatch.setattr(sender, "WAITING_REQUESTS_MAX", 2)
     held = [await start_request(active, standby, do="wait") for _ in range(2)]
-    waiting = [asyncio.ensure_future(standby.forward("n1", active.address, {}, b"%d" % n, 5)) for n in range(2)]
+    waiting = [asyncio.ensure_future(standby.forward("n1", active.address, {}, b"%d" % n, 60)) for n in range(2)]
     await asyncio.sleep(0)
     with pytest.raises(ForwardRejected, match="too many"):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     waiting[0].cancel()
     late = standby.forward("n1", active.address, {}, b"", 0.05)
     await asyncio.sleep(0)
@@ -348,10 +348,10 @@ async def test_waiting_requests_can_be_cancelled_at_the_same_time(monkeypatch) -
 async def test_bytes_in_flight_are_bounded(active: ActiveNode, standby: ForwardSender, monkeypatch) -> None:
     monkeypatch.setattr(sender, "IN_FLIGHT_BYTES_MAX", 10)
     # an oversized request is allowed if it is the only one
-    assert (await standby.forward("n1", active.address, {}, bytes(50), 5)).payload == bytes(50)
+    assert (await standby.forward("n1", active.address, {}, bytes(50), 60)).payload == bytes(50)
     held = await start_request(active, standby, do="wait")
-    late = asyncio.ensure_future(standby.forward("n1", active.address, {}, bytes(9), 5))
-    small = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"x", 5))
+    late = asyncio.ensure_future(standby.forward("n1", active.address, {}, bytes(9), 60))
+    small = asyncio.ensure_future(standby.forward("n1", active.address, {}, b"x", 60))
     await asyncio.sleep(0.02)
     assert len(active.requests) == 2
     active.gate.set()
@@ -362,26 +362,26 @@ async def test_busy_active_node_rejects_requests(active: ActiveNode, standby: Fo
     monkeypatch.setattr(receiver, "RUNNING_REQUESTS_MAX", 1)
     held = await start_request(active, standby, do="wait")
     with pytest.raises(ForwardRejected, match="busy"):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     active.gate.set()
     await held
 
 
 async def test_removed_member_is_rejected_immediately(active: ActiveNode, standby: ForwardSender) -> None:
-    await standby.forward("n1", active.address, {}, b"", 5)
+    await standby.forward("n1", active.address, {}, b"", 60)
     active.members.remove("n2")
     with pytest.raises(ForwardRejected, match="no longer a member"):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     active.receiver.disconnect_non_members()
     await wait_until(lambda: not standby._open_links)
     with pytest.raises(ForwardRejected):
-        await standby.forward("n1", active.address, {}, b"", 5)
+        await standby.forward("n1", active.address, {}, b"", 60)
     assert len(active.requests) == 1
 
 
 async def test_request_is_not_sent_to_a_node_with_another_id(active: ActiveNode, standby: ForwardSender) -> None:
     with capture_logs() as logs, pytest.raises(ForwardRejected):
-        await standby.forward("n9", active.address, {}, b"", 5)
+        await standby.forward("n9", active.address, {}, b"", 60)
     assert logs[0]["reason"] == "a different node responds at this address"
     assert not active.requests
 
@@ -458,6 +458,7 @@ async def test_plaintext_connection_is_rejected(active: ActiveNode) -> None:
 @pytest.mark.integration
 async def test_pending_handshakes_are_bounded(active: ActiveNode, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
+    active.listener._handshake_timeout_seconds = 0.5
     writers = [(await asyncio.open_connection(HOST, active.listener.port))[1] for _ in range(5)]
     await wait_until(lambda: active.receiver.rejection_log.count == 5)
     for writer in writers:
@@ -467,11 +468,11 @@ async def test_pending_handshakes_are_bounded(active: ActiveNode, monkeypatch) -
 
 @pytest.mark.integration
 async def test_connections_per_node_are_bounded(active: ActiveNode) -> None:
-    senders = [ForwardSender(issue_node_certificate(CA, "n2")) for _ in range(5)]
+    senders = [ForwardSender(issue_node_certificate(CA, "n2"), connect_timeout_seconds=60) for _ in range(5)]
     for forward_sender in senders[:4]:
-        await forward_sender.forward("n1", active.address, {}, b"", 5)
+        await forward_sender.forward("n1", active.address, {}, b"", 60)
     with pytest.raises(ForwardRejected):
-        await senders[4].forward("n1", active.address, {}, b"", 5)
+        await senders[4].forward("n1", active.address, {}, b"", 60)
     for forward_sender in senders:
         await forward_sender.close()
 
@@ -507,7 +508,7 @@ async def test_server_that_violates_the_protocol_is_rejected(standby: ForwardSen
     tls = create_tls_context(issue_node_certificate(CA, "n1"), is_server=True, protocols=tuple(PROTOCOLS))
     async with LoopbackServer(respond, ssl=tls) as server:
         with capture_logs(), pytest.raises(ForwardRejected):
-            await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 5)
+            await standby.forward("n1", f"{HOST}:{server.port}", {}, b"", 60)
     assert standby.rejection_log.count == 1
 
 

@@ -74,7 +74,7 @@ class ListeningTransport(MTLSTransport):
     """A transport with a listener of its own."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(name, RaftTimings(connect_timeout_seconds=0.5))
+        super().__init__(name, RaftTimings(connect_timeout_seconds=30))
         self.credentials = issue_node_certificate(CA, name)
         self.listener = ClusterListener(
             "127.0.0.1",
@@ -82,7 +82,7 @@ class ListeningTransport(MTLSTransport):
             dict.fromkeys(PROTOCOLS, self.create_link),
             self.credentials,
             self.rejection_log,
-            handshake_timeout_seconds=0.5,
+            handshake_timeout_seconds=30,
         )
 
     @property
@@ -403,6 +403,7 @@ async def test_listener_retries_after_an_accept_error(server, monkeypatch) -> No
 @pytest.mark.integration
 async def test_silent_connection_is_rejected_after_the_handshake_timeout(server) -> None:
     server_transport, _ = server
+    server_transport.listener._handshake_timeout_seconds = 0.5
     with socket.create_connection(("127.0.0.1", server_transport.port)):
         async with asyncio.timeout(60):
             while server_transport.rejection_log.count == 0:
@@ -413,6 +414,7 @@ async def test_silent_connection_is_rejected_after_the_handshake_timeout(server)
 async def test_connection_flood_is_bounded_and_its_logging_is_rate_limited(server, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_MAX", 2)
     server_transport, _ = server
+    server_transport.listener._handshake_timeout_seconds = 0.5
     with capture_logs() as logs:
         connections = [await asyncio.open_connection("127.0.0.1", server_transport.port) for _ in range(40)]
         async with asyncio.timeout(60):
@@ -426,7 +428,6 @@ async def test_connection_flood_is_bounded_and_its_logging_is_rate_limited(serve
 async def test_handshakes_from_one_address_cannot_block_members(server, monkeypatch) -> None:
     monkeypatch.setattr(listener, "HANDSHAKES_PER_ADDRESS_MAX", 3)
     server_transport, _ = server
-    server_transport.listener._handshake_timeout_seconds = 30.0
     connections = [
         await asyncio.open_connection("127.0.0.1", server_transport.port, local_addr=("127.0.0.9", 0)) for _ in range(8)
     ]

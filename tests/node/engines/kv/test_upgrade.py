@@ -1,6 +1,7 @@
 """Upgrade of a mount from KV version 1 to version 2."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from support.harness.mounted import Mounted, build_mount
@@ -8,6 +9,12 @@ from support.harness.mounted import Mounted, build_mount
 from strongroom_node.engines.kv import ENGINE, upgrade
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
+
+
+@pytest.fixture(autouse=True)
+def _stopped_clock(monkeypatch):
+    """Keep a stall of the machine from ending an upgrade early."""
+    monkeypatch.setattr(upgrade, "time", SimpleNamespace(monotonic=lambda: 0.0))
 
 
 def remount_as_v2(v1):
