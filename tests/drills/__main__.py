@@ -83,7 +83,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="kill-maker: the seed of the faults")
     size = parser.add_mutually_exclusive_group()
     size.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
-    size.add_argument("--rest", action="store_true", help="run the drills that --short omits, at their smallest")
+    size.add_argument("--rest", action="store_true", help="run what --short omits, apart from the overload drills")
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
@@ -97,7 +97,9 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     options.drill = options.drill or [
         name
         for name, plan in DRILLS.items()
-        if name in possible and not (options.rest if plan.short else options.short)
+        if name in possible
+        and (plan.short or not options.short)
+        and not (options.rest and (plan.short or not plan.rest))
     ]
     return options
 

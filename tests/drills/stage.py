@@ -114,4 +114,4 @@ class Plan:
     times: int
     short: int  # the number of faults with --short; 0 skips the drill there
     prepare: Callable[[Drill], None] = lambda _drill: None
-    rest: int = 1  # the number of faults with --rest: the fewest that reach all its checks
+    rest: int = 1  # the number of faults with --rest: the fewest that reach all its checks; 0 skips it there
