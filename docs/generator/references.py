@@ -6,6 +6,7 @@ from pathlib import Path
 from docs.generator.agent_settings import build_agent_page
 from docs.generator.cli import build_cli_page
 from docs.generator.differences import insert_differences
+from docs.generator.problems import build_alert_rules, build_problems_page
 from docs.generator.server_settings import build_configuration_page
 from strongroom_cluster.raft.events import EVENTS
 from strongroom_node.manual.markdown import ManualInvalid, escape_text, format_names, format_table, join_paragraphs
@@ -52,8 +53,10 @@ def build_pages() -> dict[Path, str]:
         "reference/agent-configuration.md": build_agent_page(),
         "reference/cli.md": build_cli_page(),
         "reference/configuration.md": build_configuration_page(),
+        "reference/problems.md": build_problems_page(),
         "reference/raft-events.md": build_raft_events_page(),
     }
     texts = {DOCS / name: join_paragraphs((NOTICE, *paragraphs)) for name, paragraphs in pages.items()}
+    texts[DOCS.parent / "deploy/monitoring/rules.yml"] = build_alert_rules()
     compatibility = DOCS / "compatibility.md"
     return texts | {compatibility: insert_differences(compatibility.read_text(encoding="utf-8"))}

@@ -10,6 +10,7 @@ from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.runtime.cluster_backend import ClusterBackend, StandaloneBackend
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.host import HostServices
+from strongroom_node.runtime.problems.report import register_checks
 from strongroom_node.system.engine import SharedSystemState
 from strongroom_node.system.paths import declare_system_type
 from strongroom_storage.seal.protocol import Seal
@@ -28,4 +29,5 @@ def create_core(
     """Create a core with the `sys/` engine registered, ready to be started."""
     core = Core(store, seal, config, now, old_seal, host, create_backend, monotonic)
     core.namespaces.register(partial(declare_system_type, core=core, shared=SharedSystemState(core.namespaces.node)))
+    register_checks(core)
     return core

@@ -317,6 +317,7 @@ class Elections:
         self._configuration.discard_unwritten()
         if is_newer:
             self._step_down_reason = REASON_TRANSFERRED if message.is_transfer else REASON_NEWER_TERM
+            self._context.stats.unplanned_elections += not message.is_transfer
         try:
             self._raft.handle_vote_request(peer, message.term, message.last_index, message.last_term)
         except (JournalFull, DiskTimedOut) as error:
@@ -343,6 +344,7 @@ class Elections:
     def on_election_started(self) -> None:
         """Record that this node has durably voted for itself."""
         self._context.stats.elections_started += 1
+        self._context.stats.unplanned_elections += not self._is_transfer
         self._context.events.log(RaftEvent.ELECTION_STARTED, term=self._raft.term, is_transfer=self._is_transfer)
 
     def on_became_leader(self) -> None:

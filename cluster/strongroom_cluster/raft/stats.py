@@ -34,6 +34,7 @@ class RaftStats:
     heartbeats_missed: int = 0  # election timeouts without contact from a leader
     elections_started: int = 0
     elections_won: int = 0
+    unplanned_elections: int = 0  # those of any node that no leadership transfer started
     quorums_lost: int = 0  # step-downs because no majority responded
     leaders_followed: int = 0  # leader changes seen as a follower
     leadership_duration_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted

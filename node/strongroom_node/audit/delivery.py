@@ -5,6 +5,7 @@ import os
 import struct
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from time import monotonic
 from typing import Final
 
@@ -13,6 +14,7 @@ import structlog
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.audit.devices.file import FileSink
 from strongroom_node.audit.files.coverage import RecordStamp, parse_stamp
+from strongroom_node.audit.files.rotation import RotationPolicy
 from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool, SpoolPosition
 from strongroom_node.audit.table import AuditDevice
@@ -80,6 +82,9 @@ class DeviceDelivery:
         self.last_record = RecordStamp()
         """The latest record that this process has delivered to a file."""
         self.is_rotation_failing = False
+        self.log_file: Path | None = None
+        """The file of a file device, and its rotation, as of the latest attempt to deliver."""
+        self.rotation: RotationPolicy | None = None
         self._device_id = device.uuid
         self._create_sink = create_sink
         self._spool = spool
@@ -124,6 +129,9 @@ class DeviceDelivery:
             started_at, end = monotonic(), self._spool.end
             try:
                 sink = self._sink = self._sink or self._create_sink()
+                self.log_file, self.rotation = (
+                    (sink.path, sink.rotation) if isinstance(sink, FileSink) else (None, None)
+                )
                 self.position, delivered_bytes = await asyncio.get_running_loop().run_in_executor(
                     self._executor, self._deliver_chunk, sink, end
                 )

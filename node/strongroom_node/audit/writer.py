@@ -21,6 +21,7 @@ _log = structlog.get_logger("audit")
 FAILURE_WINDOW_SECONDS: Final = 5.0
 """How long the node reports audit as failing after a failed write, unless a later write succeeds."""
 
+_SPOOL_FULL_REASON: Final = "the spool is full: an audit device is not accepting records"
 _DISK_HUNG_REASON: Final = "the disk is not responding"
 
 
@@ -56,6 +57,7 @@ class SpoolWriter:
         self.write_seconds = ObservationRing()
         self.on_failing: list[Callable[[], None]] = []
         """Called when the writer starts to reject records, and possibly again while it does."""
+        self._failure_reason = ""
         self._spool = spool
         self._on_written = on_written
         self._batch: list[tuple[str, bytes]] = []
@@ -73,6 +75,11 @@ class SpoolWriter:
         return monotonic() - self._failed_at < FAILURE_WINDOW_SECONDS or self._spool.is_full
 
     @property
+    def failure_reason(self) -> str:
+        """Return why the writer is failing, if it is."""
+        return _SPOOL_FULL_REASON if self._spool.is_full else self._failure_reason
+
+    @property
     def is_rejecting(self) -> bool:
         """Return whether the writer is failing or its disk hangs."""
         return self.is_failing or self._disk_health.is_hung
@@ -85,7 +92,7 @@ class SpoolWriter:
             return rejected
         if self._spool.is_full and not is_urgent:
             rejected = WriteFuture()
-            rejected.fail(self._report_failure("the spool is full: an audit device is not accepting records"))
+            rejected.fail(self._report_failure(_SPOOL_FULL_REASON))
             return rejected
         self._batch.extend(records)
         future = self._future = self._future or WriteFuture()
@@ -145,6 +152,7 @@ class SpoolWriter:
     def _report_failure(self, reason: str) -> AuditWriteFailed:
         """Record a failure, log it at most once per `FAILURE_WINDOW_SECONDS`, and return the error."""
         now = self._failed_at = monotonic()
+        self._failure_reason = reason
         self._notify_failing()
         if now - self._logged_at >= FAILURE_WINDOW_SECONDS:
             self._logged_at = now

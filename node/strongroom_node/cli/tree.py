@@ -169,6 +169,7 @@ _OPERATOR = CommandGroup(
         "handback": _create_leaf("handback:HANDBACK", "Converts a snapshot into the storage of Vault or OpenBao"),
         "init": _create_leaf("init:INIT", "Initializes a server"),
         "key-status": _create_leaf("keys:KEY_STATUS", "Shows the status of the active encryption key"),
+        "health": _create_leaf("health:HEALTH", "Lists what is wrong with the cluster, and the remedies"),
         "members": _create_leaf("members:MEMBERS", "Lists the nodes of the cluster"),
         "migrate": _create_leaf("migrate:MIGRATE", "Migrates data between storage backends"),
         "new-cluster": _create_leaf("new_cluster:NEW_CLUSTER", "Writes the files of a new cluster"),

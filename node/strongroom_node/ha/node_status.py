@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack, to_builtins
+from msgspec.structs import asdict
 
 from strongroom_cluster.health.conditions import Condition, ConditionNames, NodeConditions
 from strongroom_cluster.health.handover import NodeReport
@@ -50,6 +51,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     are_reads_failing: bool | None = None  # for example in quarantine, or without a connection to the database
     conditions: ConditionNames | None = None
     connected_voters: tuple[str, ...] | None = None  # only with Raft
+    problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""
@@ -93,7 +95,7 @@ def build_status(conditions: NodeConditions, **fields: Any) -> NodeStatus:
 
 def encode_echo(record: Struct, status: NodeStatus) -> bytes:
     """Encode a node's record and status as one map."""
-    return msgpack.encode(to_builtins(record) | to_builtins(status))
+    return msgpack.encode(to_builtins(record) | asdict(status))
 
 
 class StatusTracker:

@@ -16,6 +16,7 @@ from strongroom_node.http.fields import decode_unauthenticated_body
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.response import build_json_response
 from strongroom_node.http.wire.head import RequestHead
+from strongroom_node.runtime.problems.node import describe_public_problems
 from strongroom_node.sdk.errors import RootNamespaceOnly, format_multierror
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import WARNING_HEADER, EncodedResponse
@@ -112,6 +113,13 @@ def handle_seal_backend_status(core: "Core", head: RequestHead, _query: str) -> 
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response(build_backend_status(core.seal_manager.list_seal_states(), core.now()))
+
+
+def handle_public_problems(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
+    """Handle `sys/problems/public`: explain this node's health and leader status."""
+    if head.method != "GET":
+        raise HTTPLayerError(405, verbs=["GET"])
+    return build_json_response({"data": describe_public_problems(core)})
 
 
 def redact_status(path: str, response: EncodedResponse, fields: tuple[str, ...]) -> EncodedResponse:
@@ -233,6 +241,7 @@ SEAL_BACKEND_STATUS_PATH: Final = "sys/seal-backend-status"
 STATUS_HANDLERS: Final[dict[str, LocalHandler]] = {
     "sys/health": handle_health,
     "sys/leader": handle_leader,
+    "sys/problems/public": handle_public_problems,
     SEAL_BACKEND_STATUS_PATH: handle_seal_backend_status,
 }
 """Handlers of the status endpoints, which every node serves itself, synchronously."""

@@ -199,6 +199,16 @@ class QuotaStore:
         new_changes = QuotaChanges(count=old_changes.count + 1, names=(*old_changes.names, name)[-_CHANGED_NAMES_MAX:])
         tx.put(_CHANGES_KEY, msgspec.msgpack.encode(new_changes))
 
+    def has_decided(self, namespace_path: str, path: str) -> bool:
+        """Return whether the operator has set a quota for a path, or has exempted it."""
+        config = self.get_config()
+        full_path = namespace_path + path
+        return (
+            _is_exempt(path, config.rate_limit_exempt_paths)
+            or _is_exempt(full_path, config.absolute_rate_limit_exempt_paths)
+            or self._limits.find_most_specific(full_path, "", namespace_path) is not None
+        )
+
     def check(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count the request against the quota that governs it. Raises TooManyRequests."""
         self._load()

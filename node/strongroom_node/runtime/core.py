@@ -32,6 +32,7 @@ from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForw
 from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
 from strongroom_node.namespaces.sync_resend import RESEND_WINDOW_SECONDS, resend_synced_secrets
 from strongroom_node.namespaces.tree import NamespaceTree
+from strongroom_node.problems.monitor import ProblemMonitor
 from strongroom_node.runtime import status
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster_backend import ClusterBackend, Loop, StandaloneBackend
@@ -107,6 +108,8 @@ class Core:
         self.declared_plugins = DeclaredPlugins(self.components.plugins, config.declared_plugins)
         self.duties = LoopSupervisor()  # runs while this node is active
         self.lifetime_tasks = LoopSupervisor()  # runs until the node stops
+        self.node_problems = ProblemMonitor(now, lambda: self.cluster.node_id)
+        self.cluster_problems = ProblemMonitor(now)
         self.seal_manager = self._create_seal_manager(seal, old_seal)
         self.replication = self._create_replication()
         self.dispatcher = self._create_cluster_and_dispatcher(create_backend)
@@ -274,6 +277,7 @@ class Core:
             "events", partial(self.components.event_feed.run, self._get_watch_state, start_event_recording)
         )
         self.background.start("usage", self.usage.run_flushes)
+        self.background.start("problems", self.node_problems.run)
         for name, loop in self.host.loops_while_unsealed.items():
             self.background.start(name, loop)
         _log.info("vault is unsealed")
@@ -319,6 +323,7 @@ class Core:
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
+        self.duties.start("problems", self.cluster_problems.run)
         for name, loop in {
             **self.cluster.get_loops_while_active(),
             **self.replication.get_loops_while_active(),

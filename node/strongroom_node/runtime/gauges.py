@@ -200,14 +200,19 @@ class LeaseExpiryHistogram:
             yield MetricReading("expire.leases.by_expiration", count, (("expiring", label),))
 
 
+def count_repairs(core: "Core") -> int:
+    """Return how often this process has repaired one of its files, by itself or from another node."""
+    checks = core.cluster.replica_checks
+    return core.store.local_repair_count + (checks.agent.repairer.repair_count if checks else 0)
+
+
 def _collect_replica_readings(core: "Core") -> Iterator[MetricReading]:
     yield MetricReading("replica.unreadable_records", len(core.store.barrier.unreadable.list_keys()))
     checks = core.cluster.replica_checks
     if (backend := core.store.shared_backend) is not None:
         yield MetricReading("store.used_bytes", backend.used_bytes())
         yield MetricReading("store.allocated_bytes", backend.size_bytes())
-        peer_repair_count = checks.agent.repairer.repair_count if checks else 0
-        yield MetricReading("replica.repairs", core.store.local_repair_count + peer_repair_count)
+        yield MetricReading("replica.repairs", count_repairs(core))
     if isinstance(core.cluster, FileBackend):
         yield MetricReading("replica.mismatches", float(not core.cluster.checker.last_result.is_intact))
     if checks is not None:

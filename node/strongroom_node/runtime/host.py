@@ -1,6 +1,6 @@
 """Services that the server process provides to a core: metrics, rate limit buckets, and hooks for `sys/`."""
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -38,6 +38,8 @@ class HostServices:
     """Loops that run while the node is unsealed."""
     list_worker_requests: Callable[[], dict[str, Any]] = dict
     """Returns the in-flight requests of the node's other processes."""
+    list_certificates: Callable[[], Iterable[tuple[str, float, float]]] = tuple
+    """Returns the label of each TLS listener, with the start and the end of its certificate's validity."""
     get_log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level
     """Sets a log level. Takes the level ("" for the configured one) and a logger name ("" for all loggers)."""

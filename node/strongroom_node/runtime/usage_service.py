@@ -20,6 +20,7 @@ from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.usage.counting import COUNTERS_MAX, CountingCoverage
 from strongroom_node.usage.totals import (
     CHUNK_COUNTERS_MAX,
+    Caller,
     ChunkInvalid,
     Counter,
     CounterTable,
@@ -111,6 +112,14 @@ class UsageService:
             await asyncio.sleep(0)
         if self._pending_size >= COUNTERS_MAX // 2:
             self._flush_requested.set()
+
+    def list_unflushed(self) -> list[tuple[str, Caller, str, int]]:
+        """Return the counts of all processes since the last flush, as `ProcessCounters.list_counts` does."""
+        return self._process_counters.list_counts() + [
+            (namespace_id, key.caller, key.path, total.requests)
+            for namespace_id, table in self._pending_tables.items()
+            for key, total in table.totals.items()
+        ]
 
     async def handle_flush_request(self) -> ForwardedResponse:
         """Flush for the active node, which is about to query the counters."""

@@ -31,14 +31,18 @@ _NOT_AFTER_METRIC: Final = "listener.certificate.ends"
 """The gauges that report a listener certificate's `not_before` and `not_after`, in Unix seconds."""
 
 
-def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
-    """Yield metrics for the start and end of each listener certificate's validity."""
+def iter_certificates(listeners: Iterable[Listener]) -> Iterator[tuple[str, float, float]]:
+    """Yield the label of each TLS listener, with the start and the end of its certificate's validity."""
     for listener in listeners:
         if isinstance(listener.tls_context, ServerContext) and listener.tls_context.validity is not None:
-            labels = (("listener", listener.settings.label),)
-            not_before, not_after = listener.tls_context.validity
-            yield MetricReading(_NOT_BEFORE_METRIC, not_before, labels)
-            yield MetricReading(_NOT_AFTER_METRIC, not_after, labels)
+            yield listener.settings.label, *listener.tls_context.validity
+
+
+def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:
+    """Yield metrics for the start and end of each listener certificate's validity."""
+    for label, not_before, not_after in iter_certificates(listeners):
+        yield MetricReading(_NOT_BEFORE_METRIC, not_before, (("listener", label),))
+        yield MetricReading(_NOT_AFTER_METRIC, not_after, (("listener", label),))
 
 
 def has_invalid_certificate(listeners: Iterable[Listener], api_addr: str, now: float) -> bool:

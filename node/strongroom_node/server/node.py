@@ -43,6 +43,7 @@ from strongroom_node.server.listeners import (
     build_listener_settings,
     collect_certificate_metrics,
     has_invalid_certificate,
+    iter_certificates,
     log_unusable_certificates,
 )
 from strongroom_node.server.plan import (
@@ -232,6 +233,7 @@ class ServerNode:
             audit_restrictions=build_audit_restrictions(self.config, self.options),
             loops_while_unsealed={} if shared_memory is None else {"workers": self._run_workers},
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
+            list_certificates=lambda: iter_certificates(self.listeners),
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,
             follow_log=lambda level, log_format: LogStream(

@@ -35,6 +35,7 @@ from strongroom_node.system.cluster import (
     auto_snapshots,
     catch_up,
     drill,
+    problems,
     raft,
     recovery_drill,
     replication,
@@ -111,6 +112,7 @@ PATHS: tuple[Path, ...] = (
     *profiles.PATHS,
     *raw.PATHS,
     *raft.PATHS,
+    *problems.PATHS,
     *replication.PATHS,
     *drill.PATHS,  # failover tests
     *recovery_drill.PATHS,

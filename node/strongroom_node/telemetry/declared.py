@@ -23,6 +23,15 @@ DECLARED: Final = (
         "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE_LABEL,)
     ),
     MetricDeclaration(
+        "audit.device.free_bytes", "gauge", "Free space in the directory of an audit file", (_DEVICE_LABEL,)
+    ),
+    MetricDeclaration(
+        "audit.device.retained_seconds",
+        "gauge",
+        "Seconds since the oldest retained audit file was rotated; the files cover at least this period",
+        (_DEVICE_LABEL,),
+    ),
+    MetricDeclaration(
         "audit.device.rotation_failing",
         "gauge",
         "1 while an audit file's rotation or retention fails",
@@ -186,6 +195,7 @@ DECLARED: Final = (
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
+    MetricDeclaration("disk.free_bytes", "gauge", "Free space in the storage directory"),
     MetricDeclaration("disk.hung", "gauge", "1 while the disk is not responding"),
     MetricDeclaration("disk.timeouts", "counter", "Times that the disk stopped responding"),
     MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
@@ -217,7 +227,19 @@ DECLARED: Final = (
     MetricDeclaration(
         "overload.rejected", "counter", "Requests that a queue rejected or dropped, in any process", ("queue", "reason")
     ),
+    MetricDeclaration(
+        "pki.issuer.not_after",
+        "gauge",
+        "Unix time at which an issuer that a mount of the root namespace uses expires, on the active node",
+        ("issuer", "mount"),
+    ),
     MetricDeclaration("postgresql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
+    MetricDeclaration(
+        "problems",
+        "gauge",
+        "Current problems of this node, and on the active node also those of the cluster",
+        ("code", "mount", "severity", "subject"),
+    ),
     MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
     MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),
     MetricDeclaration("raft.apply.undecided", "counter", "Commands with an unknown outcome"),

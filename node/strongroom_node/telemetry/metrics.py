@@ -208,6 +208,25 @@ class Metrics:
 
     # --- reading
 
+    def read_total(self, name: str, **labels: str) -> float:
+        """Return the sum of a counter's or summary's series that have these labels."""
+        wanted = set(labels.items())
+        counters = self._counters[name].by_key if name in self._counters else {}
+        summaries = self._summaries[name].by_key if name in self._summaries else {}
+        return (
+            sum(series.value for key, series in counters.items() if wanted.issubset(key))
+            + sum(series.total for key, series in summaries.items() if wanted.issubset(key))
+            + sum(
+                each.value
+                for other, each in self.component_series
+                if other == name and isinstance(each, CallbackCounter)
+            )
+        )
+
+    def measure_slow_request_ms(self) -> float:
+        """Return the 99th percentile of the recent requests' durations, or NaN if there were none."""
+        return self._requests.quantiles()[-1]
+
     def collect_families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
         allowed_families = []

@@ -150,11 +150,12 @@ class FileSink:
         rotation: RotationPolicy | None,
         salt: bytes,
     ) -> None:
+        self.path = directory.joinpath(*parts)
         self._directory = directory
         self._path_parts = parts
         self._mode = mode
         self._prefix = prefix
-        self._rotation = rotation
+        self.rotation = rotation
         self._salt = salt
         self._file = -1
         self._creation_mode = mode or DEFAULT_MODE
@@ -232,11 +233,11 @@ class FileSink:
             with self._open_file_set() as file_set:
                 _sync_directory(file_set.directory)
             self._is_directory_synced = True
-        if self._rotation is not None:
+        if self.rotation is not None:
             if self._is_retention_due:
-                self._apply_retention(self._rotation)
-            count = self._rotation.count_fitting_bytes(size, block)
-            if count and not (size and self._is_too_old(self._rotation, block)):
+                self._apply_retention(self.rotation)
+            count = self.rotation.count_fitting_bytes(size, block)
+            if count and not (size and self._is_too_old(self.rotation, block)):
                 block = block[:count]
                 if not size:  # another process has rotated the file
                     self._logged_errors.pop("rotation", None)
@@ -282,7 +283,7 @@ class FileSink:
     def _has_moved(self) -> bool:
         """Return whether the file was renamed or deleted, so that new records would not appear at its path."""
         try:
-            path_stat = self._directory.joinpath(*self._path_parts).lstat()
+            path_stat = self.path.lstat()
         except FileNotFoundError:
             return True
         return not os.path.samestat(path_stat, os.fstat(self._file))

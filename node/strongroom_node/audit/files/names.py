@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import PurePosixPath
@@ -65,6 +66,15 @@ def select_device_names(log_name: str, names: Iterable[str]) -> dict[str, int]:
     pattern = re.compile(f"{re.escape(log_name)}{_DEVICE_SUFFIX.pattern}(?:{_COMPRESSION_SUFFIX.pattern})?")
     entries = sorted((int(match[1]), match[0]) for match in map(pattern.fullmatch, names) if match)
     return {name: sequence for sequence, name in entries}
+
+
+def list_rotation_times(log_name: str, names: Iterable[str]) -> list[float]:
+    """Return when the device rotated each of its files, in Unix seconds, from the oldest file to the latest."""
+    times = []
+    for name in select_device_names(log_name, names):
+        with suppress(ValueError):
+            times.append(datetime.fromisoformat(strip_compression_suffix(name).rpartition("-")[2]).timestamp())
+    return times
 
 
 def parse_rotated_name(log_name: str, name: str) -> RotatedName | None:

@@ -222,6 +222,17 @@ class ExternalSystems:
         }
         return systems
 
+    def list_failing_systems(self, router: Router) -> list[ConfiguredExternalSystem]:
+        """Return the configured systems that are unreachable or reject calls, without visiting the other mounts."""
+        return [
+            ConfiguredExternalSystem(route.mount, name, system)
+            for (accessor, path, name), system in list(self._systems.items())
+            if system.state in {STATE_UNREACHABLE, STATE_REJECTED}
+            and (route := router.find(path)) is not None
+            and route.mount.accessor == accessor
+            and name in _list_system_names(route)
+        ]
+
     def clear(self) -> None:
         """Discard all trackers, because this node is no longer the active node."""
         self._systems.clear()

@@ -44,6 +44,8 @@ from strongroom_node.ha.readiness import ReadinessProbe
 from strongroom_node.ha.replica_checks import NodeReplicaChecks
 from strongroom_node.ha.root_key_distribution import RootKeyDistributor
 from strongroom_node.ha.upgrade import FormatAgreement
+from strongroom_node.problems.listing import encode_problems
+from strongroom_node.problems.monitor import ProblemMonitor
 from strongroom_node.runtime.cluster.coordination import Coordination, MemberStore
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.sdk.errors import NoActiveNode, RequestError, Unavailable
@@ -77,6 +79,7 @@ class CoreHooks:
     events: ClusterEvents
     now: Callable[[], float]
     is_time_trusted: Callable[[], bool]
+    problems: ProblemMonitor
 
 
 class ClusterMember:
@@ -96,6 +99,7 @@ class ClusterMember:
         self.own_record = own_record
         self._now = hooks.now
         self._events = hooks.events
+        self._problems = hooks.problems
         self._echo_requested = asyncio.Event()
         self._own_record_lock = asyncio.Lock()
         self.ca_store = ClusterCAStore(store.barrier, hooks.now, hooks.is_time_trusted)
@@ -249,13 +253,20 @@ class ClusterMember:
                     await self._store_own_record(record)
                     await self._maintain_cas()
                 else:
-                    await self.forwarder.send(ECHO_HEADER, encode_echo(record, self._read_status()))
+                    await self.forwarder.send(ECHO_HEADER, encode_echo(record, self._build_echo_status()))
             except (RequestError, StorageError, OSError) as error:
                 _log.debug("echo to the active node failed", error=type(error).__name__)
             self.statuses.sample_applied_index()
             with suppress(TimeoutError):
                 async with asyncio.timeout(get_aligned_delay(ECHO_INTERVAL_SECONDS)):
                     await self._echo_requested.wait()
+
+    def _build_echo_status(self) -> NodeStatus:
+        """Add this node's problems to its status. A sick node checks them for each echo, so that they end at once."""
+        status = self._read_status()
+        if status.conditions or self._problems.has_findings:
+            self._problems.evaluate()
+        return replace(status, problems=encode_problems(self._problems.problems))
 
     def _read_status(self) -> NodeStatus:
         return build_status(

@@ -4,6 +4,7 @@ Everything is derived from the client's resources, so no request of a provider o
 """
 
 import math
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from itertools import product
 from typing import Any, Final
@@ -290,12 +291,19 @@ def _has_clients(engine: IdentityEngine) -> bool:
     return bool(engine.store.view.list_page(scim.CLIENT, limit=1))
 
 
-async def _check_clients(engine: IdentityEngine, _name: str) -> float | None:
+async def iter_client_problems(engine: IdentityEngine) -> AsyncIterator[tuple[str, dict[str, str]]]:
+    """Yield the name of each client that has problems, with a sentence for each by its code."""
     async for name in logins.iter_names(engine.store.view, scim.CLIENT):
         client = scim.get_client(engine.store.view, name)
         if client is None or client.deletion:
             continue
-        for problem in (await load_status(engine, client)).list_problems(client, engine.system.now()):
+        if problems := (await load_status(engine, client)).list_problems(client, engine.system.now()):
+            yield name, problems
+
+
+async def _check_clients(engine: IdentityEngine, _name: str) -> float | None:
+    async for name, problems in iter_client_problems(engine):
+        for problem in problems:
             _log.warning("scim client has a problem", client=engine.system.namespace.path + name, problem=problem)
             engine.count_scim_problem(name, problem)
     return engine.system.now() + CHECK_INTERVAL_SECONDS if _has_clients(engine) else None

@@ -1,0 +1,152 @@
+"""`operator health`."""
+
+import shutil
+import textwrap
+import time
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from strongroom_client.errors import APIError, ClientError
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.command import Command
+from strongroom_node.cli.context import Context
+from strongroom_node.cli.errors import OK
+from strongroom_node.cli.flags import FORMAT, Flag
+from strongroom_node.cli.manual_links import find_manual_root
+from strongroom_node.cli.output import print_value
+from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.problem import clean_text
+
+EXIT_WARNING: Final = 3
+EXIT_CRITICAL: Final = 4
+WATCH_INTERVAL_SECONDS: Final = 2.0
+REQUEST_TIMEOUT_SECONDS: Final = 10.0
+"""A node that hangs must not keep the command from reporting it."""
+
+_NO_TOKEN_CHECK: Final = frozenset(
+    each.code
+    for each in (
+        nodes.QUORUM_LOST,
+        nodes.NO_ACTIVE_NODE,
+        nodes.CLUSTER_CONFLICT,
+        nodes.NODE_SEALED,
+        nodes.NODE_NOT_INITIALIZED,
+        nodes.NODE_REMOVED,
+    )
+)
+"""The public problems of a node that cannot check a token."""
+
+_INDENT: Final = " " * len("CRITICAL  ")
+
+Entry = dict[str, Any]
+
+
+def fetch_problems(client: SyncClient) -> list[Entry]:
+    """Return the cluster's problems, or else the public ones of the node that responds, and why there are no more."""
+    public: list[Entry] = []
+    try:
+        try:
+            public = client.call("GET", "sys/problems/public").data().get("problems", [])
+        except APIError:  # an earlier version, which may forward the next request to a later one
+            public = []
+        if _NO_TOKEN_CHECK.isdisjoint(entry["code"] for entry in public):
+            return list(client.call("GET", "sys/problems").data()["problems"])
+        reason = "this node cannot check a token"
+    except APIError as error:
+        if error.status >= 500 and not public:
+            return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
+        reason = {
+            403: 'the token needs "read" on sys/problems in the root namespace',
+            404: "the server's version or this namespace has no sys/problems",
+        }.get(error.status, " ".join(error.errors))
+    except ClientError as error:
+        return [*public, nodes.NO_RESPONSE.report(str(error)).describe()]
+    return [*public, nodes.NOT_CHECKED.report(reason, subject="the other nodes and the mounts").describe()]
+
+
+def _format_age(since: str | None) -> str:
+    if not since:
+        return ""
+    seconds = max(int((datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds()), 0)
+    units = (("d", 86_400), ("h", 3600), ("m", 60))
+    return "for " + next((f"{seconds // size}{unit}" for unit, size in units if seconds >= size), f"{seconds}s")
+
+
+def format_problems(entries: list[Entry], width: int) -> str:
+    """Format each problem as one line that starts with its severity, and then its remedy. Width 0 wraps nothing."""
+    if not entries:
+        return "OK  No problems"
+    rows = [
+        (entry["code"], " ".join(filter(None, (entry["node"], entry["mount"]))), _format_age(entry["since"]))
+        for entry in entries
+    ]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = []
+    for entry, row in zip(entries, rows, strict=True):
+        cells = "".join(f"{cell:<{size}}  " for cell, size in zip(row, widths, strict=True) if size)
+        lines.append(f"{entry['severity'].upper():<{len(_INDENT)}}{cells}{entry['summary']}")
+        remedy = textwrap.wrap(entry["remedy"], width - len(_INDENT)) if width else [entry["remedy"]]
+        lines += [_INDENT + line for line in (*remedy, f"Runbook: {find_manual_root() / entry['runbook']}")]
+    return "\n".join(line if line.isprintable() else clean_text(line) for line in lines)
+
+
+def _select_exit_code(entries: list[Entry]) -> int:
+    if any(entry["severity"] == "critical" for entry in entries):
+        return EXIT_CRITICAL
+    return EXIT_WARNING if entries else OK
+
+
+def _print_problems(context: Context, entries: list[Entry]) -> None:
+    if context.format != "table":
+        print_value(context, {"problems": entries})
+        return
+    width = max(shutil.get_terminal_size().columns, 40) if context.streams.stdout.isatty() else 0
+    context.streams.print_line(format_problems(entries, width))
+
+
+def _fetch_once(context: Context) -> list[Entry]:
+    """Use a new connection each time, so that a load balancer can choose a working node."""
+    client = context.create_client()
+    timeout_seconds = min(client.settings.timeout_seconds, REQUEST_TIMEOUT_SECONDS)
+    client = client.with_settings(timeout_seconds=timeout_seconds, retries_max=0, overload_retries_max=0, wrap_ttl="")
+    with client.keep_alive():  # both requests must reach the same node
+        return fetch_problems(client)
+
+
+def _run_health(context: Context) -> int:
+    entries = _fetch_once(context)
+    if not context.flags.get_bool("watch"):
+        _print_problems(context, entries)
+        return _select_exit_code(entries)
+    printed = None
+    try:
+        while True:
+            current = [[entry[key] for key in ("code", "severity", "node", "mount", "subject")] for entry in entries]
+            if current != printed:
+                if context.format == "table":
+                    context.streams.print_line(f"--- {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}")
+                _print_problems(context, entries)
+                context.streams.flush()
+                printed = current
+            time.sleep(WATCH_INTERVAL_SECONDS)
+            entries = _fetch_once(context)
+    except KeyboardInterrupt:
+        return _select_exit_code(entries)
+
+
+HEALTH: Final = Command(
+    "[options]",
+    """Lists what is wrong with the cluster, and what is about to go wrong, each with
+its remedy and its runbook. A cause comes before its effects.
+
+The token needs "read" on sys/problems in the root namespace. Without it, or
+without a quorum, only the public state of the node that responds is shown.
+
+The exit code reflects the most severe problem:
+
+  - 0 - none
+  - 3 - a warning, or something that could not be checked
+  - 4 - critical, or no response""",
+    _run_health,
+    flags=(FORMAT, Flag("watch", "Keep running, and print the list whenever it changes.", kind="bool")),
+)

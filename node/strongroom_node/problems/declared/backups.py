@@ -1,0 +1,140 @@
+"""The problems of backups and of replication to another site."""
+
+from typing import Final
+
+from strongroom_node.problems.problem import Alert, ProblemType
+from strongroom_node.problems.trends import DAY_SECONDS, HOUR_SECONDS
+
+BACKUP_FAILING: Final = ProblemType(
+    "backup_failing",
+    "warning",
+    'The schedule "{subject}" cannot save its snapshots',
+    "Restore the bucket's credentials, network path or space. Until then, save a snapshot elsewhere.",
+    Alert(
+        "StrongroomBackupFailing",
+        "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots",
+        "max by (job, snapshot_config_name) (vault_autosnapshots_consecutive_errors) > 0",
+        duration="15m",
+        comment="A failed snapshot is retried within five minutes, so this takes at least three failures.",
+    ),
+)
+
+ARCHIVE_BEHIND: Final = ProblemType(
+    "archive_behind",
+    "warning",
+    'The log archive of the schedule "{subject}" is {period} behind',
+    "Losing all nodes would lose these writes. Restore access to the bucket or directory.",
+    Alert(
+        "StrongroomArchiveBehind",
+        "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind",
+        "max by (job, snapshot_config_name) (vault_autosnapshots_archive_lag) > $threshold",
+        duration="1m",
+    ),
+    threshold=240,
+    causes=("backup_failing",),
+)
+
+BACKUP_CHECK_FAILING: Final = ProblemType(
+    "backup_check_failing",
+    "warning",
+    'The backups of the schedule "{subject}" cannot be listed or repaired',
+    "Save a snapshot elsewhere, and restore access to the bucket or directory.",
+    Alert(
+        "StrongroomBackupCheckFailing",
+        "the backups of the schedule {{ $labels.snapshot_config_name }} cannot be listed or repaired",
+        "max by (job, snapshot_config_name) (vault_autosnapshots_check_failing) > 0",
+        duration="15m",
+    ),
+    causes=("backup_failing",),
+)
+
+BACKUP_DEFECT: Final = ProblemType(
+    "backup_defect",
+    "warning",
+    'The backups of the schedule "{subject}" have or recently had a defect',
+    "Find what changed them, such as a lifecycle rule. Earlier times may not be recoverable.",
+    Alert(
+        "StrongroomBackupDefect",
+        "the backups of the schedule {{ $labels.snapshot_config_name }} have or recently had a defect",
+        "time() - max by (job, snapshot_config_name) (vault_autosnapshots_last_defect_time) < 3600\n"
+        "or max by (job, snapshot_config_name) (vault_autosnapshots_check_gaps) > 0",
+        comment="A repair can finish between two scrapes, so this fires for an hour after the defect was found.",
+    ),
+)
+
+BACKUP_UNVERIFIED: Final = ProblemType(
+    "backup_unverified",
+    "warning",
+    'The latest snapshot of the schedule "{subject}" has not passed verification',
+    'It may not restore. Check it with "strongroom operator raft snapshot verify".',
+    Alert(
+        "StrongroomBackupUnverified",
+        "the latest snapshot of the schedule {{ $labels.snapshot_config_name }} has not passed verification",
+        "max by (job, snapshot_config_name) (vault_autosnapshots_last_success_time)\n"
+        "> max by (job, snapshot_config_name) (vault_autosnapshots_last_verified_time)",
+        duration="1h",
+        comment="Every node reports the same replicated times. An hour is the timeout of a verification.",
+    ),
+)
+
+RECOVERY_DRILL_FAILED: Final = ProblemType(
+    "recovery_drill_failed",
+    "warning",
+    'The last recovery drill of the schedule "{subject}" failed',
+    "Repair what it found, and have an administrator repeat it.",
+    Alert(
+        "StrongroomRecoveryDrillFailed",
+        "the last recovery drill failed",
+        "max by (job) (vault_autosnapshots_drill_failed) > 0",
+        duration="1m",
+    ),
+)
+
+REPLICATION_LAG: Final = ProblemType(
+    "replication_lag",
+    "warning",
+    'Replication between this site and "{subject}" is behind or interrupted',
+    'A disaster now would lose writes. Run "strongroom replication status" on the secondary.',
+    Alert(
+        "StrongroomReplicationLag",
+        "the secondary site is {{ $value | humanizeDuration }} behind its primary",
+        "min by (job) (vault_replication_lag_seconds) > $threshold",
+        duration="2m",
+        comment="Standbys add their own delay, so the lowest value is the site's.",
+    ),
+    threshold=60,
+    delay_seconds=10,
+)
+
+BACKUP_MISSING: Final = ProblemType(
+    "backup_missing",
+    "warning",
+    "The cluster has no recent backup",
+    "Save a snapshot now, and have an administrator schedule them.",
+    Alert(
+        "StrongroomBackupMissing",
+        "no backup was saved in the last 36 hours",
+        "time() - max(vault_autosnapshots_last_success_time or strongroom_backup_success_time) > $threshold\n"
+        "or absent(vault_autosnapshots_last_success_time or strongroom_backup_success_time) and on()"
+        " vault_core_active == 1",
+        duration="10m",
+    ),
+    threshold=36 * HOUR_SECONDS,
+    causes=("backup_failing",),
+)
+
+RECOVERY_DRILL_OVERDUE: Final = ProblemType(
+    "recovery_drill_overdue",
+    "warning",
+    "No recovery drill has run in the last 35 days",
+    'Have an administrator run "strongroom operator drill recovery", and schedule it monthly.',
+    Alert(
+        "StrongroomRecoveryDrillOverdue",
+        "no recovery drill has run in the last 35 days",
+        "time() - max by (job) (vault_autosnapshots_drill_last_time) > $threshold",
+        duration="1d",
+        comment="A monthly drill may be a few days late, and a new archive has a day for its first.",
+    ),
+    threshold=35 * DAY_SECONDS,
+    delay_seconds=DAY_SECONDS,
+)

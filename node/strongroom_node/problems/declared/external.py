@@ -1,0 +1,105 @@
+"""The problems of external systems, and of the credentials that they hold."""
+
+from typing import Final
+
+from strongroom_node.problems.problem import Alert, ProblemType
+
+CONNECTION_DOWN: Final = ProblemType(
+    "connection_down",
+    "warning",
+    'The external system "{subject}" is unreachable or rejects calls',
+    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration.",
+    Alert(
+        "StrongroomConnectionDown",
+        "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials",
+        "vault_connections_up == 0",
+        duration="5m",
+    ),
+)
+
+LEASES_IRREVOCABLE: Final = ProblemType(
+    "leases_irrevocable",
+    "warning",
+    "Expired leases could not be revoked, so their credentials may still work",
+    'List them with "strongroom read sys/leases type=irrevocable". Fix the cause, and revoke them again.',
+    Alert(
+        "StrongroomSecretsNotRevoked",
+        "{{ $value }} leases could not be revoked",
+        "max by (job) (vault_expire_num_irrevocable_leases) > 0",
+        duration="10m",
+    ),
+    causes=("connection_down",),
+)
+
+WEBHOOK_FAILING: Final = ProblemType(
+    "webhook_failing",
+    "warning",
+    'The receiver of the webhook "{subject}" accepts no events',
+    "Restore the receiver, or the route to it from the active node.",
+    Alert(
+        "StrongroomWebhookFailing",
+        "the receiver of the webhook {{ $labels.webhook }} accepts no events",
+        'sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="failure"}[10m])) > 0\n'
+        "and max by (job, webhook) (vault_webhooks_queued) > 0\n"
+        'unless sum by (job, webhook) (increase(vault_webhooks_attempts{outcome="success"}[10m])) > 0\n'
+        "or max by (job, webhook) (vault_webhooks_disabled) > 0",
+        duration="10m",
+        comment="Retries are at most five minutes apart.",
+    ),
+)
+
+WEBHOOK_LOST_EVENTS: Final = ProblemType(
+    "webhook_lost_events",
+    "warning",
+    'The webhook "{subject}" has lost events within the last 30 minutes',
+    "They are not sent again. Ask approvers to check for pending requests.",
+    Alert(
+        "StrongroomWebhookLostEvents",
+        "the webhook {{ $labels.webhook }} has lost events",
+        "sum by (job, webhook) (\n"
+        "  increase(vault_webhooks_lost[30m]) > 0 or (vault_webhooks_lost unless vault_webhooks_lost offset 30m)\n"
+        ")",
+        comment="The series appears with the first loss, which `increase` does not count.",
+    ),
+    causes=("webhook_failing",),
+)
+
+SYNC_FAILING: Final = ProblemType(
+    "sync_failing",
+    "warning",
+    "Secrets fail to sync to {subject}",
+    "Restore access to the destination, or have an administrator correct its credentials.",
+    Alert(
+        "StrongroomSyncFailing",
+        "secrets fail to sync to {{ $labels.subject }}",
+        duration="15m",
+    ),
+)
+
+SCIM_FAILING: Final = ProblemType(
+    "scim_failing",
+    "warning",
+    'The SCIM client "{subject}" needs attention',
+    "People who leave may keep their access. Read the status of the client.",
+    Alert(
+        "StrongroomSCIMFailing",
+        "the SCIM client {{ $labels.client }} may not offboard people: {{ $labels.problem }}",
+        "sum by (job, client, problem) (\n"
+        "  increase(vault_scim_problems[70m]) > 0 or (vault_scim_problems unless vault_scim_problems offset 70m)\n"
+        ")",
+        comment="The check runs hourly. The series appears with the first problem, which `increase` does not count.",
+    ),
+)
+
+ON_HOLD: Final = ProblemType(
+    "on_hold",
+    "warning",
+    "The cluster is on hold after a takeover or recovery, so expired credentials are not revoked",
+    "If it serves production and the old cluster is stopped for good, have an administrator activate it.",
+    Alert(
+        "StrongroomOnHold",
+        "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked",
+        "max by (job) (vault_core_on_hold) == 1",
+        duration="1h",
+    ),
+)

@@ -1,0 +1,62 @@
+"""The problems of a node under load."""
+
+from typing import Final
+
+from strongroom_node.problems.problem import Alert, ProblemType
+
+CALLER_FLOOD: Final = ProblemType(
+    "caller_flood",
+    "warning",
+    "{subject} sends {rate} requests a second, {share} of all on this node",
+    "Stop it, or set a rate limit quota on the mount with group_by=entity_then_ip. If the load is intended, choose a"
+    " rate above it.",
+    Alert(
+        "StrongroomCallerFlood",
+        "one caller sends most of the requests of {{ $labels.instance }}, without a rate limit",
+        duration="10m",
+    ),
+)
+
+OVERLOADED: Final = ProblemType(
+    "overloaded",
+    "warning",
+    "The node rejects requests because it is overloaded",
+    'Find the busiest caller with "strongroom usage callers" and limit it, or add CPUs.',
+    Alert(
+        "StrongroomOverloaded",
+        "the {{ $labels.queue }} queue of {{ $labels.instance }} rejects {{ $value | humanize }} requests a second",
+        "sum without (reason) (rate(vault_overload_rejected[2m])) > 0.1",
+        duration="5m",
+    ),
+    causes=("caller_flood",),
+)
+
+SLOW_REQUESTS: Final = ProblemType(
+    "slow_requests",
+    "warning",
+    "One request in a hundred takes {milliseconds} ms or more",
+    "Find the slow requests in sys/in-flight-req. Limit their caller, or step down if the machine is slow.",
+    Alert(
+        "StrongroomSlow",
+        "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}",
+        'vault_core_handle_request{quantile="0.99"} > $threshold',
+        duration="5m",
+    ),
+    threshold=1000,
+    delay_seconds=30,
+    causes=("caller_flood", "overloaded", "loop_stalls"),
+)
+
+LOOP_STALLS: Final = ProblemType(
+    "loop_stalls",
+    "warning",
+    "The event loop was blocked for {period} within ten minutes",
+    '"event loop stalled" in the log names the request. Limit its route, or give the node more CPU time.',
+    Alert(
+        "StrongroomStalls",
+        "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes",
+        "increase(vault_runtime_loop_stall_sum[10m]) / 1000 > $threshold",
+    ),
+    threshold=3,
+    causes=("caller_flood",),
+)

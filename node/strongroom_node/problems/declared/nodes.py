@@ -1,0 +1,307 @@
+"""The problems of nodes, their disks and their quorum."""
+
+from typing import Final
+
+from strongroom_node.problems.problem import Alert, ProblemType
+
+NO_ACTIVE_NODE: Final = ProblemType(
+    "no_active_node",
+    "critical",
+    "This node has no contact with an active node, so requests fail",
+    "Start and unseal the missing nodes. Check the connections between them, and to their database if they use one.",
+    Alert(
+        "StrongroomNoActiveNode",
+        "no node is active: all writes and most reads fail",
+        "sum by (job) (vault_core_active) == 0 or absent(vault_core_active)",
+        duration="30s",
+    ),
+    causes=("quorum_lost", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
+)
+
+QUORUM_LOST: Final = ProblemType(
+    "quorum_lost",
+    "critical",
+    "The quorum is lost: {reachable} of {voters} voters reachable, and {quorum} are needed",
+    'Start and unseal the missing nodes, or restore the connections to their cluster ports. "peer unreachable" in'
+    " the log of a running node names them.",
+    NO_ACTIVE_NODE.alert,
+)
+
+DISK_HUNG: Final = ProblemType(
+    "disk_hung",
+    "critical",
+    "The disk does not respond",
+    "This node serves no requests. Repair its volume, or raise the I/O limit.",
+    Alert(
+        "StrongroomDiskHung",
+        "the disk of {{ $labels.instance }} stopped responding",
+        "vault_disk_hung == 1 or increase(vault_disk_timeouts[15m]) > 0",
+    ),
+)
+
+DISK_FULL: Final = ProblemType(
+    "disk_full",
+    "critical",
+    "The disk is full",
+    "This node accepts no writes. Free space or enlarge the disk; no restart is needed.",
+    Alert(
+        "StrongroomDiskFull",
+        "the disk of {{ $labels.instance }} is full or nearly full",
+        "vault_raft_disk_full == 1",
+    ),
+)
+
+DISK_LOW: Final = ProblemType(
+    "disk_low",
+    "critical",
+    "The disk is nearly full",
+    "This node accepts no writes while it is active. Free space or enlarge the disk; no restart is needed.",
+    DISK_FULL.alert,
+)
+
+STORE_CORRUPT: Final = ProblemType(
+    "store_corrupt",
+    "critical",
+    "The store is corrupt",
+    'Run "strongroom operator raft verify", which repairs the store or says why it cannot.',
+    Alert(
+        "StrongroomStoreCorrupt",
+        "{{ $labels.instance }} reports a corrupt store that has not been repaired",
+        "vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0",
+        duration="2m",
+    ),
+)
+
+DUPLICATE_NODE: Final = ProblemType(
+    "duplicate_node",
+    "critical",
+    "A copy of a member keeps contacting this node",
+    'Stop the copy. "several nodes have the same ID" in this node\'s log names its host.',
+    Alert(
+        "StrongroomDuplicateNode",
+        "{{ $labels.instance }} is rejecting a copy of a member",
+        "increase(vault_ha_duplicate_node[5m]) > 5",
+    ),
+)
+
+CLUSTER_CONFLICT: Final = ProblemType(
+    "cluster_conflict",
+    "critical",
+    "This node stays out of its cluster, because it is a copy or has a mistaken peers.json",
+    "Read the reason in its log. Stop a copy, or delete peers.json and restart the node.",
+    DUPLICATE_NODE.alert,
+)
+
+NODE_UNREACHABLE: Final = ProblemType(
+    "node_unreachable",
+    "warning",
+    "The node is down or unreachable",
+    "Check its machine and the network, and start the service. If it is permanently lost, remove the node.",
+    Alert(
+        "StrongroomNodeDown",
+        "{{ $labels.instance }} is unreachable",
+        'up{job="strongroom"} == 0',
+        duration="1m",
+    ),
+)
+
+NO_RESPONSE: Final = ProblemType(
+    "no_response",
+    "critical",
+    "The request for the cluster's problems failed",
+    "Check VAULT_ADDR and the load balancer. Then repeat the command with each node's own address.",
+    NODE_UNREACHABLE.alert,
+)
+
+NODE_SEALED: Final = ProblemType(
+    "node_sealed",
+    "warning",
+    "The node is sealed",
+    'Unseal it with "strongroom operator unseal". With auto-unseal, "strongroom status" at its address shows the'
+    " cause.",
+    Alert(
+        "StrongroomNodeSealed",
+        "{{ $labels.instance }} is sealed",
+        "vault_core_unsealed == 0",
+        duration="2m",
+    ),
+)
+
+NODE_NOT_INITIALIZED: Final = ProblemType(
+    "node_not_initialized",
+    "critical",
+    "The node is not initialized, and has joined no cluster",
+    'For a new cluster, run "strongroom operator init". Otherwise, the node\'s log says why it cannot join.',
+    NODE_SEALED.alert,
+)
+
+NODE_REMOVED: Final = ProblemType(
+    "node_removed",
+    "critical",
+    "The node was removed from its cluster",
+    "Stop it. If it should rejoin, empty its storage directory.",
+    NODE_SEALED.alert,
+)
+
+CLOCK_SKEW: Final = ProblemType(
+    "clock_skew",
+    "warning",
+    "The clock disagrees with the other nodes",
+    "Repair time synchronization on the host, and check it with timedatectl.",
+    Alert(
+        "StrongroomClockSkew",
+        "the clock of {{ $labels.instance }} disagrees with the other nodes",
+        "abs(vault_clock_skew_seconds) > $threshold or vault_clock_disputed == 1",
+        duration="3m",
+    ),
+    threshold=10,
+)
+
+CLOCK_WRONG: Final = ProblemType(
+    "clock_wrong",
+    "warning",
+    "The clock is wrong",
+    "This node uses the majority's time, and leaves service if another is healthy. Repair time synchronization.",
+    CLOCK_SKEW.alert,
+)
+
+DESCRIPTORS_EXHAUSTED: Final = ProblemType(
+    "descriptors_exhausted",
+    "warning",
+    "The node has run out of file descriptors",
+    "Raise its limit on open files, or find the client that holds too many connections.",
+    Alert(
+        "StrongroomNodeUnhealthy",
+        "{{ $labels.instance }} is out of service: {{ $labels.code }}",
+        duration="2m",
+    ),
+)
+
+READS_FAILING: Final = ProblemType(
+    "reads_failing",
+    "warning",
+    "The node cannot confirm that its data is current, so it serves no reads",
+    "Wait if it is catching up. Otherwise check its connection to the active node, or to the database.",
+    DESCRIPTORS_EXHAUSTED.alert,
+    delay_seconds=5,
+    causes=("disk_hung", "disk_full", "disk_low", "store_corrupt"),
+)
+
+SITE_UNCONFIRMED: Final = ProblemType(
+    "site_unconfirmed",
+    "warning",
+    "The node is still checking whether another site was promoted",
+    "Wait a few seconds.",
+    DESCRIPTORS_EXHAUSTED.alert,
+    delay_seconds=5,
+)
+
+NODE_LAGGING: Final = ProblemType(
+    "node_lagging",
+    "warning",
+    "The node does not keep up with the active node",
+    "Wait if it is catching up. Otherwise check its disk, CPU and network.",
+    DESCRIPTORS_EXHAUSTED.alert,
+    delay_seconds=10,
+)
+
+NO_FAILURE_TOLERANCE: Final = ProblemType(
+    "no_failure_tolerance",
+    "warning",
+    "The cluster loses its quorum if one more node fails",
+    "Stop no node. Resolve the problems of the nodes, or add nodes until three are voters.",
+    Alert(
+        "StrongroomNoFailureTolerance",
+        "the cluster loses its quorum if one more node fails",
+        "max by (job) (vault_autopilot_failure_tolerance) == 0",
+        duration="5m",
+    ),
+    causes=(
+        "node_unreachable",
+        "node_sealed",
+        "nodes_disconnected",
+        "node_lagging",
+        "reads_failing",
+        "disk_hung",
+        "disk_full",
+        "disk_low",
+        "store_corrupt",
+        "audit_failing",
+        "clock_wrong",
+        "certificate_invalid",
+        "descriptors_exhausted",
+    ),
+)
+
+NODES_DISCONNECTED: Final = ProblemType(
+    "nodes_disconnected",
+    "warning",
+    "The node has no connection to {subject}",
+    "Open the cluster port between the two nodes, in both directions.",
+    NO_FAILURE_TOLERANCE.alert,
+    delay_seconds=5,
+)
+
+FREQUENT_ELECTIONS: Final = ProblemType(
+    "frequent_elections",
+    "warning",
+    "{count} unplanned elections were held within an hour",
+    "Find what precedes them in the logs: a slow disk, lost packets or too little CPU time.",
+    Alert(
+        "StrongroomElections",
+        "{{ $value | humanize }} elections within an hour",
+        "sum by (job) (increase(vault_raft_state_candidate[1h])) > $threshold",
+    ),
+    threshold=3,
+)
+
+STORE_REPAIRED: Final = ProblemType(
+    "store_repaired",
+    "warning",
+    "A corrupt file was repaired within the last hour",
+    "Check the machine's disk and memory, and that no job writes to the storage directory.",
+    Alert(
+        "StrongroomStoreRepaired",
+        "the store of {{ $labels.instance }} was corrupt, and has been repaired",
+        "vault_replica_repairs > 0 unless vault_replica_repairs == vault_replica_repairs offset 1h",
+    ),
+)
+
+CONNECTIONS_REJECTED: Final = ProblemType(
+    "connections_rejected",
+    "warning",
+    "The cluster port keeps rejecting connections from non-members",
+    'Stop the removed node, scanner or health check that the log names under "cluster connection rejected".',
+    Alert(
+        "StrongroomStrangers",
+        "the cluster port of {{ $labels.instance }} is rejecting connections from non-members",
+        "rate(vault_raft_connections_refused[10m]) > 0.1",
+        duration="10m",
+    ),
+    delay_seconds=10,
+    causes=("duplicate_node",),
+)
+
+DISK_FILLING: Final = ProblemType(
+    "disk_filling",
+    "warning",
+    "The disk of {subject} has {free} free",
+    "Free space or enlarge the disk.",
+    Alert(
+        "StrongroomDiskFilling",
+        "the disk of {{ $labels.subject }} on {{ $labels.instance }} is running out of space",
+        duration="5m",
+    ),
+)
+
+NOT_CHECKED: Final = ProblemType(
+    "not_checked",
+    "unknown",
+    "Could not check {subject}",
+    "Treat it as unhealthy until it can be checked.",
+    Alert(
+        "StrongroomNotChecked",
+        "{{ $labels.instance }} cannot check {{ $labels.subject }}",
+        duration="1h",
+    ),
+)

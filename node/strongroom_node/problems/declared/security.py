@@ -1,0 +1,175 @@
+"""The problems of audit devices, certificates and seals."""
+
+from typing import Final
+
+from strongroom_node.problems.problem import Alert, ProblemType
+from strongroom_node.problems.trends import DAY_SECONDS
+
+AUDIT_FAILING: Final = ProblemType(
+    "audit_failing",
+    "critical",
+    "Audit records cannot be stored",
+    "This node serves no requests. Repair its audit devices, and free space in its storage directory.",
+    Alert(
+        "StrongroomAuditRefuses",
+        "{{ $labels.instance }} rejects requests because it cannot write audit records",
+        "increase(vault_audit_log_request_failure[5m]) + increase(vault_audit_log_response_failure[5m]) > 0",
+    ),
+    causes=("audit_device_failing", "disk_hung", "disk_full", "disk_low"),
+)
+
+AUDIT_DEVICE_FAILING: Final = ProblemType(
+    "audit_device_failing",
+    "warning",
+    'The audit device "{subject}" cannot write',
+    "The node spools its records, and rejects requests once the spool is full. Repair the device's file or receiver.",
+    Alert(
+        "StrongroomAuditBehind",
+        "the audit device {{ $labels.device }} has accepted no records for {{ $value | humanizeDuration }}",
+        "vault_audit_device_lag > 60",
+        duration="1m",
+    ),
+)
+
+AUDIT_ROTATION_FAILING: Final = ProblemType(
+    "audit_rotation_failing",
+    "warning",
+    'The audit device "{subject}" cannot rotate or delete its files',
+    "Make their directory writable by the server's user, and free space in it.",
+    Alert(
+        "StrongroomAuditRotationFailing",
+        "{{ $labels.instance }} cannot rotate or delete the files of the audit device {{ $labels.device }}",
+        "vault_audit_device_rotation_failing == 1",
+        duration="5m",
+    ),
+)
+
+AUDIT_HISTORY_SHORT: Final = ProblemType(
+    "audit_history_short",
+    "warning",
+    'At the current rate, the audit device "{subject}" retains {period} instead of {intended}',
+    "Limit the caller that causes the records, raise max_bytes or max_files, or collect the files elsewhere.",
+    Alert(
+        "StrongroomAuditHistoryShort",
+        "the audit device {{ $labels.subject }} of {{ $labels.instance }} retains a much shorter period than"
+        " configured",
+    ),
+    causes=("caller_flood",),
+)
+
+CERTIFICATE_EXPIRING: Final = ProblemType(
+    "certificate_expiring",
+    "warning",
+    "The certificate of the listener {subject} expires in {period}",
+    "Install a new certificate, and reload the node.",
+    Alert(
+        "StrongroomCertificateEnds",
+        "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
+        "vault_listener_certificate_ends - time()\n"
+        "< clamp_max((vault_listener_certificate_ends - vault_listener_certificate_begins) / 4, $threshold)",
+        duration="10m",
+        comment="Two weeks, or the last quarter of a shorter lifetime: automatic renewal starts in the last third.",
+    ),
+    threshold=14 * DAY_SECONDS,
+)
+
+CERTIFICATE_INVALID: Final = ProblemType(
+    "certificate_invalid",
+    "critical",
+    "The listener's certificate has expired, or is not valid yet",
+    "Clients cannot connect to this node. Install a new certificate, and reload the node.",
+    CERTIFICATE_EXPIRING.alert,
+    causes=("clock_wrong",),
+)
+
+ISSUER_EXPIRING: Final = ProblemType(
+    "issuer_expiring",
+    "warning",
+    'The issuer "{subject}" expires in {period}',
+    "Have an administrator rotate the issuer.",
+    Alert(
+        "StrongroomIssuerExpiring",
+        "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring",
+    ),
+)
+
+ISSUER_EXPIRED: Final = ProblemType(
+    "issuer_expired",
+    "critical",
+    'The issuer "{subject}" has expired',
+    "Clients reject its certificates. Have an administrator rotate the issuer, or disable the mount.",
+    ISSUER_EXPIRING.alert,
+)
+
+SEAL_UNREACHABLE: Final = ProblemType(
+    "seal_unreachable",
+    "warning",
+    "No auto-unseal seal works",
+    "Do not restart or seal any node: it would stay sealed. Restore access to the KMS.",
+    Alert(
+        "StrongroomSealAway",
+        "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour",
+        "vault_seal_unreachable_time > 3600000",
+    ),
+)
+
+SEAL_DEGRADED: Final = ProblemType(
+    "seal_degraded",
+    "warning",
+    'The seal "{subject}" could not unseal this node',
+    "Another seal works. Restore access to this one, or change the seal.",
+    Alert(
+        "StrongroomSealDegraded",
+        "the seal {{ $labels.seal_wrapper_name }} could not unseal {{ $labels.instance }}",
+        "(vault_seal_healthy == 0 or vault_seal_wrapped == 0)\nand on (job, instance) vault_seal_unreachable_time == 0",
+        duration="1h",
+        comment="One of several seals; StrongroomSealAway covers a node on which all of them fail.",
+    ),
+)
+
+RECOVERY_UNSEAL: Final = ProblemType(
+    "recovery_unseal",
+    "critical",
+    "The node was unsealed with recovery keys",
+    "Confirm that the key holders did it. Then repair or change the seal, or each restart needs them.",
+    Alert(
+        "StrongroomRecoveryUnseal",
+        "{{ $labels.instance }} was unsealed with recovery keys",
+        "vault_seal_unsealed_by_recovery_keys == 1",
+    ),
+    causes=("seal_unreachable",),
+)
+
+NO_RECOVERY_KEYS: Final = ProblemType(
+    "no_recovery_keys",
+    "warning",
+    "The cluster has no recovery keys, so no root token can be generated",
+    "Have an administrator create them at sys/rotate/recovery/init.",
+    Alert(
+        "StrongroomNoRecoveryKeys",
+        "the cluster has no recovery keys, so no root token can be generated",
+        "max by (job) (vault_core_recovery_keys_missing) == 1",
+        duration="1h",
+    ),
+)
+
+NO_AUDIT_DEVICE: Final = ProblemType(
+    "no_audit_device",
+    "warning",
+    "No audit device is enabled, so nothing records who accesses a secret",
+    "Have an administrator enable one.",
+    Alert(
+        "StrongroomNoAuditDevice",
+        "no audit device is enabled, or one that is declared is missing",
+        duration="1h",
+    ),
+)
+
+AUDIT_DEVICE_MISSING: Final = ProblemType(
+    "audit_device_missing",
+    "warning",
+    'The audit stanza "{subject}" is not in effect',
+    "Add it to the configuration of the active node on the primary site, and reload that node.",
+    NO_AUDIT_DEVICE.alert,
+    delay_seconds=10,
+)

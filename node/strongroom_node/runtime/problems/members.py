@@ -1,0 +1,148 @@
+"""The problems of a cluster's members, as the active node knows them from their echoes."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from strongroom_cluster.health.conditions import Condition
+from strongroom_node.ha.failure_tolerance import compute_failure_tolerance
+from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
+from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.listing import decode_problems
+from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIMEOUT_SECONDS
+from strongroom_node.problems.problem import Problem
+from strongroom_node.runtime.cluster.member import ClusterMember
+from strongroom_node.runtime.problems.node import report_conditions
+from strongroom_storage.errors import StorageError
+
+SILENCE_SECONDS: Final = 3 * ECHO_INTERVAL_SECONDS
+"""A member that has sent no echo for this long is unreachable."""
+
+_PROBE_INTERVAL_SECONDS: Final = CHECK_INTERVAL_SECONDS - 1
+_OPEN: Final = "accepts connections"
+_CLOSED: Final = "refuses connections"
+_SILENT: Final = "does not respond"
+
+
+def _find_statuses(member: ClusterMember) -> dict[str, NodeStatus | None]:
+    """Return the recent status of every other member. A lost Raft connection counts at once."""
+    connected = member.coordination.list_connected_voters()
+    disconnected = () if connected is None else set(member.coordination.list_voters()) - set(connected)
+    return {
+        node_id: None if node_id in disconnected else member.statuses.find_recent_status(node_id, SILENCE_SECONDS)
+        for node_id in member.coordination.list_addresses()
+        if node_id != member.node_id
+    }
+
+
+def list_standby_problems(member: ClusterMember, active_since: float) -> list[Problem]:
+    """Return the problems that the standbys have reported. An earlier version reports only its conditions."""
+    problems = []
+    for node_id, status in _find_statuses(member).items():
+        if status is None:
+            continue
+        reported = None if status.problems is None else decode_problems(node_id, status.problems)
+        if reported is None:
+            unknown = nodes.NOT_CHECKED.report("it runs another version", node=node_id, subject="this node")
+            reported = [
+                replace(problem, since=active_since)
+                for problem in (*report_conditions(status.get_conditions(), {}, node_id), unknown)
+            ]
+        problems += reported
+    return problems
+
+
+class MemberChecks:
+    """Finds silent, lagging, disconnected and corrupt members, and the loss of the failure tolerance."""
+
+    def __init__(
+        self, member: ClusterMember, measure_active_seconds: Callable[[], float], now: Callable[[], float]
+    ) -> None:
+        self._member = member
+        self._measure_active_seconds = measure_active_seconds
+        self._now = now
+        self._port_states: dict[str, tuple[str, str]] = {}
+        """The states of each silent member's API port and cluster port."""
+        self._probed_at = -math.inf
+
+    async def sample(self) -> None:
+        """Connect to the ports of silent members. A sealed node sends no echo, and has closed only its cluster port."""
+        try:
+            silent = [node_id for node_id, status in _find_statuses(self._member).items() if status is None]
+            if not silent:
+                self._port_states = {}
+            elif (
+                self._port_states.keys() != set(silent) or time.monotonic() > self._probed_at + _PROBE_INTERVAL_SECONDS
+            ):
+                self._probed_at = time.monotonic()
+                self._port_states = dict(zip(silent, await asyncio.gather(*map(self._probe, silent)), strict=True))
+        except StorageError:  # the check reports it
+            return
+
+    async def _probe(self, node_id: str) -> tuple[str, str]:
+        records = self._member.node_records.all()
+        address = self._member.node_records.find(node_id).api_address
+        if sum(record.api_address == address for record in records.values()) != 1:  # that of a load balancer
+            return "", ""
+        cluster_address = self._member.coordination.list_addresses().get(node_id, "")
+        return await asyncio.gather(_probe_port(address), _probe_port(f"//{cluster_address}"))
+
+    def check(self) -> Iterator[Problem]:
+        """Report the members' problems that only the active node can see."""
+        member = self._member
+        statuses = _find_statuses(member)
+        voters = member.coordination.list_voters()
+        responsive = member.coordination.list_responsive_voters()
+        reporting = {node_id for node_id, status in statuses.items() if status is not None}
+        for node_id, status in statuses.items():
+            if status is None:
+                yield self._report_silence(node_id)
+                continue
+            if node_id in voters and node_id not in responsive and not status.get_conditions():
+                yield nodes.NODE_LAGGING.report(node=node_id)
+            if node_id in voters and status.connected_voters is not None:
+                for other in sorted(reporting.intersection(voters) - {node_id, *status.connected_voters}):
+                    yield nodes.NODES_DISCONNECTED.report(node=node_id, subject=other)
+        for node_id, status in (statuses | {member.node_id: member.statuses.read_status()}).items():
+            state = member.replica_checks.describe_node(node_id)["replica_state"]
+            if state in {"corrupt", "disputed"} and not (status and Condition.QUARANTINED in status.get_conditions()):
+                yield nodes.STORE_CORRUPT.report("it differs from that of another node", node=node_id)
+        healthy = member.health.list_healthy_nodes(responsive)
+        if statuses and compute_failure_tolerance(healthy, member.coordination.quorum) <= 0:
+            yield nodes.NO_FAILURE_TOLERANCE.report(f"{len(healthy)} of {len(voters)} voters healthy")
+
+    def _report_silence(self, node_id: str) -> Problem:
+        echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
+        silent_seconds = self._measure_active_seconds() if echo_age_seconds is None else echo_age_seconds
+        since = self._now() - silent_seconds
+        api_state, cluster_state = self._port_states.get(node_id, ("", ""))
+        if (api_state, cluster_state) == (_OPEN, _CLOSED):
+            return nodes.NODE_SEALED.report("it runs, but its cluster port is closed", node=node_id, since=since)
+        if echo_age_seconds is None and silent_seconds < SILENCE_SECONDS and api_state != _CLOSED:
+            return nodes.NOT_CHECKED.report("it has not reported since the election", node=node_id, subject="this node")
+        if api_state == cluster_state == _OPEN:
+            return nodes.NODE_UNREACHABLE.report("its ports are open, but it sends no echo", node=node_id, since=since)
+        detail = f"its API port {api_state}, and its cluster port {cluster_state}" if api_state else ""
+        return nodes.NODE_UNREACHABLE.report(detail, node=node_id, since=since)
+
+
+async def _probe_port(url: str) -> str:
+    """Open a TCP connection, and close it without sending anything."""
+    try:
+        parts = urlsplit(url)
+        async with asyncio.timeout(SAMPLE_TIMEOUT_SECONDS):
+            port = parts.port or (80 if parts.scheme == "http" else 443)
+            transport, _ = await asyncio.get_running_loop().create_connection(
+                asyncio.Protocol, parts.hostname or "", port
+            )
+    except ConnectionRefusedError:
+        return _CLOSED
+    except (OSError, ValueError):
+        return _SILENT
+    transport.close()
+    return _OPEN

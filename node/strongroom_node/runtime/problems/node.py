@@ -1,0 +1,135 @@
+"""The problems that a node knows from its own state, and the part of them that it reveals without a token."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from strongroom_cluster.health.conditions import Condition
+from strongroom_node.audit.delivery import DeviceDelivery
+from strongroom_node.problems.declared import nodes, security
+from strongroom_node.problems.listing import order_problems
+from strongroom_node.problems.problem import Problem, format_period
+from strongroom_node.runtime.cluster.file import FileBackend
+from strongroom_node.runtime.core import Core
+
+TYPES_BY_CONDITION: Final = {
+    Condition.READS_FAILING.value: nodes.READS_FAILING,
+    Condition.SITE_UNCONFIRMED.value: nodes.SITE_UNCONFIRMED,
+    Condition.CLOCK_WRONG.value: nodes.CLOCK_WRONG,
+    Condition.CERTIFICATE_INVALID.value: security.CERTIFICATE_INVALID,
+    Condition.DESCRIPTORS_EXHAUSTED.value: nodes.DESCRIPTORS_EXHAUSTED,
+    Condition.AUDIT_FAILING.value: security.AUDIT_FAILING,
+    Condition.DISK_LOW.value: nodes.DISK_LOW,
+    Condition.QUARANTINED.value: nodes.STORE_CORRUPT,
+    Condition.DISK_FULL.value: nodes.DISK_FULL,
+    Condition.DISK_HUNG.value: nodes.DISK_HUNG,
+    Condition.CLUSTER_CONFLICT.value: nodes.CLUSTER_CONFLICT,
+}
+
+
+def report_conditions(conditions: Iterable[str], details: Mapping[str, str], node_id: str = "") -> list[Problem]:
+    """Return the problem of each condition. Failing reads are omitted beside a condition that explains them."""
+    types = {name: TYPES_BY_CONDITION[name] for name in conditions if name in TYPES_BY_CONDITION}
+    if any(each.code in nodes.READS_FAILING.causes for each in types.values()):
+        types.pop(Condition.READS_FAILING, None)
+    return [each.report(details.get(name, ""), node=node_id) for name, each in types.items()]
+
+
+def check_conditions(core: Core) -> Iterator[Problem]:
+    """Report the node's conditions with their causes, a drifting clock, and corrupt records."""
+    conditions = core.store.conditions.read()
+    directory = str(core.config.data_directory or "")
+    skew_seconds = core.clock_monitor.measure_skew_seconds() or 0.0
+    skew = f"it is {format_period(abs(skew_seconds))} {'ahead' if skew_seconds > 0 else 'behind'}"
+    details: dict[str, str] = {
+        Condition.AUDIT_FAILING: core.audit_manager.writer.failure_reason,
+        Condition.CLOCK_WRONG: skew,
+        Condition.DISK_FULL: directory,
+        Condition.DISK_HUNG: directory,
+        Condition.DISK_LOW: directory,
+    }
+    yield from report_conditions(conditions, details)
+    if core.clock_monitor.is_disputed:
+        yield nodes.CLOCK_SKEW.report("no majority decides between them, so scheduled work is paused")
+    elif abs(skew_seconds) > nodes.CLOCK_SKEW.threshold and Condition.CLOCK_WRONG not in conditions:
+        yield nodes.CLOCK_SKEW.report(skew)
+    if Condition.QUARANTINED in conditions:
+        return
+    if count := len(core.store.barrier.unreadable.list_keys()):
+        yield nodes.STORE_CORRUPT.report(f"records that cannot be decrypted: {count}")
+    elif isinstance(core.cluster, FileBackend) and not core.cluster.checker.last_result.is_intact:
+        yield nodes.STORE_CORRUPT.report()
+
+
+def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], str]) -> Iterator[Problem]:
+    """Report the devices that this node cannot write to, or does not have."""
+    for delivery in core.audit_manager.deliveries:
+        name = delivery.path.removesuffix("/")
+        if delivery.last_error or delivery.is_lagging:
+            reason = delivery.last_error or "it accepts records too slowly"
+            yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name, since=core.now() - delivery.lag_seconds)
+        elif reason := find_file_error(delivery):
+            yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name)
+        if delivery.is_rotation_failing:
+            yield security.AUDIT_ROTATION_FAILING.report(subject=name)
+    for path in core.audit_manager.declared.list_missing():
+        yield security.AUDIT_DEVICE_MISSING.report(subject=path.removesuffix("/"))
+
+
+def check_certificates(core: Core) -> Iterator[Problem]:
+    """Report the listeners' certificates that expire soon. A short-lived one is renewed before its last quarter."""
+    now = core.now()
+    is_invalid = Condition.CERTIFICATE_INVALID in core.store.conditions.read()
+    for listener, not_before, not_after in core.host.list_certificates():
+        warned_at = not_after - min((not_after - not_before) / 4, security.CERTIFICATE_EXPIRING.threshold)
+        if warned_at < now <= not_after:
+            period = format_period(not_after - now)
+            yield security.CERTIFICATE_EXPIRING.report(subject=listener, since=warned_at, period=period)
+        elif now > not_after and not is_invalid:  # the condition covers only the listener for clients
+            yield security.CERTIFICATE_INVALID.report(listener, subject=listener, since=not_after)
+
+
+def check_seals(core: Core) -> Iterator[Problem]:
+    """Report the seals that could not unseal this node after a restart."""
+    seal_manager = core.seal_manager
+    if not seal_manager.uses_auto_unseal:
+        return
+    if seal_manager.is_unsealed_by_recovery_keys:
+        yield security.RECOVERY_UNSEAL.report()
+    if unreachable_seconds := seal_manager.seal_unreachable_seconds:
+        yield security.SEAL_UNREACHABLE.report(since=core.now() - unreachable_seconds)
+        return
+    for state in seal_manager.list_seal_states():
+        if state.is_checked and not state.is_healthy:
+            yield security.SEAL_DEGRADED.report("its checks fail", subject=state.name)
+        elif not state.is_disabled and not state.has_copy:
+            yield security.SEAL_DEGRADED.report("it has no copy of the root key", subject=state.name)
+
+
+def describe_public_problems(core: Core) -> dict[str, Any]:
+    """Return what `sys/health` and `sys/leader` also reveal without a token: no name, path or error."""
+    return {"problems": [problem.describe() for problem in _list_public_problems(core)]}
+
+
+def _list_public_problems(core: Core) -> list[Problem]:
+    conditions = core.store.conditions.read()
+    problems = report_conditions(conditions - {Condition.READS_FAILING}, {})
+    if core.cluster.is_removed:
+        return [nodes.NODE_REMOVED.report()]
+    if not core.seal_manager.is_initialized:
+        return [nodes.NODE_NOT_INITIALIZED.report()]
+    if core.seal_manager.is_sealed:  # critical for whoever is sent to this node, whatever the state of the others
+        return order_problems([*problems, replace(nodes.NODE_SEALED.report(), severity="critical")])
+    if core.cluster.forwarder is None or core.cluster.conflict:
+        return order_problems(problems)
+    status = core.build_leader_status()
+    voters = status.get("raft_voters", 0)
+    reachable = status.get("raft_reachable_voters", 0)
+    if voters and reachable <= voters // 2:
+        problems.append(nodes.QUORUM_LOST.report(voters=voters, reachable=reachable, quorum=voters // 2 + 1))
+    elif voters:
+        problems.append(nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable"))
+    elif not conditions.can_read:
+        problems.append(nodes.NO_ACTIVE_NODE.report())
+    return order_problems(problems)

@@ -1,0 +1,76 @@
+"""Register all checks, and combine their results for `sys/problems` and the metrics."""
+
+from collections import Counter
+from collections.abc import Iterator
+from functools import partial
+
+from strongroom_node.problems.listing import order_problems
+from strongroom_node.problems.problem import Problem
+from strongroom_node.runtime.cluster.member import ClusterMember
+from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.problems import backups, node, services
+from strongroom_node.runtime.problems.disks import DiskChecks
+from strongroom_node.runtime.problems.flood import FloodCheck
+from strongroom_node.runtime.problems.members import MemberChecks, list_standby_problems
+from strongroom_node.runtime.problems.rates import RateChecks
+from strongroom_node.runtime.problems.records import RecordScan
+from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, MetricReading
+
+
+def register_checks(core: Core) -> None:
+    """Add the checks that every node runs for itself, and those that the active node runs for the cluster."""
+    disks = DiskChecks(core)
+    rates = RateChecks(core)
+    flood = FloodCheck(core, is_overloaded=lambda: rates.is_overloaded)
+    core.node_problems.samplers += [disks.sample, flood.sample]
+    core.node_problems.checks |= {
+        "the node's conditions": partial(node.check_conditions, core),
+        "the audit devices": partial(node.check_audit_devices, core, disks.find_file_error),
+        "the certificates": partial(node.check_certificates, core),
+        "the seals": partial(node.check_seals, core),
+        "the disks": disks.check,
+        "the node's counters": rates.check,
+        "the callers": flood.check,
+    }
+    scan = RecordScan(core)
+    cluster = core.cluster_problems
+    cluster.samplers.append(scan.sample)
+    cluster.loops.append(scan.run)
+    cluster.checks |= {
+        "the mounts": scan.check,
+        "the cluster's setup": partial(services.check_setup, core),
+        "the external systems": partial(services.check_connections, core),
+        "the webhooks": services.WebhookChecks(core).check,
+        "replication": partial(services.check_replication, core),
+    }
+    if isinstance(core.cluster, ClusterMember):
+        members = MemberChecks(core.cluster, lambda: core.now() - core.active_since, core.now)
+        cluster.samplers.append(members.sample)
+        cluster.checks["the members"] = members.check
+        cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)
+    core.host.metrics.collectors += [partial(_collect_readings, core), disks.collect_readings, scan.collect_readings]
+
+
+async def list_problems(core: Core) -> list[Problem]:
+    """Return the problems of the whole cluster, causes first. Call this on the active node."""
+    problems = [*await core.node_problems.refresh(), *await core.cluster_problems.refresh()]
+    if isinstance(core.cluster, ClusterMember):
+        problems += list_standby_problems(core.cluster, core.active_since)
+    return order_problems(problems)
+
+
+def _collect_readings(core: Core) -> Iterator[MetricReading]:
+    """Count this node's own problems, and on the active node those of the cluster.
+
+    Names that tenants or callers choose must not create series, or reach a listener that needs no token.
+    """
+    mounts = {} if core.components.barrier.is_sealed else core.components.mounts.all()
+    counts: Counter[tuple[str, str, str, str]] = Counter()
+    for problem in (*core.node_problems.problems, *(core.cluster_problems.problems if core.is_active else ())):
+        is_tenant = bool(problem.mount) and problem.mount not in mounts
+        subject = "" if is_tenant or problem.code == "caller_flood" else problem.subject
+        counts[problem.code, TENANT_MOUNT_LABEL if is_tenant else problem.mount, problem.severity, subject] += 1
+    for values, count in list(counts.items())[: core.host.metrics.settings.series_max]:
+        yield MetricReading(
+            "problems", count, tuple(zip(("code", "mount", "severity", "subject"), values, strict=True))
+        )

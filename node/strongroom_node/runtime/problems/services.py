@@ -1,0 +1,75 @@
+"""The problems of the active node's services: external systems, webhooks and replication, and an incomplete setup."""
+
+import time
+from collections.abc import Iterator
+from typing import Final
+
+from strongroom_node.problems.declared import backups, external, security
+from strongroom_node.problems.problem import Problem, format_period
+from strongroom_node.problems.trends import RecentGrowth
+from strongroom_node.runtime.core import Core
+from strongroom_node.sites.status import build_status
+from strongroom_node.webhooks.store import WEBHOOK_STATES
+
+_LOST_EVENTS_WINDOW_SECONDS: Final = 1800.0
+
+
+def check_setup(core: Core) -> Iterator[Problem]:
+    """Report what an administrator has yet to do. A development server needs none of it."""
+    if core.components.takeover_hold.is_on_hold():
+        yield external.ON_HOLD.report()
+    if core.seal_manager.rekey_recovery.lacks_recovery_keys:
+        yield security.NO_RECOVERY_KEYS.report()
+    if not core.audit_manager.table.all() and core.config.storage_type != "inmem":
+        yield security.NO_AUDIT_DEVICE.report()
+
+
+def check_connections(core: Core) -> Iterator[Problem]:
+    """Report the failing external systems of the root namespace. A tenant watches its own at `sys/connections`."""
+    for configured in core.components.connections.list_failing_systems(core.components.router):
+        system = configured.system
+        mount = configured.mount.path
+        yield external.CONNECTION_DOWN.report(
+            system.error, mount=mount, subject=configured.name or mount, since=system.state_changed_at
+        )
+
+
+def check_replication(core: Core) -> Iterator[Problem]:
+    """Report a secondary site that is behind, on that site and on its primary."""
+    status = build_status(core.replication.context)
+    lag_type = backups.REPLICATION_LAG
+    for link in status.get("secondaries", ()):
+        if link["connection_status"] != "connected":
+            yield lag_type.report("the secondary is not connected", subject=link["node_id"])
+    if status["mode"] != "secondary":
+        return
+    lag_seconds = status["lag_seconds"]
+    is_connected = any(link["connection_status"] == "connected" for link in status["primaries"])
+    if lag_seconds is None or lag_seconds > lag_type.threshold or not is_connected:
+        lag = f"its state is {status['state']}" if lag_seconds is None else f"it is {format_period(lag_seconds)} behind"
+        yield lag_type.report(status["last_error"] or lag, subject="the primary")
+
+
+class WebhookChecks:
+    """Reports the webhooks that fail, or have recently lost events."""
+
+    def __init__(self, core: Core) -> None:
+        self._core = core
+        self._losses: dict[str, RecentGrowth] = {}
+
+    def check(self) -> Iterator[Problem]:
+        """Read the state of each webhook."""
+        if self._core.replication.store.state.is_secondary:
+            return
+        store = self._core.webhooks.store
+        ids = store.list_ids()
+        self._losses = {name: self._losses.get(name) or RecentGrowth(_LOST_EVENTS_WINDOW_SECONDS) for name in ids}
+        for name, webhook_id in ids.items():
+            state = WEBHOOK_STATES.get(store.view, webhook_id)
+            if state is not None and (state.is_disabled or (state.failures and state.queued)):
+                yield external.WEBHOOK_FAILING.report(state.last_error, subject=name)
+            self._losses[name].observe(
+                self._core.host.metrics.read_total("webhooks.lost", webhook=name), time.monotonic()
+            )
+            if self._losses[name].growth:
+                yield external.WEBHOOK_LOST_EVENTS.report(subject=name)
