@@ -19,7 +19,7 @@ from strongroom_client.request import (
 from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, extract_errors
 from strongroom_client.retry import compute_retry_delay, is_retryable
 from strongroom_client.settings import Settings, redact_address
-from strongroom_client.transports.connection_errors import describe_failure
+from strongroom_client.transports.connection_errors import describe_failure, is_tls_failure
 from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
 from strongroom_client.transports.sync_transport import describe_peer, open_connection
 from strongroom_client.transports.tls import create_tls_context
@@ -317,7 +317,7 @@ class SyncClient:
             return connection, connection.getresponse()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
-            is_tls_error = isinstance(error, ssl.SSLError)
+            is_tls_error = is_tls_failure(error)
             is_eof = isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead)
             reason = describe_failure(EOFError() if is_eof else error, request.url, describe_peer(connection))
             raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_tls_error) from error

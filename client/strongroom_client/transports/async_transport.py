@@ -15,7 +15,7 @@ from strongroom_client.errors import ConnectionFailed, ContentInvalid
 from strongroom_client.request import Request
 from strongroom_client.response import RESPONSE_BYTES_MAX, RESPONSE_HEAD_BYTES_MAX, Response
 from strongroom_client.settings import Settings
-from strongroom_client.transports.connection_errors import describe_failure
+from strongroom_client.transports.connection_errors import describe_failure, is_tls_failure
 from strongroom_client.transports.endpoint import PORTS, Target, build_basic_auth, find_proxy
 from strongroom_client.transports.tls import create_tls_context
 
@@ -308,11 +308,11 @@ def _translate_failure(error: Exception, request: Request, route: _Route, *, is_
     # In TLS 1.3, a server rejects the client's certificate only after the client has finished its handshake.
     alert = (error.reason or "") if isinstance(error, ssl.SSLError) else ""
     is_certificate_rejected = "ALERT" in alert and ("CERTIFICATE" in alert or "UNKNOWN_CA" in alert)
-    is_tls_failure = isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError) and not is_connected
+    is_handshake_failure = is_tls_failure(error) and not is_connected
     return ConnectionFailed(
         request.method,
         request.url,
         describe_failure(error, request.url, repr(route)),
-        is_retryable=not (is_tls_failure or is_certificate_rejected),
+        is_retryable=not (is_handshake_failure or is_certificate_rejected),
         was_sent=is_connected and not is_certificate_rejected,
     )

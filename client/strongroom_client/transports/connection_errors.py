@@ -7,15 +7,24 @@ from urllib.parse import urlsplit
 # X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT and related codes in OpenSSL's x509_vfy.h: the chain has no trusted root.
 UNKNOWN_CA_CODES = frozenset({2, 18, 19, 20, 21})
 PLAINTEXT_REASONS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
+_CLOSED_MESSAGE = "EOF; the server closed the connection, as a load balancer does if it reaches no node"
+
+
+def is_tls_failure(error: Exception) -> bool:
+    """Return whether TLS itself failed. OpenSSL also reports a closed connection as an error."""
+    is_closed = isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError)
+    return isinstance(error, ssl.SSLError) and not is_closed and error.reason != "UNEXPECTED_EOF_WHILE_READING"
 
 
 def describe_failure(error: Exception, url: str, peer: str) -> str:  # noqa: PLR0911  -- one return per reason
     """Describe a failure in one line that names only the URL's host and port. `peer` is `tcp HOST:PORT`."""
     parts = urlsplit(url)
     authority = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
-    if isinstance(error, ssl.SSLError):
-        return _describe_tls_failure(error, authority)
     match error:
+        case ssl.SSLError():
+            return _describe_tls_failure(error, authority) if is_tls_failure(error) else _CLOSED_MESSAGE
+        case ConnectionResetError() if not error.args:  # from asyncio, for a connection that closes in the handshake
+            return _CLOSED_MESSAGE
         case ConnectionRefusedError():
             return f"dial {peer}: connect: connection refused"
         case TimeoutError():
