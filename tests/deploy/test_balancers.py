@@ -1,8 +1,13 @@
-"""A rolling restart behind HAProxy or nginx fails no client request, and a stalled node keeps its clients."""
+"""A rolling restart behind HAProxy or nginx fails no client request, and a stalled node keeps its clients.
+
+Without a quorum, the load balancer leads to a node that says so.
+"""
 
 import http.client
+import io
 import itertools
 import json
+import re
 import threading
 import time
 from contextlib import closing, contextmanager
@@ -13,6 +18,9 @@ from support.harness.clusters.cluster import STATIC_SEAL, Node, running_cluster
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import KVCluster
 from support.servers.server import free_port
+
+from strongroom_node.cli.main import run
+from strongroom_node.cli.streams import Streams
 
 CLIENTS = 8
 PAUSE_SECONDS = 0.02
@@ -120,11 +128,74 @@ def test_haproxy_keeps_the_connections_of_a_stalled_node_that_it_has_marked_down
         standby = nodes.standbys()[0]
         nodes.pause(standby)
         time.sleep(STALL_SECONDS)
-        nodes.eventually(lambda: "is DOWN" in balancer.log.read_text(), "HAProxy has marked the node down")
+        nodes.eventually(
+            lambda: re.search(r"nodes/\w+ is DOWN", balancer.log.read_text()), "HAProxy has marked the node down"
+        )
         nodes.resume(standby)
     assert clients.slowest >= STALL_SECONDS - 1
     # The node itself may report an unknown outcome after its stall, but no connection breaks.
     assert [failure for failure in clients.failures if failure[1] != 503] == []
+
+
+def run_cli(nodes, balancer, *words):
+    """Return the output of a command without a token, with single spaces."""
+    output = io.StringIO()
+    variables = {"VAULT_ADDR": balancer.address, "VAULT_CACERT": str(nodes.ca_file), "HOME": str(nodes.folder)}
+    run(list(words), variables | {"VAULT_CLIENT_TIMEOUT": "5"}, Streams(io.BytesIO(), output, output), "strongroom")
+    return " ".join(output.getvalue().split())
+
+
+def assert_lost_quorum_is_reported(nodes, balancer):
+    nodes.wait(lambda: "quorum_lost" in run_cli(nodes, balancer, "operator", "health"), "the command names the cause")
+    for _ in nodes:
+        assert run_cli(nodes, balancer, "operator", "health").startswith("CRITICAL quorum_lost")
+        assert "Reachable Voters 1 of 3" in run_cli(nodes, balancer, "status")
+
+
+def list_usable_servers(haproxy):
+    rows = [line.split(",") for line in haproxy.run_command("show stat -1 4 -1").splitlines()]  # 4: only the servers
+    return {f"{row[0]}/{row[1]}" for row in rows if row[17].startswith("UP")}
+
+
+@pytest.mark.slow
+def test_nginx_leads_to_the_survivor_of_a_lost_quorum(tmp_path):
+    with (
+        closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")) as nodes,
+        running_balancer("nginx", nodes, tmp_path) as balancer,
+    ):
+        nodes.kill(nodes["n0"])
+        nodes.kill(nodes["n1"])
+        assert_lost_quorum_is_reported(nodes, balancer)
+
+
+@pytest.mark.slow
+def test_haproxy_leads_to_the_survivor_of_a_lost_quorum_and_to_no_other_node(tmp_path):
+    with (
+        closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="optional")) as nodes,
+        running_balancer("haproxy", nodes, tmp_path) as balancer,
+    ):
+        frozen, dead, _ = nodes
+        nodes.pause(frozen)
+        nodes.kill(dead)
+        nodes.wait(lambda: list_usable_servers(balancer) == {"fallback/three"}, "only the survivor is used")
+        # A frozen voter keeps its connection, and may count as reachable.
+        assert re.match("CRITICAL (no_active_node|quorum_lost)", run_cli(nodes, balancer, "operator", "health"))
+        assert "Reachable Voters" in run_cli(nodes, balancer, "status")
+        nodes.kill(frozen)
+        assert_lost_quorum_is_reported(nodes, balancer)
+
+        nodes.wipe(dead)
+        nodes.start(dead, joins=False)
+        assert nodes.health(dead) == 501
+        nodes.wait(lambda: re.search(r"fallback,two,.*,L7STS,501,", balancer.run_command("show stat")), "it is checked")
+        assert list_usable_servers(balancer) == {"fallback/three"}
+
+        balancer.block_clients()
+        assert re.search("closed the connection|connection reset", run_cli(nodes, balancer, "status"))
+        balancer.admit_clients()
+        nodes.start(frozen)
+        nodes.wait(lambda: {"nodes/one", "nodes/three"} <= list_usable_servers(balancer), "the quorum is back")
+        assert "Reachable Voters" not in run_cli(nodes, balancer, "status")
 
 
 @pytest.mark.slow

@@ -151,6 +151,15 @@ def test_haproxy_derives_its_connection_limit_from_the_file_limit(file):
     assert not re.search(r"(?m)^[^#\n]*maxconn", (DEPLOY / file).read_text())
 
 
+@pytest.mark.parametrize("file", ["balancers/haproxy.cfg", "compose/config/haproxy.cfg"])
+def test_haproxy_falls_back_to_the_same_servers_if_they_are_unhealthy(file):
+    frontend, *backends = (DEPLOY / file).read_text().split("\nbackend ")
+    assert "use_backend fallback if { nbsrv(nodes) eq 0 }" in frontend
+    nodes, fallback = (re.findall(r"(?m)^ +server .*", backend) for backend in backends)
+    assert nodes == fallback != []
+    assert [re.findall(r"expect status (.*)", backend) for backend in backends] == [["200"], ["200,503"]]
+
+
 @pytest.mark.parametrize("setting", ["inter", "timeout connect"])
 def test_haproxy_gives_the_handshake_of_a_check_two_seconds(setting):
     (seconds,) = re.findall(rf" {setting} (\d+)s", (DEPLOY / "balancers/haproxy.cfg").read_text())

@@ -158,5 +158,5 @@ async def overload_loop(drill: Drill) -> None:
     await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
     if balancer:
-        outages = re.findall(r"Server .* is DOWN[^.]*", balancer.log.read_text())
+        outages = re.findall(r"Server nodes/.* is DOWN[^.]*", balancer.log.read_text())
         assert not outages, f"HAProxy took a node out of service: {outages}"

@@ -3,7 +3,7 @@
 import csv
 from contextlib import ExitStack
 
-from support.harness.clusters.balancers import running_haproxy
+from support.harness.clusters.balancers import BACKENDS, running_haproxy
 from support.harness.clusters.cluster import Cluster, Node
 
 LISTENER_SETTINGS = 'proxy_protocol_behavior = "allow_authorized"\n  proxy_protocol_authorized_addrs = ["127.0.0.1"]'
@@ -25,8 +25,9 @@ class LoadBalancer:
 
     def replace_node(self, old: Node, new: Node) -> None:
         name = self._server_names[new.name] = self._server_names.pop(old.name)
-        output = self._haproxy.run_command(f"set server nodes/{name} addr {new.host} port {new.tls_port}")
-        assert "port changed" in output, output
+        for backend in BACKENDS:
+            output = self._haproxy.run_command(f"set server {backend}/{name} addr {new.host} port {new.tls_port}")
+            assert "port changed" in output, output
 
     def count_connections(self) -> list[int]:
         """Return the number of open connections to each node that passes its health check."""

@@ -131,7 +131,7 @@ def test_every_kind_of_host_stays_text_in_every_file(generate):
         assert config.api_addr == f"https://{endpoint}"
         assert _NODE_ID.fullmatch(config.storage.raft.node_id)
         assert [join.leader_api_addr.removeprefix("https://") for join in config.storage.raft.retry_join] == endpoints
-        assert f" {endpoint} tcp-ut 7s\n" in (OUT / "haproxy.cfg").read_text()
+        assert (OUT / "haproxy.cfg").read_text().count(f" {endpoint} tcp-ut 7s\n") == 2  # one in each backend
         handshake(name)
     (job,) = yaml.safe_load((OUT / "prometheus.yml").read_text())["scrape_configs"]
     assert job["static_configs"] == [{"targets": endpoints}]

@@ -15,6 +15,7 @@ from support.servers.server import free_port, stop
 HAPROXY_CONFIGURATION = PROJECT / "deploy/balancers/haproxy.cfg"
 NGINX_CONFIGURATION = PROJECT / "deploy/balancers/nginx.conf"
 SERVER_NAMES = ("one", "two", "three")
+BACKENDS = ("nodes", "fallback")
 
 
 class Balancer:
@@ -45,7 +46,8 @@ class HAProxy(Balancer):
             return output.read().strip()
 
     def _change_servers(self, command: str, server_names: Sequence[str]) -> None:
-        output = self.run_command("; ".join(f"{command} nodes/{name}" for name in server_names or self.server_names))
+        servers = [f"{backend}/{name}" for backend in reversed(BACKENDS) for name in server_names or self.server_names]
+        output = self.run_command("; ".join(f"{command} {server}" for server in servers))
         assert not output, output
 
 
@@ -66,7 +68,8 @@ def running_haproxy(
     balancer = HAProxy(directory / "haproxy.log", len(endpoints or SERVER_NAMES))
     text = configuration.read_text().replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}")
     if endpoints:
-        ((lines, options),) = re.findall(r"(    server one +\S+ +(.*)\n(?:    server .*\n)*)", text)
+        # Every backend has the same lines.
+        ((lines, options),) = set(re.findall(r"(    server one +\S+ +(.*)\n(?:    server .*\n)*)", text))
         servers = zip(balancer.server_names, endpoints, strict=True)
         text = text.replace(lines, "".join(f"    server {name} {endpoint} {options}\n" for name, endpoint in servers))
     text += f"global\n    stats socket ipv4@127.0.0.1:{balancer.admin_port} level admin\n"
