@@ -14,11 +14,11 @@ import msgspec
 OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
-LATEST_FORMAT: Final = 6
+LATEST_FORMAT: Final = 7
 # The lowest value of `max_storage_format`: the format of the last release without that setting.
 FORMAT_LIMIT_MIN: Final = 5
 # The first release that reads each earlier format.
-RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0"}
+RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0"}
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):

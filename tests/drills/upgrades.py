@@ -15,13 +15,13 @@ from drills.load import MOUNT, running_balanced_load
 from drills.sites import NewSecretWriters, link_second_site
 from drills.stage import REST_SECONDS, Drill, Skipped
 from support.harness.clusters.cluster import Cluster, Node
-from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
 
-PREVIOUS_FORMAT = 5
+PREVIOUS_FORMAT = STORAGE_FORMATS[PREVIOUS]
 LIMIT = f"max_storage_format = {PREVIOUS_FORMAT}\n"
 RAISE_SECONDS = 4 * ECHO_INTERVAL_SECONDS  # longer than a cluster without the limit takes to raise its format
 SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
@@ -146,10 +146,10 @@ def _read_status(cluster: Cluster) -> dict[str, Any]:
 
 
 def _is_ready(cluster: Cluster, node: Node) -> bool:
-    """Return whether a restarted node has rejoined. The previous release does not report `safe_to_stop`."""
+    """Return whether a restarted node has rejoined."""
     nodes = _read_status(cluster).get("nodes")
     is_serving = cluster.health(node) in {200, 429, 472}
-    return is_serving and bool(nodes) and all(each.get("safe_to_stop", True) for each in nodes)
+    return is_serving and bool(nodes) and all(each["safe_to_stop"] for each in nodes)
 
 
 async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None:
@@ -157,7 +157,7 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None
     for node in cluster:
         await asyncio.sleep(REST_SECONDS)
         assert await asyncio.to_thread(cluster.stop, node) == 0, node.log[-2000:]
-        node.extra = node.extra.replace(LIMIT, "") + LIMIT  # the previous release only warns about it
+        node.extra = node.extra.replace(LIMIT, "") + LIMIT
         await asyncio.to_thread(cluster.start, node)
         await asyncio.to_thread(cluster.wait, lambda node=node: _is_ready(cluster, node), f"{node.name} is ready")
         assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
@@ -165,7 +165,8 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None
     if binary == BINARY:
         await _require_previous_format(cluster, len(cluster.nodes))
     else:
-        assert "storage_format" not in await asyncio.to_thread(_read_status, cluster), "this version still runs"
+        status = await asyncio.to_thread(_read_status, cluster)
+        assert status["storage_format"]["latest"] == PREVIOUS_FORMAT, "this version still runs"
 
 
 async def _require_previous_format(cluster: Cluster, limit_count: int) -> None:

@@ -8,17 +8,15 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from support.harness.clusters.cluster import Cluster, Node
-from support.servers.released import FIRST, PREVIOUS, ReleaseMissing, unpack
+from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
 
-from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
-FORMATS = {FIRST: OLDEST_FORMAT, PREVIOUS: 5}
 
-
-@pytest.fixture(params=FORMATS)
+@pytest.fixture(params=[FIRST, PREVIOUS])
 def commit(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -106,7 +104,7 @@ def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, releas
     restart_with(cluster, cluster["n0"], BINARY)
     cluster.activate(cluster["n0"])
     join(cluster, released)
-    assert cluster.format() == FORMATS[commit]
+    assert cluster.format() == STORAGE_FORMATS[commit]
     assert_restore_works(cluster)
 
 

@@ -14,7 +14,7 @@ from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.model import Rewind, Span
 from drills.robustness.site import DEADLINE_SECONDS, RAFT, Site
 from drills.robustness.traffic import TRANSIT_KEY, Traffic
-from drills.upgrades import LIMIT, SCHEDULE
+from drills.upgrades import SCHEDULE
 from support.harness.clusters.cluster import STATIC_SEAL, Node
 from support.servers.server import BINARY, clean_environment
 
@@ -211,7 +211,7 @@ class Actions:
         site = self._site
         self._replace_version(list(site), BINARY)
         site.binary = BINARY
-        site.extra = site.extra.replace(LIMIT, "")
+        site.extra = site.extra.replace(site.format_limit_setting, "")
         self._reload_all()
         site.wait(lambda: site.format() == LATEST_FORMAT, "the format is raised")
 

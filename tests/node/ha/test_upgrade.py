@@ -13,7 +13,7 @@ from support.servers.relay import Relay
 from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
 from support.servers.server import free_port
 
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import LATEST_FORMAT, RELEASES_BY_FORMAT
 from strongroom_cluster.replicas.quarantine import write_quarantine_marker
 from strongroom_node.config.load import load_config
 from strongroom_node.config.options import ServerOptions
@@ -64,6 +64,10 @@ def test_format_rises_only_after_every_node_has_confirmed_it(rounds, own_limit, 
     assert confirmed == expected
 
 
+def test_every_earlier_format_names_its_release():
+    assert list(RELEASES_BY_FORMAT) == list(range(1, LATEST_FORMAT))
+
+
 def write_config(directory, storage, extra):
     (directory / "data").mkdir(parents=True, exist_ok=True)
     file = directory / "server.hcl"
@@ -100,24 +104,25 @@ def test_invalid_limit_is_rejected(tmp_path, value):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("storage", ["raft", "file"])
-async def test_limit_holds_the_format_until_a_reload_removes_it(tmp_path, storage):
+@pytest.mark.parametrize(("storage", "limit"), [("raft", 5), ("file", 5), ("file", 6)])
+async def test_limit_holds_the_format_until_a_reload_removes_it(tmp_path, storage, limit):
     file = tmp_path / "server.hcl"
-    async with running_node(tmp_path, storage, LIMIT) as node:
+    setting = f"max_storage_format = {limit}\n"
+    async with running_node(tmp_path, storage, setting) as node:
         barrier = node.core.store.barrier
-        assert describe_storage_format(barrier)["rollback_version"] == "0.5.0"
-        assert "max_storage_format on" in barrier.explain_format_wait("x", 6)
-        assert "max_storage_format" in barrier.explain_format_wait("x", 6, with_names=False)
+        assert describe_storage_format(barrier)["rollback_version"] == f"0.{limit}.0"
+        assert "max_storage_format on" in barrier.explain_format_wait("x", limit + 1)
+        assert "max_storage_format" in barrier.explain_format_wait("x", limit + 1, with_names=False)
         text = file.read_text()
-        file.write_text(text.replace(LIMIT, "max_storage_format = 55"))
+        file.write_text(text.replace(setting, "max_storage_format = 55"))
         assert not node.reload({})
-        assert (read_format(node), node.core.config.sanitized["max_storage_format"]) == (5, 5)
-        file.write_text(text.replace(LIMIT, ""))
+        assert (read_format(node), node.core.config.sanitized["max_storage_format"]) == (limit, limit)
+        file.write_text(text.replace(setting, ""))
         assert node.reload({})
         assert node.core.config.sanitized["max_storage_format"] is None
         await wait_until(lambda: read_format(node) == LATEST_FORMAT)
         assert "max_storage_format has no effect" not in node.stream.getvalue()
-    async with running_node(tmp_path, storage, LIMIT) as node:
+    async with running_node(tmp_path, storage, setting) as node:
         assert not describe_storage_format(node.core.store.barrier)["rollback_possible"]
         assert "max_storage_format has no effect" in node.stream.getvalue()
 

@@ -7,15 +7,17 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
-PREVIOUS = "1680784"
+PREVIOUS = "a1c4abd"
 RELEASE_COMMITS = {
     "0.1.0": FIRST,
     "0.2.0": "7ce299e",
     "0.3.0": "64e7ff1",
     "0.4.0": "11689e0",
-    "0.5.0": PREVIOUS,
-    "0.6.0": "a1c4abd",
+    "0.5.0": "1680784",
+    "0.6.0": PREVIOUS,
 }
+STORAGE_FORMATS = {FIRST: 1, RELEASE_COMMITS["0.5.0"]: 5, PREVIOUS: 6}
+"""The storage formats of the releases that tests upgrade from, by commit."""
 LAYERS = ("storage", "cluster", "node", "client")
 
 
