@@ -109,6 +109,30 @@ def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, releas
 
 
 @pytest.mark.parametrize("commit", [PREVIOUS])
+def test_quota_grouping_waits_for_the_old_node_which_enforces_other_quotas(cluster: Cluster) -> None:
+    old = cluster["n0"]
+    new = join(cluster, BINARY)
+    cluster.activate(new)
+    quota = {"path": "kv/", "rate": 1, "interval": "1h"}
+    grouped = quota | {"group_by": "entity_then_ip"}
+
+    def list_blockers() -> list[str]:
+        return cluster.root(new, "GET", "sys/ha-status").data["storage_format"]["waiting_for"]
+
+    cluster.wait(lambda: list_blockers() == ["the node n0"], "the format waits for the old node, and for no setting")
+    rejected = new.request("PUT", "sys/quotas/rate-limit/kv", grouped, cluster.token)
+    assert "requires storage format 7" in rejected.body["errors"][0]
+    cluster.root(new, "PUT", "sys/quotas/rate-limit/kv", quota)
+    for node in (old, new):
+        assert [node.request("GET", "kv/a", token=cluster.token).status for _ in range(2)] == [404, 429]
+    cluster.activate(old)
+    assert cluster.root(old, "GET", "sys/usage/denials").data["denials"] == [], "it skips the new kind of counter"
+    restart_with(cluster, old, BINARY)
+    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
+    cluster.root(cluster.leader(), "PUT", "sys/quotas/rate-limit/kv", grouped)
+
+
+@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.5.0"]])
 def test_old_node_follows_a_restore_that_keeps_the_keys_and_crl_numbers(cluster: Cluster, released: Path) -> None:
     old = join(cluster, released)
     new = cluster["n0"]

@@ -68,6 +68,16 @@ QUOTA_ROLE: Final = Difference(
     takeover=NO_EFFECT,
     handback=Effect(Action.CORRECT, "it names its mount and the role in lower case, as {product} requires"),
 )
+QUOTA_GROUPING: Final = Difference(
+    request="Exceed only the limit that a quota's `group_by` or `secondary_rate` adds",
+    strongroom="Limited",
+    vault="Not limited, except in Vault Enterprise",
+    openbao="Not limited",
+    takeover=NO_EFFECT,
+    handback=Effect(
+        Action.CONSENT, "{product} allows its rate to each client address, in place of group_by={group_by}", "group-by"
+    ),
+)
 EXEMPT_PREFIX: Final = Difference(
     request="Read `kv/ab` if `kv/a` is exempt from quotas",
     strongroom="Limited",

@@ -35,8 +35,19 @@ class TenantAdmission:
         """Count a request against the namespace's rate limits and root's quotas. Raises TooManyRequests.
 
         The innermost limit is checked first, so that a rejected request does not count against an ancestor's limit.
+        A quota by entity comes before those, so that a caller that exceeds it does not use up the namespace's rate.
         The error's `is_recorded` flag decides whether the rejection is written to the audit log.
         """
+        if not self.lineage.rate_limited:
+            self._node.quotas.check(request, route)
+        elif self._node.quotas.is_counted_by_entity(request):
+            self._node.quotas.check(request, route)
+            self._check_namespace_rates()
+        else:
+            self._check_namespace_rates()
+            self._node.quotas.check(request, route)
+
+    def _check_namespace_rates(self) -> None:
         node = self._node
         for record in self.lineage.rate_limited:
             rate = 0 if record.limits is None else record.limits.rate
@@ -47,7 +58,6 @@ class TenantAdmission:
                     {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))},
                     is_recorded=node.quotas.get_config().enable_rate_limit_audit_logging,
                 )
-        node.quotas.check(request, route)
 
 
 class TenantPipeline(Pipeline):

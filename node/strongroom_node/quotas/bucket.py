@@ -19,12 +19,18 @@ _BUCKET_LAYOUT: Final = Struct("=Qddd")
 
 TABLE_BYTES: Final = BUCKET_COUNT * _BUCKET_LAYOUT.size
 
+ENTITY_GROUPINGS: Final = ("entity_then_ip", "entity_then_none")
+GROUPINGS: Final = ("ip", "none", *ENTITY_GROUPINGS)
+"""The values of `group_by`, as in Vault Enterprise."""
 
-class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
-    """One `rate-limit` quota: `rate` requests per `interval` seconds for each client address.
+
+class RateLimit(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One `rate-limit` quota: `rate` requests per `interval` seconds for each group of requests.
 
     `path` is empty (global), a mount path, or a path below a mount, optionally ending in `*`. With a `role`, the quota
     counts only logins with that role. A client that exceeds it is blocked for `block_interval` seconds.
+
+    Defaults are not stored, because the handback of release 0.6.0 omits a quota with a field that it does not know.
     """
 
     name: str
@@ -34,6 +40,15 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     interval: float = 1.0
     block_interval: float = 0.0
     inheritable: bool = False
+    group_by: str = "ip"
+    secondary_rate: float | None = None
+    """The rate of requests without an entity; None unless the grouping is by entity."""
+
+    def select_group(self, entity_id: str, address: str) -> tuple[str, float]:
+        """Return the name and the rate of the group in which a request is counted."""
+        if entity_id and self.group_by in ENTITY_GROUPINGS:
+            return f"entity/{entity_id}", self.rate
+        return "all" if self.group_by.endswith("none") else f"ip/{address}", self.secondary_rate or self.rate
 
     def applies_in(self, namespace_path: str) -> bool:
         """Return whether a quota that matches a path also applies in that path's namespace."""
@@ -149,8 +164,8 @@ class RateLimitBuckets:
         self._table = bytearray(TABLE_BYTES) if table is None else table
         self._key = key
 
-    def count_request(self, rule: RateLimit, client: str, now: float) -> RateLimitDecision:
-        """Count one request of `client` under `rule`."""
+    def count_request(self, rule: RateLimit, client: str, now: float, rate: float = 0.0) -> RateLimitDecision:
+        """Count one request of `client` under `rule`. A `rate` replaces that of the rule."""
         client_hash, offset = self._locate(f"{client}\0{rule.name}")
         stored_hash, window_start, request_count, blocked_until = _BUCKET_LAYOUT.unpack_from(self._table, offset)
         if stored_hash != client_hash:
@@ -159,7 +174,7 @@ class RateLimitBuckets:
             window_start, request_count = now, 0.0
         if now < blocked_until:
             retry_after = blocked_until - now
-        elif request_count + 1.0 > max(rule.rate, 1.0):
+        elif request_count + 1.0 > max(rate or rule.rate, 1.0):
             blocked_until = now + rule.block_interval if rule.block_interval else 0.0
             retry_after = max(window_start + rule.interval, blocked_until) - now
         else:

@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from strongroom_node.quotas.bucket import RateLimit, RateLimitBuckets, RateLimits
+from strongroom_node.quotas.bucket import ENTITY_GROUPINGS, RateLimit, RateLimitBuckets, RateLimits
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
@@ -22,6 +22,8 @@ _RULES_PREFIX: Final = "rate-limit/"
 _CHANGES_KEY: Final = "changes"
 _CHANGES_FORMAT: Final = 4
 """The storage format that introduced the `QuotaChanges` record. Older nodes change rules without updating it."""
+_GROUPING_FORMAT: Final = 7
+"""The storage format that introduced `group_by`. Older nodes would count by address, and drop the field on a write."""
 _CHANGED_NAMES_MAX: Final = 64
 """The maximum number of names in `QuotaChanges`, which is several times Terraform's default parallelism.
 
@@ -72,6 +74,17 @@ def _get_login_role(request: Request, route: QuotaRoute | None) -> str:
         return route.type.get_login_role(route.engine, msgspec.structs.replace(request, fields=fields))
     except BadRequest:
         return ""  # the request will be rejected, but still counts
+
+
+def _get_entity_id(request: Request) -> str:
+    """Return the entity that a request is counted for, or "".
+
+    A path that needs no token has none. Otherwise, a client could avoid the `secondary_rate` on its login attempts by
+    attaching any token with an entity.
+    """
+    if request.auth is None or (request.declaration is not None and request.declaration.unauthenticated):
+        return ""
+    return request.auth.entity_id
 
 
 def _is_exempt(path: str, patterns: tuple[str, ...]) -> bool:
@@ -170,8 +183,14 @@ class QuotaStore:
             )
             self._limits.add(rule)
 
+    def require_readable(self, rule: RateLimit) -> None:
+        """Raise BadRequest if a node of an older version would misread the rate limit."""
+        if rule.group_by != "ip" and not self._view.is_format_readable(_GROUPING_FORMAT):
+            raise BadRequest(self._view.explain_format_wait(f"group_by={rule.group_by}", _GROUPING_FORMAT))
+
     async def put(self, rule: RateLimit) -> None:
-        """Store a rate limit, which resets the counts of its clients."""
+        """Store a rate limit, which resets the counts of its clients. Raises BadRequest."""
+        self.require_readable(rule)
         with self._view.transaction() as tx:
             tx.put(_RULES_PREFIX + rule.name, msgspec.msgpack.encode(rule))
             self._record_change(tx, rule.name)
@@ -209,6 +228,15 @@ class QuotaStore:
             or self._limits.find_most_specific(full_path, "", namespace_path) is not None
         )
 
+    def is_counted_by_entity(self, request: Request) -> bool:
+        """Return whether the quota that matches a request counts it for its entity alone."""
+        self._load()
+        if not self._rules or not _get_entity_id(request):
+            return False
+        namespace_path = request.resolved_namespace.path
+        rule = self._limits.find_most_specific(namespace_path + request.path, "", namespace_path)
+        return rule is not None and rule.group_by in ENTITY_GROUPINGS
+
     def check(self, request: Request, route: QuotaRoute | None = None) -> None:
         """Count the request against the quota that governs it. Raises TooManyRequests."""
         self._load()
@@ -224,14 +252,15 @@ class QuotaStore:
         rule = self._limits.find_most_specific(full_path, role, namespace_path)
         if rule is None:
             return
+        group, rate = rule.select_group(_get_entity_id(request), request.remote_address)
         decision = self._buckets.count_request(
-            rule, f"{self._rules[rule.name].modify_index}/{request.remote_address}", self._now()
+            rule, f"{self._rules[rule.name].modify_index}/{group}", self._now(), rate
         )
         if decision.allowed:
             return
         headers = {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))}
         if self._config.enable_rate_limit_response_headers:
-            headers["X-Ratelimit-Limit"] = f"{rule.rate:g}"
+            headers["X-Ratelimit-Limit"] = f"{rate:g}"
             headers["X-Ratelimit-Remaining"] = "0"
             headers["X-Ratelimit-Reset"] = headers["Retry-After"]
         is_audited = self._config.enable_rate_limit_audit_logging

@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from strongroom_node.core.components import Components
-from strongroom_node.quotas.bucket import RateLimit
+from strongroom_node.quotas.bucket import ENTITY_GROUPINGS, GROUPINGS, RateLimit
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text, Unsupported
+from strongroom_node.sdk.fields import Bool, Duration, Number, StringList, Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -32,17 +32,21 @@ async def read_quota(engine: "SystemEngine", request: Request) -> Response | Non
     return Response(
         data={
             "block_interval": int(rule.block_interval),
-            "group_by": "ip",
+            "group_by": rule.group_by,
             "inheritable": rule.inheritable,
             "interval": int(rule.interval),
             "name": rule.name,
             "path": rule.path,
-            "rate": int(rule.rate) if rule.rate.is_integer() else rule.rate,
+            "rate": _format_rate(rule.rate),
             "role": rule.role,
-            "secondary_rate": 0,
+            "secondary_rate": _format_rate(rule.secondary_rate or 0.0),
             "type": "rate-limit",
         }
     )
+
+
+def _format_rate(rate: float) -> float:
+    return int(rate) if rate.is_integer() else rate
 
 
 async def write_quota(engine: "SystemEngine", request: Request) -> None:
@@ -55,6 +59,7 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     role = request.get("role", "")
     if role and not supports_role_quotas(engine.components, path):
         raise BadRequest("'role' requires the path of an auth method that has roles: approle, jwt, oidc or kubernetes")
+    group_by = request.get("group_by") or "ip"
     rule = RateLimit(
         name=request.get("name"),
         rate=rate,
@@ -63,6 +68,8 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
         interval=interval,
         block_interval=request.get("block_interval", 0.0),
         inheritable=request.get("inheritable", not path),
+        group_by=group_by,
+        secondary_rate=resolve_secondary_rate(group_by, rate, request.get("secondary_rate", 0.0)),
     )
     if (duplicate := engine.components.quotas.find_duplicate(rule)) is not None:
         raise BadRequest(f'quota rule with similar properties exists under the name "{duplicate.name}"')
@@ -70,6 +77,19 @@ async def write_quota(engine: "SystemEngine", request: Request) -> None:
     if rule.name not in existing_names and len(existing_names) >= QUOTAS_MAX:
         raise BadRequest(f"the limit of {QUOTAS_MAX} rate limit quotas has been reached")
     await engine.components.quotas.put(rule)
+
+
+def resolve_secondary_rate(group_by: str, rate: float, secondary_rate: float) -> float | None:
+    """Validate a grouping, and return its separate rate for requests without an entity, if any. Raises BadRequest."""
+    if group_by not in GROUPINGS:
+        raise BadRequest(f"group_by must be one of: {', '.join(GROUPINGS)}")
+    if secondary_rate < 0:
+        raise BadRequest("'secondary_rate' is invalid")
+    if group_by in ENTITY_GROUPINGS:
+        return secondary_rate or rate
+    if secondary_rate:
+        raise BadRequest("secondary_rate can only be set if group_by is set to 'entity_then_ip' or 'entity_then_none'")
+    return None
 
 
 def supports_role_quotas(root_components: Components, path: str) -> bool:
@@ -114,12 +134,6 @@ async def write_config(engine: "SystemEngine", request: Request) -> None:
     await engine.components.quotas.configure(apply_request_fields(engine.components.quotas.get_config(), request))
 
 
-_GROUPING_UNSUPPORTED = "requests are counted by client address; other groupings are a feature of Vault Enterprise."
-_GROUPING_FIELDS = {
-    "group_by": Unsupported(_GROUPING_UNSUPPORTED, default="ip"),
-    "secondary_rate": Unsupported(_GROUPING_UNSUPPORTED),
-}
-
 PATHS = (
     Path(
         "quotas/config",
@@ -147,15 +161,22 @@ PATHS = (
             "interval": Duration("Length of the rate limit interval."),
             "block_interval": Duration("How long a client is blocked after exceeding the limit."),
             "inheritable": Bool("Apply to child namespaces too.", checked_unless=("path",)),
-            **_GROUPING_FIELDS,
+            "group_by": Text(
+                "Which requests share a limit: those of one address (ip), all (none), or those of one entity and "
+                "otherwise of one address (entity_then_ip) or all others (entity_then_none).",
+                default="ip",
+                options=GROUPINGS,
+            ),
+            "secondary_rate": Number(
+                "Requests per interval without an entity, for entity_then_ip and entity_then_none. Default: rate."
+            ),
         },
-        response_fields=_GROUPING_FIELDS,
         read=read_quota,
         update=write_quota,
         delete=delete_quota,
         setting=True,
         help="Read, write or delete a rate limit.",
         title="Rate limit",
-        columns=("path", "rate", "interval"),
+        columns=("path", "rate", "interval", "group_by"),
     ),
 )

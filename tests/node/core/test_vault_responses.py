@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from support.harness.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest, TooManyRequests
+from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 
 
@@ -58,10 +58,8 @@ async def test_policy_with_subscribe_event_types_is_accepted(node):
     assert await node.request("read", "secret/config", await node.token("events"))
 
 
-async def test_absolute_exempt_paths_are_not_rate_limited_and_group_by_other_than_ip_is_rejected(node):
+async def test_absolute_exempt_paths_are_not_rate_limited(node):
     await node.request("update", "sys/quotas/config", absolute_rate_limit_exempt_paths=["secret/config"])
-    error = await node.expect_error("update", "sys/quotas/rate-limit/a", rate=1, group_by="none")
-    assert isinstance(error, BadRequest)
     await node.request("update", "sys/quotas/rate-limit/a", rate=1, interval="1h", path="secret/", group_by="ip")
     for _ in range(3):
         await node.request("read", "secret/config")

@@ -85,6 +85,20 @@ async def test_name_without_a_route_omits_its_item_unless_that_still_applies(nod
     assert returned.report["items"]["secrets"] == len(secrets)
 
 
+async def test_quota_with_a_grouping_returns_by_address_with_consent(node, tmp_path):
+    bodies = {
+        f"{QUOTAS}ip": {"path": "sys/tools/hash", "rate": 5},
+        f"{QUOTAS}none": {"path": "sys/tools/random", "rate": 5, "group_by": "none"},
+        f"{QUOTAS}entity": {"path": "cubbyhole/", "rate": 5, "group_by": "entity_then_ip", "secondary_rate": 1},
+    }
+    await write_all(node, bodies)
+    returned = await hand_back_node(node, tmp_path)
+    assert returned.omitted.keys() == {f"{QUOTAS}none/group-by", f"{QUOTAS}entity/group-by"}
+    for path in bodies:
+        stored = returned.read_json(path)
+        assert (stored["rate"], stored.get("group_by"), stored.get("secondary_rate")) == (5, None, None)
+
+
 async def test_unprintable_name_of_an_item_that_still_applies_is_reported(node, tmp_path):
     bodies = {prefix + unquote(suffix): body for prefix, (suffix, body) in UNPRINTABLE_ITEMS.items()}
     bodies["auth/ldap/groups/a\xa0b"] = {"policies": "a"}

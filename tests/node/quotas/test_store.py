@@ -10,7 +10,7 @@ from support.harness.node import running_node
 from support.samples.crowds import put_all
 
 from strongroom_node.quotas.bucket import RateLimit, RateLimitBuckets
-from strongroom_node.quotas.store import QuotaStore
+from strongroom_node.quotas.store import QuotaConfig, QuotaStore
 from strongroom_node.sdk.errors import NotFound, TooManyRequests
 from strongroom_storage.view import StorageView
 
@@ -36,6 +36,18 @@ async def test_rewriting_a_quota_resets_its_counters():
             await node.request("update", "sys/quotas/rate-limit/q", rate=1, interval="1h", path="cubbyhole/")
             errors = [type(await node.expect_error("read", "cubbyhole/a")) for _ in range(2)]
             assert errors == [NotFound, TooManyRequests]
+
+
+async def test_path_is_decided_if_a_quota_applies_to_it_or_it_is_exempt(stores):
+    writer, reader = stores
+    assert not reader.has_decided("", "secret/a")
+    await writer.put(create_rule("a"))
+    await writer.put(RateLimit(name="team", rate=1.0, path="team/"))
+    await writer.put(RateLimit(name="role", rate=1.0, path="auth/approle/", role="web"))
+    await writer.configure(QuotaConfig(rate_limit_exempt_paths=("kv/",), absolute_rate_limit_exempt_paths=("b/pki/",)))
+    decided = [("", "secret/a"), ("team/", "pki/a"), ("b/", "kv/a"), ("b/", "pki/a")]
+    undecided = [("", "secret/ab"), ("b/", "secret/a"), ("team/c/", "pki/a"), ("", "pki/a"), ("", "auth/approle/login")]
+    assert [target for target in decided + undecided if reader.has_decided(*target)] == decided
 
 
 def create_rule(name):

@@ -171,12 +171,20 @@ def test_workers_keep_serving_reads_after_a_rekey_without_restarting(
     assert workers(node) == before
 
 
-@pytest.mark.parametrize("path", ["kv/data/a", "sys/policies/acl/default"])
+@pytest.mark.parametrize(
+    ("path", "grouping"),
+    [
+        ("kv/data/a", {}),
+        ("sys/policies/acl/default", {}),
+        ("kv/data/a", {"group_by": "entity_then_none", "rate": 1000, "secondary_rate": 5}),
+    ],
+)
 def test_rate_limit_is_shared_by_all_workers(
-    path: str, node: KVNode, connect_pair: ConnectPair, nodes: KVCluster
+    path: str, grouping: dict[str, object], node: KVNode, connect_pair: ConnectPair, nodes: KVCluster
 ) -> None:
     """This includes a request that a worker counts and then has to forward."""
-    assert node.request("POST", "sys/quotas/rate-limit/few", {"path": path, "rate": 5, "interval": "1h"}).status == 204
+    quota = {"path": path, "rate": 5, "interval": "1h", **grouping}
+    assert node.request("POST", "sys/quotas/rate-limit/few", quota).status == 204
     first, second = connect_pair(nodes.token)
     statuses = [client.get(path) for client in (first, second) * 4]
     assert sorted(statuses) == [200] * 5 + [429] * 3

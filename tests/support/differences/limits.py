@@ -51,6 +51,14 @@ def prepare_exact_quota_listing(source):
     return observe_limit("LIST", "quota-exact/a/")
 
 
+@probe(limits.QUOTA_GROUPING, QUOTAS + "quota-grouped", is_ours_only=True)
+def prepare_quota_grouping(source):
+    source.post("sys/mounts/quota-grouped", type="kv")
+    grouping = {"group_by": "entity_then_ip", "secondary_rate": 1}
+    source.status("POST", QUOTAS + "quota-grouped", path="quota-grouped/", rate=1000, interval=3600, **grouping)
+    return observe_limit("GET", "quota-grouped/a")
+
+
 @probe(limits.EXEMPT_PREFIX, "sys/quotas/config")
 def prepare_exempt_prefix(source):
     limit_kv(source, "quota-exempt", "")

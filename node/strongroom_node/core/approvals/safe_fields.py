@@ -195,8 +195,9 @@ _NAMES_BY_TYPE: Final = {
         default_lease_ttl description device disable_strict_networking disable_upgrade_migration disabled dry_run enable
         enable_rate_limit_audit_logging enable_rate_limit_response_headers enabled encoding entropy_source event_types
         expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
-        google_disable_tls google_endpoint google_gcs_bucket granularity hmac id include_child_namespaces increment
-        inheritable interval json keep_log_bytes keep_tokens key_vault_uri kind last_contact_threshold leader_changes
+        google_disable_tls google_endpoint google_gcs_bucket granularity group_by hmac id include_child_namespaces
+        increment inheritable interval json keep_log_bytes keep_tokens key_vault_uri kind last_contact_threshold
+        leader_changes
         lease_id level limit listing_visibility local local_max_space log_format log_level loss_window_seconds max_bytes
         max_lease_ttl max_leases max_mounts max_namespaces max_operations max_staleness max_trailing_logs max_ttl
         min_quorum mount mount_accessor mounts multivalue name namespaces operation options.file_path
@@ -204,7 +205,7 @@ _NAMES_BY_TYPE: Final = {
         path_prefix paths pgp_key pgp_keys plugin plugin_name plugin_version policies policy prefix primary_api_addr
         problems project_id purge queue_capacity rate rate_limit_exempt_paths recovered_with recovery_seconds
         recovery_unseal region replication_locations report require_verification retain role role_arn rules schedule
-        scope
+        scope secondary_rate
         seal_wrap secondary_api_addr seconds secret_name secret_name_template secret_shares secret_threshold serve_reads
         server_id server_stabilization_time sha256 sha_256 since skip_nodes skip_seals source storage_type sync
         tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id

@@ -22,7 +22,10 @@ _CONFIG: Final = Layout(
     "absolute_rate_limit_exempt_paths",
 )
 _RULE: Final = Layout(
-    RateLimit, copied="name rate role inheritable", durations="interval block_interval", custom="path"
+    RateLimit,
+    copied="name rate role inheritable",
+    durations="interval block_interval",
+    custom="path group_by secondary_rate",
 )
 _RULE_PREFIX: Final = "sys/quota/rate-limit/"
 _CASE_INSENSITIVE_NAME: Final = re.compile(
@@ -49,6 +52,8 @@ def convert_quotas(namespace: HandbackNamespace) -> None:
             rule = item.decode(record, _RULE)
             report_unroutable_name(namespace.handback, item, record.name)
             scope = _encode_scope(namespace.handback, item, rule, all_rules)
+            if rule.group_by != "ip":
+                namespace.handback.report_difference(limits.QUOTA_GROUPING, item, group_by=rule.group_by)
             item.put(path, _RULE.encode(rule) | scope | {"id": random_uuid(), "type": "rate-limit"})
     namespace.discard("sys/quota/changes")
 

@@ -1,9 +1,9 @@
 """Rate limit quotas and their configuration."""
 
 from strongroom_node.differences import limits
-from strongroom_node.quotas.bucket import RateLimit
+from strongroom_node.quotas.bucket import GROUPINGS, RateLimit
 from strongroom_node.quotas.store import EXEMPT_PATHS, QuotaConfig
-from strongroom_node.system.quotas import QUOTAS_MAX, normalize_quota_path, supports_role_quotas
+from strongroom_node.system.quotas import QUOTAS_MAX, normalize_quota_path, resolve_secondary_rate, supports_role_quotas
 from strongroom_node.takeover.context import SourceNamespace
 from strongroom_node.takeover.converters.corrections import Corrections
 from strongroom_node.takeover.errors import Omitted
@@ -69,7 +69,6 @@ def _read_exempt_paths(item: Item, fields: JSONFields, name: str) -> tuple[str, 
 def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFields) -> RateLimit:
     corrections = Corrections(namespace, item, "replace")
     fields.ignore("id", "name", "type")
-    fields.ignore_if_default("group_by", "ip")
     namespace_path = fields.text("namespace_path")
     prefix = "" if namespace_path == "root" else namespace_path
     with corrections.omit_on_error("path", "is not in a mount that is carried"):
@@ -83,7 +82,10 @@ def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFi
     if fields.text("path_suffix") and not path.endswith(("*", "/login")):
         corrections.report_difference(limits.EXACT_QUOTA_LISTING)
     is_inheritable = fields.boolean("inheritable")
-    return RateLimit(
+    group_by = fields.text("group_by") or "ip"
+    with corrections.omit_on_error("secondary_rate" if group_by in GROUPINGS else "group_by"):
+        secondary_rate = resolve_secondary_rate(group_by, fields.number("rate"), fields.number("secondary_rate"))
+    rule = RateLimit(
         name=name,
         rate=fields.number("rate"),
         path=path,
@@ -91,4 +93,9 @@ def _read_rule(namespace: SourceNamespace, item: Item, name: str, fields: JSONFi
         interval=fields.seconds("interval") or 1.0,
         block_interval=fields.seconds("block_interval"),
         inheritable=is_inheritable if fields.has("inheritable") else not path,
+        group_by=group_by,
+        secondary_rate=secondary_rate,
     )
+    with corrections.omit_on_error("group_by", "needs a higher storage format than max_storage_format allows"):
+        namespace.components.quotas.require_readable(rule)
+    return rule

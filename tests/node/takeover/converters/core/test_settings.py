@@ -38,6 +38,14 @@ def test_audit_device_that_the_configuration_does_not_allow_is_reported_as_omitt
     assert not (tmp_path / "logs").exists()
 
 
+async def test_quota_with_a_grouping_is_omitted_below_its_storage_format(tmp_path):
+    storage = SourceStorage()
+    storage.put("sys/quotas/rate-limit/grouped", {"rate": 100, "group_by": "none"})
+    async with taken_over(storage, tmp_path, "max_storage_format = 6\n") as node:
+        assert not node.core.components.quotas.list_names()
+    assert "max_storage_format" in list_reasons(node.report)["sys/quotas/rate-limit/grouped"]
+
+
 async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     storage = SourceStorage()
     storage.mount("auth/userpass/", "userpass")
@@ -47,7 +55,8 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
         "old": {"namespace_path": "root"},
         "team": {"namespace_path": "team/", "inheritable": True},
         "nested": {"namespace_path": "team/", "mount_path": "kv/", "path_suffix": "a"},
-        "grouped": {"group_by": "entity_then_ip"},
+        "grouped": {"group_by": "entity_then_ip", "secondary_rate": 5, "mount_path": "auth/userpass/"},
+        "misgrouped": {"group_by": "token"},
         "omitted": {"mount_path": "other/"},
         "role": {"mount_path": "auth/userpass/", "role": "a"},
     }
@@ -61,14 +70,20 @@ async def test_quotas_and_settings_that_would_not_apply_are_omitted(tmp_path):
     async with taken_over(storage, tmp_path) as node:
         store = node.core.components.quotas
         rules = {rule.name: (rule.path, rule.inheritable) for rule in map(store.get_rule, store.list_names())}
-        assert rules == {"old": ("", True), "team": ("team/", True), "nested": ("team/kv/a", False)}
+        assert rules == {
+            "old": ("", True),
+            "team": ("team/", True),
+            "nested": ("team/kv/a", False),
+            "grouped": ("auth/userpass/", False),
+        }
+        assert (store.get_rule("grouped").group_by, store.get_rule("grouped").secondary_rate) == ("entity_then_ip", 5)
         assert store.get_config().rate_limit_exempt_paths == ("sys/health",)
         assert (await node.request("read", "sys/config/cors")).data == {"enabled": False}
     assert list(list_reasons(node.report)) == [
         "other/",
         "sys/config/ui/headers",
         "sys/policies/password/broken",
-        *(f"sys/quotas/rate-limit/{name}" for name in ("grouped", "omitted", "role")),
+        *(f"sys/quotas/rate-limit/{name}" for name in ("misgrouped", "omitted", "role")),
         "sys/workflows/manage/w",
     ]
 
