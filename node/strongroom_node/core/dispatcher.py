@@ -17,6 +17,7 @@ from strongroom_node.sdk.errors import NotFound, RequestError, Unavailable
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import derive_client_id
 from strongroom_storage.errors import StorageError, WriteFenced
 
 _log = structlog.get_logger("http")
@@ -70,7 +71,7 @@ class RequestDispatcher:
                 "client_remote_address": request.remote_address,
                 "request_path": "/v1/" + _get_full_path(request),
                 "request_method": request.operation.value,
-                "client_id": "",
+                "client_id": _get_client_id(request),
             }
             for request_id, (started_at, request) in self._in_flight.items()
         } | self._list_other_requests()
@@ -140,6 +141,12 @@ class RequestDispatcher:
         finally:
             self._in_flight.pop(request.id, None)
             self._components.metrics.record_completed_request(request, response, time.perf_counter() - started_at)
+
+
+def _get_client_id(request: Request) -> str:
+    """Return the client ID of audit records, or "" if this process has not looked up the request's token."""
+    entry = request.auth
+    return "" if entry is None else entry.entity_id or derive_client_id(entry.policies, entry.namespace)
 
 
 def _get_full_path(request: Request) -> str:
