@@ -63,6 +63,7 @@ _FURTHER_SCENES = (
     Scene("mfa-enforcement", "identity/mfa/login-enforcement/security"),
     Scene("namespaces-namespace", "sys/namespaces/checkout"),
     Scene("sync-destination", "sys/sync/destinations/azure-kv/shop"),
+    Scene("usage-caller", "sys/usage/callers", lambda tab: tab.page.locator("td a").first.click()),
     Scene("usage-denials", "sys/usage/denials"),
     Scene("usage-growth", "sys/usage/growth"),
     Scene("tokens-token", "auth/token/", lambda tab: tab.page.locator("td a", has_text="maria").first.click()),

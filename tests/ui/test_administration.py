@@ -77,7 +77,10 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
 
         admin.go("sys/usage/callers")
         page.get_by_role("link", name="intern").click()
-        admin.expect_text("2 requests, 1 denied")
+        admin.expect_text("2 requests, 1 denied, 0 over quota")
+        expect(page.get_by_role("table", name="Busiest mounts")).to_contain_text("=1+1/")
+        expect(page.get_by_role("table", name="Busiest paths")).to_contain_text(path)
+        expect(page.locator("main .chart")).to_have_count(0)  # it would be almost empty
         admin.check_accessibility()
         assert "intern" in run_command(api, tmp_path, copy_as(admin)[0])
         admin.click("Growth")

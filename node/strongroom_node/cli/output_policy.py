@@ -85,6 +85,7 @@ SUDO_PATHS: Final = (
     "sys/usage/counters",
     "sys/usage/denials",
     "sys/usage/growth",
+    "sys/usage/paths",
     "sys/usage/requests",
     "sys/usage/stale",
     "sys/who",

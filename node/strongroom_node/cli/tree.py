@@ -228,6 +228,7 @@ _USAGE = CommandGroup(
     {
         "callers": _create_leaf("usage:CALLERS", "Lists the callers with the most requests and leases"),
         "growth": _create_leaf("usage:GROWTH", "Shows which tokens, leases and secrets have grown in number"),
+        "paths": _create_leaf("usage:PATHS", "Lists the mounts and paths with the most requests"),
         "requests": _create_leaf("usage:REQUESTS", "Shows the requests and denials by minute, hour or day"),
         "stale": _create_leaf("usage:STALE", "Lists the KV secrets that were not read or written recently"),
     },

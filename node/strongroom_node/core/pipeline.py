@@ -23,6 +23,7 @@ from strongroom_node.sdk.errors import (
     PermissionDenied,
     PolicyDenied,
     RequestTooLarge,
+    TooManyRequests,
     UnsupportedOperation,
     UnsupportedPath,
 )
@@ -113,7 +114,9 @@ class Pipeline:
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._postprocess_response(request, route, response)
         except BaseException as error:  # a canceled request is audited too: it may have had effects
-            if not isinstance(error, NotActive):  # the active node counts a request that is forwarded
+            if isinstance(error, TooManyRequests):
+                components.usage.requests.count_over_quota(request)
+            elif not isinstance(error, NotActive):  # the active node counts a request that is forwarded
                 components.usage.count(request)
             if components.audit.must_audit_response(request):
                 await components.audit.audit_response(request, None, error)

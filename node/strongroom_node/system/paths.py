@@ -52,6 +52,7 @@ from strongroom_node.system.mounts import engines as mounts
 from strongroom_node.system.policy_tools import explain, policy_tests, replay, who
 from strongroom_node.system.seal import ceremonies, keys
 from strongroom_node.system.seal import change as seal_change
+from strongroom_node.system.usage import busiest as usage_busiest
 from strongroom_node.system.usage import lease_owners, namespace_limits
 from strongroom_node.system.usage import reports as usage_reports
 from strongroom_node.system.usage import series as usage_series
@@ -73,6 +74,7 @@ PATHS: tuple[Path, ...] = (
     *policy_tests.PATHS,
     *usage_reports.PATHS,
     *usage_series.PATHS,
+    *usage_busiest.PATHS,
     *search.PATHS,
     *imports.PATHS,
     *move.PATHS,

@@ -18,6 +18,7 @@ from strongroom_node.usage.totals import (
     ANONYMOUS,
     CHUNK_COUNTERS_MAX,
     LOGIN,
+    OVER_QUOTA,
     WATCH,
     Caller,
     Counter,
@@ -155,7 +156,7 @@ class RequestCounter:
         self._list_mounts = list_mounts
 
     def count(self, request: Request) -> None:
-        """Count a request that this process has handled, whatever its result."""
+        """Count a request that this process has handled, whether or not it succeeded."""
         cached = self._by_token.get(id(request.auth))
         if cached is not None and cached[1] == self._namespace_id:
             counts, key = cached[0], (request.path, request.operation, request.is_allowed, _EXACT)
@@ -168,7 +169,12 @@ class RequestCounter:
                 self._process.increment(counts, key)
                 return
         if self._process.is_enabled:
-            self._count_uncached(request)
+            self._count_uncached(request, request.operation, is_allowed=request.is_allowed)
+
+    def count_over_quota(self, request: Request) -> None:
+        """Count a request that a quota has rejected. Call this in place of `count`."""
+        if self._process.is_enabled:
+            self._count_uncached(request, OVER_QUOTA, is_allowed=False)
 
     def count_login(self, entry: TokenEntry) -> None:
         """Count a token that a login has issued."""
@@ -182,20 +188,20 @@ class RequestCounter:
         if self._process.is_enabled:
             self._process.increment(self._select_counts(entry, WATCH, is_allowed=True), (path, WATCH, True, _EXACT))
 
-    def _count_uncached(self, request: Request) -> None:
+    def _count_uncached(self, request: Request, operation: str, *, is_allowed: bool | None) -> None:
         declaration, entry = request.declaration, request.auth
         if entry is None or (declaration is not None and declaration.unauthenticated):
             entry = None
             counts = self._process.get_counts(self._namespace_id, ANONYMOUS)
         else:
-            counts = self._select_counts(entry, request.operation, is_allowed=request.is_allowed)
+            counts = self._select_counts(entry, operation, is_allowed=is_allowed)
         if entry is not None and declaration is not None and not declaration.usage_omits_path_params:
             path, kind = request.path, _EXACT
         else:  # a mistyped path may contain a credential, and anonymous callers must not be able to fill the table
             path, kind = "" if request.mount is None else request.mount.path, PathKind.PREFIX
             if declaration is not None:
                 path += declaration.pattern.partition("{")[0]
-        self._process.increment(counts, (path, request.operation, request.is_allowed, kind))
+        self._process.increment(counts, (path, operation, is_allowed, kind))
 
     def _select_counts(self, entry: TokenEntry, operation: str, *, is_allowed: bool | None) -> _Counts:
         """Return the counts for a token's request. A guest is a caller whose token belongs to an ancestor namespace.

@@ -19,6 +19,12 @@ LOGIN: Final = "login"
 WATCH: Final = "watch"
 """The pseudo-operation that counts the watches of a KV path. Policies treat a watch as a read."""
 
+OVER_QUOTA: Final = "over-quota"
+"""The pseudo-operation that counts the requests that a quota rejected, in place of their own operation.
+
+Its counters are not allowed, so no report takes them for an access. Release 0.6.0 adds them to the number of denials.
+"""
+
 CHUNK_COUNTERS_MAX: Final = 1000
 """Counters per record or message, which take about 2 ms to encode or to merge."""
 
@@ -61,13 +67,18 @@ class PathKind(IntEnum):
 
 
 class CounterKey(msgspec.Struct, frozen=True, gc=False):
-    """The key of a counter within one namespace. `operation` is an `Operation`, LOGIN or WATCH."""
+    """The key of a counter within one namespace. `operation` is an `Operation`, LOGIN, WATCH or OVER_QUOTA."""
 
     caller: Caller
     operation: str
     path: str
     kind: PathKind
     is_allowed: bool
+
+    @property
+    def is_denied(self) -> bool:
+        """Return whether the requests were rejected for their token or its policies, and not by a quota."""
+        return not self.is_allowed and self.operation != OVER_QUOTA
 
 
 class Total(msgspec.Struct, frozen=True, array_like=True, gc=False):

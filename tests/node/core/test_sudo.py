@@ -45,7 +45,7 @@ PROTECTED = [
     ("update", "sys/rotate"),
     ("update", "sys/seal"),
     ("update", "sys/step-down"),
-    *(("read", f"sys/usage/{report}") for report in ("callers", "denials", "growth", "requests", "stale")),
+    *(("read", f"sys/usage/{report}") for report in ("callers", "denials", "growth", "paths", "requests", "stale")),
     ("delete", "sys/usage/counters"),
 ]
 

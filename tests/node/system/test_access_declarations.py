@@ -47,7 +47,7 @@ SUDO = """
     takeover/activate:update events/webhooks:list events/webhooks/{name}:read,update,delete
     events/webhooks/{name}/rotate-secret:update events/webhooks/{name}/status:read events/webhooks/{name}/test:update
     trash/mounts/{path+}:update,delete undo/snapshot:update usage/callers:read usage/counters:delete usage/denials:read
-    usage/growth:read usage/requests:read usage/stale:read who:update
+    usage/growth:read usage/paths:read usage/requests:read usage/stale:read who:update
 """
 
 

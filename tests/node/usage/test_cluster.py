@@ -146,6 +146,7 @@ def test_usage_and_policy_commands_reveal_no_secret_in_their_output_or_errors(cl
         (("usage", "requests", "-interval=day"), 0, "T00:00:00Z"),
         (("usage", "growth", "-daily"), 0, "Entities"),
         (("usage", "growth"), 0, "secret/"),
+        (("usage", "paths", "-since=15m"), 0, "secret/data/"),
         (("usage", "stale", "secret/"), 0, "No stale secrets"),
         (("policy", "who", "read", PATHS[0]), 0, "auth/token/roles/web"),
         (("policy", "holders", "app"), 0, "auth/token/roles/web"),

@@ -22,7 +22,7 @@ async def node():
 
 
 async def collect_reports(node, prefix, token, path):
-    names = ("callers", "growth", "stale", "denials")
+    names = ("callers", "growth", "stale", "denials", "paths")
     reports = {name: await node.request("read", f"{prefix}sys/usage/{name}", token) for name in names}
     reports["who"] = await node.request("update", f"{prefix}sys/who", token, path=path)
     reports["try"] = await node.request("update", f"{prefix}sys/policies/try", token, proposed_policies={"app": ""})

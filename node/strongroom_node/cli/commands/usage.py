@@ -1,5 +1,6 @@
-"""`usage callers`, `requests`, `growth` and `stale`."""
+"""`usage callers`, `paths`, `requests`, `growth` and `stale`."""
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from strongroom_client.common.durations import SECOND
@@ -28,14 +29,19 @@ PAGE_RESULTS_MAX: Final = 1000
 FREQUENT_LOGINS_MIN: Final = 100
 """The minimum number of logins for a hint to reuse tokens. Fewer logins cause negligible load."""
 
+_REQUEST_COLUMNS: Final = {"Requests": "requests", "Denied": "denied", "Over Quota": "over_quota"}
 _COUNT_COLUMNS: Final = {
-    "Requests": "requests",
-    "Denied": "denied",
+    **_REQUEST_COLUMNS,
     "Logins": "logins",
     "Tokens Created": "tokens_created",
     "Live Tokens": "live_tokens",
     "Live Secrets": "live_secrets",
 }
+
+
+def _format_counts(row: dict[str, Any], names: Iterable[str]) -> list[str]:
+    """Format a row's numbers. An unknown one stays empty, such as `over_quota` from a server of release 0.6.0."""
+    return ["" if row.get(name) is None else f"{row[name]:,}" for name in names]
 
 
 def _report_callers(context: Context) -> int:
@@ -47,7 +53,7 @@ def _report_callers(context: Context) -> int:
         f"{len(callers):,} of {format_count(data['total_callers'], 'caller')}{format_period(data)}:\n"
     )
     rows = [
-        [caller["id"], format_owner_name(caller), *(f"{caller[name]:,}" for name in _COUNT_COLUMNS.values())]
+        [caller["id"], format_owner_name(caller), *_format_counts(caller, _COUNT_COLUMNS.values())]
         for caller in callers
     ]
     context.streams.print_table(("ID", "Caller", *_COUNT_COLUMNS), rows)
@@ -55,6 +61,22 @@ def _report_callers(context: Context) -> int:
         if caller["logins"] >= FREQUENT_LOGINS_MIN and caller["requests"] <= 2 * caller["logins"]:
             hint = "logs in for almost every request. It should reuse its token, or use batch tokens."
             context.streams.print_line(f"\n{format_owner_name(caller)} {hint}")
+    return OK
+
+
+def _report_paths(context: Context) -> int:
+    fields = build_report_fields(context) | {"caller": "".join(context.arguments)}
+    data = fetch_report(context, "Error listing the busiest paths", "GET", "sys/usage/paths", fields)
+    if context.format != "table":
+        return print_value(context, data)
+    context.streams.print_line(f"{format_count(data['totals']['requests'], 'request')}{format_period(data)}")
+    for title, ranking in (("Mount", data["mounts"]), ("Path", data["paths"])):
+        if ranking:
+            rows = [[escape_controls(row["path"]), *_format_counts(row, _REQUEST_COLUMNS.values())] for row in ranking]
+            context.streams.print_line("")
+            context.streams.print_table((title, *_REQUEST_COLUMNS), rows)
+    if hidden_count := data["totals"]["hidden"]:
+        context.streams.print_stderr(f"This token may not see the paths of {format_count(hidden_count, 'request')}.")
     return OK
 
 
@@ -67,15 +89,12 @@ def _report_requests(context: Context) -> int:
     data = fetch_report(context, "Error reporting requests", "GET", "sys/usage/requests", fields)
     if context.format != "table":
         return print_value(context, data)
-    return _print_series(context, data["series"], ("Requests", "Denied", "Logins"))
+    return _print_series(context, data["series"], (*_REQUEST_COLUMNS, "Logins"))
 
 
 def _print_series(context: Context, series: list[dict[str, Any]], titles: tuple[str, ...]) -> int:
-    names = [title.lower() for title in titles]
-    rows = [
-        [format_time(point["time"]), *("" if point[name] is None else f"{point[name]:,}" for name in names)]
-        for point in series
-    ]
+    names = [title.lower().replace(" ", "_") for title in titles]
+    rows = [[format_time(point["time"]), *_format_counts(point, names)] for point in series]
     context.streams.print_table(("From", *titles), rows)
     return OK
 
@@ -159,10 +178,24 @@ CALLERS: Final = Command(
     _report_callers,
     flags=(FORMAT, LIMIT, declare_since_flag("24h")),
 )
+PATHS: Final = Command(
+    "[options] [CALLER_ID]",
+    """Lists the mounts and paths with the most requests, of all callers or of one from
+"usage callers". It lists only those that the token may see, and needs sudo on sys/usage/paths.
+
+    $ vault usage paths -since=15m""",
+    _report_paths,
+    flags=(
+        FORMAT,
+        Flag("limit", "Maximum number of mounts, and of paths, up to 1000.", kind="uint", default="10"),
+        declare_since_flag("24h"),
+    ),
+    arguments_max=1,
+)
 REQUESTS: Final = Command(
     "[options] [CALLER_ID]",
-    """Shows the numbers of requests, denials and logins over time, of all callers or of one
-from "usage callers". Needs sudo on sys/usage/requests.
+    """Shows the numbers of requests, denials, rejections by quotas and logins over time, of all
+callers or of one from "usage callers". Needs sudo on sys/usage/requests.
 
     $ vault usage requests -interval=day -since=168h""",
     _report_requests,

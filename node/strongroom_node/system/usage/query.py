@@ -5,6 +5,7 @@ It selects the period, warns if some of its requests were not counted, and decid
 
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from strongroom_node.core.authorizer import Authorizer
@@ -16,7 +17,7 @@ from strongroom_node.system.scans import SLICE_SECONDS
 from strongroom_node.system.usage.lease_owners import describe_owner
 from strongroom_node.system.usage.path_filter import PathFilter
 from strongroom_node.usage.rollup import RETENTION_SECONDS
-from strongroom_node.usage.totals import ANONYMOUS, Caller, Counter, CounterKey, PathKind, Total
+from strongroom_node.usage.totals import ANONYMOUS, CHUNK_COUNTERS_MAX, Caller, Counter, CounterKey, PathKind, Total
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -26,6 +27,18 @@ T = TypeVar("T")
 PERIOD_RESPONSE_FIELDS: Final[dict[str, Field]] = {
     "from": Text("Start of the period that the counters cover; null if counting has not started.")
 }
+
+CALLER_FIELD: Final = Text("Count only the caller with this ID, from sys/usage/callers.", max_length=64, query=True)
+
+
+def build_caller_filter(caller_id: str | None) -> Callable[[Caller], bool]:
+    """Return a function that selects the caller with an ID, or all callers without one."""
+
+    @lru_cache(CHUNK_COUNTERS_MAX)  # computing an owner's ID needs a hash
+    def is_selected(caller: Caller) -> bool:
+        return not caller_id or caller.owner.id == caller_id
+
+    return is_selected
 
 
 def declare_since_field(default_seconds: float, *, query: bool = False) -> Field:

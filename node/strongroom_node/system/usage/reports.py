@@ -32,7 +32,7 @@ from strongroom_node.system.usage.query import (
 from strongroom_node.usage.census import GROUPS_MAX, KINDS, CensusGroup, classify_lease
 from strongroom_node.usage.last_reads import OVERFLOW_PLACEHOLDER, KVSecretRef
 from strongroom_node.usage.rollup import DAY, MINUTE
-from strongroom_node.usage.totals import LOGIN, WATCH, Caller, Counter
+from strongroom_node.usage.totals import LOGIN, OVER_QUOTA, WATCH, Caller, Counter
 from strongroom_storage.view import StorageView
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ async def _visit_leases(engine: "SystemEngine", visit: Callable[[OwnedLease], No
 class _Activity:
     requests: int = 0
     denied: int = 0
+    over_quota: int = 0
     logins: int = 0
     tokens_created: int = 0
     live_tokens: int = 0
@@ -84,8 +85,10 @@ def _add_activities(activities: defaultdict[Owner, _Activity], chunk: list[Count
             activity.logins += total.requests
         elif key.operation != WATCH:  # the request to sys/watch has its own counter
             activity.requests += total.requests
-            if not key.is_allowed:
+            if key.is_denied:
                 activity.denied += total.requests
+            elif key.operation == OVER_QUOTA:
+                activity.over_quota += total.requests
             elif key.path.startswith("auth/token/create"):
                 activity.tokens_created += total.requests
 
@@ -254,7 +257,9 @@ PATHS: Final = (
         in_namespaces=True,
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
-            "callers": AnyValue("Callers, with requests, denied, logins, tokens_created, live_tokens, live_secrets."),
+            "callers": AnyValue(
+                "Callers, with requests, denied, over_quota, logins, tokens_created, live_tokens and live_secrets."
+            ),
             "total_callers": Int("The number of callers, including those beyond the limit."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,

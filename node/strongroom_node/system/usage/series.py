@@ -2,7 +2,6 @@
 
 import collections
 import math
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from strongroom_node.sdk.errors import BadRequest
@@ -11,9 +10,15 @@ from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
-from strongroom_node.system.usage.query import PERIOD_RESPONSE_FIELDS, UsageQuery, format_time
+from strongroom_node.system.usage.query import (
+    CALLER_FIELD,
+    PERIOD_RESPONSE_FIELDS,
+    UsageQuery,
+    build_caller_filter,
+    format_time,
+)
 from strongroom_node.usage.rollup import DAY, HOUR, MINUTE, RETENTION_SECONDS
-from strongroom_node.usage.totals import CHUNK_COUNTERS_MAX, LOGIN, WATCH, Caller, Counter
+from strongroom_node.usage.totals import LOGIN, WATCH, Counter
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -21,10 +26,12 @@ if TYPE_CHECKING:
 INTERVALS: Final = {"minute": (MINUTE, HOUR), "hour": (HOUR, DAY), "day": (DAY, RETENTION_SECONDS)}
 """Maps each interval name to its length and to the retention of counters at that resolution, both in seconds."""
 
+_COUNT_NAMES: Final = ("requests", "denied", "over_quota", "logins")
+
 
 async def report_requests(engine: "SystemEngine", request: Request) -> Response:
     """Return the totals of each interval of the period, oldest first. The last interval is still in progress."""
-    interval, caller_id = request.get("interval"), request.get("caller")
+    interval = request.get("interval")
     if interval not in INTERVALS:
         raise BadRequest(f"interval must be one of: {', '.join(INTERVALS)}")
     interval_seconds, period_seconds_max = INTERVALS[interval]
@@ -40,10 +47,7 @@ async def report_requests(engine: "SystemEngine", request: Request) -> Response:
         interval_seconds,
     )
     query.since = interval_starts[0]
-
-    @lru_cache(CHUNK_COUNTERS_MAX)  # computing an owner's ID needs a hash
-    def is_selected(caller: Caller) -> bool:
-        return not caller_id or caller.owner.id == caller_id
+    is_selected = build_caller_filter(request.get("caller"))
 
     def add_counters(totals: collections.Counter[tuple[int, str]], chunk: list[Counter]) -> None:
         for key, total in chunk:
@@ -53,13 +57,13 @@ async def report_requests(engine: "SystemEngine", request: Request) -> Response:
             start = min(total.last_time // interval_seconds * interval_seconds, latest_start)
             totals[start, "logins" if key.operation == LOGIN else "requests"] += total.requests
             if not key.is_allowed:
-                totals[start, "denied"] += total.requests
+                totals[start, "denied" if key.is_denied else "over_quota"] += total.requests
 
     totals: collections.Counter[tuple[int, str]] = await engine.components.usage.counters.reduce(
         query.since, collections.Counter, add_counters
     )
     series = [
-        {"time": format_time(start), **{name: totals[start, name] for name in ("requests", "denied", "logins")}}
+        {"time": format_time(start), **{name: totals[start, name] for name in _COUNT_NAMES}}
         for start in interval_starts
     ]
     return query.build_response(interval=interval, series=series)
@@ -76,7 +80,7 @@ PATHS: Final = (
                 "Length of the period. The default is the maximum: 1h by minute, 24h by hour, 30 days by day.",
                 query=True,
             ),
-            "caller": Text("Count only the caller with this ID, from sys/usage/callers.", max_length=64, query=True),
+            "caller": CALLER_FIELD,
         },
         read=report_requests,
         sudo=True,
@@ -85,7 +89,7 @@ PATHS: Final = (
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
             "interval": Text("Interval between the points of the series."),
-            "series": AnyValue("Points, oldest first, with time, requests, denied and logins."),
+            "series": AnyValue("Points, oldest first, with time, requests, denied, over_quota and logins."),
         },
         reaches=Reach.CHECKED_BY_HANDLER,
         help="Show the numbers of requests, denials and logins over time.",

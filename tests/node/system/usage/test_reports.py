@@ -1,15 +1,16 @@
-"""`sys/usage/{callers,requests,growth,stale,counters}`."""
+"""`sys/usage/{callers,paths,requests,growth,stale,counters}`."""
 
 import pytest
+from support.harness.namespaces import create_namespaces
 from support.harness.node import running_node
 from support.harness.usage import create_operator, log_in, pass_time, rule, send
 
-from strongroom_node.sdk.errors import BadRequest, PermissionDenied
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied, TooManyRequests
 from strongroom_node.system.usage import reports as usage_reports
 from strongroom_node.usage import counting
 from strongroom_node.usage.rollup import DAY, HOUR, MINUTE
 
-REPORTS = ("callers", "growth", "stale", "denials", "requests")
+REPORTS = ("callers", "growth", "stale", "denials", "requests", "paths")
 
 
 async def report(node, name, token="root", **fields):
@@ -70,6 +71,88 @@ async def test_requests_with_a_future_timestamp_are_counted_in_the_latest_data_p
     node.time -= MINUTE
     latest = (await report(node, "requests", interval="minute")).data["series"][-1]
     assert (latest["logins"], latest["denied"]) == (1, 1)
+
+
+async def find_caller(node, role):
+    [caller] = [one for one in (await report(node, "callers")).data["callers"] if one["role"] == role]
+    return caller
+
+
+def list_rows(rows):
+    return [(row["path"], row["requests"], row["denied"], row["over_quota"]) for row in rows]
+
+
+async def test_rejection_by_a_quota_is_neither_allowed_nor_denied_in_any_report(node):
+    await write_secrets(node, "read", "rejected")
+    await node.policy("app", rule("secret/*", "read") + rule("auth/token/create", "update"))
+    await pass_time(node, 100 * DAY)
+    web = await log_in(node, "web", "app")
+    await node.request("update", "sys/quotas/config", rate_limit_exempt_paths=["sys/"])
+    await node.request("update", "sys/quotas/rate-limit/all", rate=1, interval="1h")
+    await node.request("read", "secret/data/read", web)
+    await send(node, "delete", "secret/data/read", web)
+    for operation, path in (("read", "secret/data/rejected"), ("update", "auth/token/create")):
+        assert isinstance(await node.expect_error(operation, path, web), TooManyRequests)
+    caller = await find_caller(node, "web")
+    point = (await report(node, "requests", caller=caller["id"])).data["series"][-1]
+    for counts in (caller, point):
+        assert (counts["requests"], counts["denied"], counts["over_quota"]) == (4, 1, 2)
+    assert caller["tokens_created"] == 0
+    assert (await report(node, "denials")).data["totals"]["requests"] == 1
+    assert (await node.request("update", "sys/who", path="secret/data/rejected")).data["callers"] == []
+    assert list(await list_stale(node)) == ["secret/rejected"]
+
+
+async def test_rejection_by_the_rate_of_a_namespace_is_counted_as_over_quota(node):
+    await create_namespaces(node, "a")
+    await node.request("update", "sys/quotas/namespace/a", rate=1)
+    for _ in range(3):
+        await node.expect_error("read", "a/cubbyhole/x")
+    node.time += 2
+    assert list_rows((await node.request("read", "a/sys/usage/paths")).data["paths"]) == [("cubbyhole/*", 3, 0, 2)]
+
+
+async def test_paths_report_ranks_the_mounts_and_paths_of_one_caller(node):
+    await node.policy("app", rule("secret/*", "read"))
+    web = await log_in(node, "web", "app")
+    await send(node, "read", "secret/data/old", web)
+    await pass_time(node, HOUR)
+    await send(node, "read", "secret/data/other", await log_in(node, "other", "app"))
+    await node.request("update", "sys/quotas/rate-limit/q", rate=3, interval="1h", path="secret/data/db")
+    await send(node, "read", "auth/token/lookup-self", web)
+    for operation in ("read", "delete"):
+        await send(node, operation, "secret/data/api", web)
+    for _ in range(4):
+        await node.expect_error("read", "secret/data/db", web)
+    caller_id = (await find_caller(node, "web"))["id"]
+    data = (await report(node, "paths", caller=caller_id, since="15m", limit=2)).data
+    assert list_rows(data["mounts"]) == [("secret/", 6, 1, 1), ("auth/token/", 1, 0, 0)]
+    assert list_rows(data["paths"]) == [("secret/data/db", 4, 0, 1), ("secret/data/api", 2, 1, 0)]
+    assert data["totals"] == {"requests": 7, "hidden": 0}
+    assert "secret/data/other" in [row["path"] for row in (await report(node, "paths")).data["paths"]]
+    assert (await report(node, "paths", caller="0" * 16)).data["paths"] == []
+
+
+@pytest.mark.parametrize(
+    ("rules", "mounts", "paths"),
+    [
+        ("", [], []),
+        (rule("sys/auth", "read"), [], []),
+        (rule("sys/mounts", "read"), ["secret/"], []),
+        (rule("secret/metadata/open/*", "list"), ["secret/"], ["secret/data/open/a"]),
+    ],
+    ids=["nothing", "auth table", "mount table", "one folder"],
+)
+async def test_paths_report_names_only_the_mounts_and_paths_that_the_token_may_see(node, rules, mounts, paths):
+    await node.policy("app", rule("secret/*", "read"))
+    web = await log_in(node, "web", "app")
+    for name in ("open/a", "closed/a"):
+        await send(node, "read", f"secret/data/{name}", web)
+    operator = await create_operator(node, rules)
+    data = (await report(node, "paths", operator, caller=(await find_caller(node, "web"))["id"])).data
+    assert list_rows(data["mounts"]) == [(mount, 2, 0, 0) for mount in mounts]
+    assert [row["path"] for row in data["paths"]] == paths
+    assert data["totals"] == {"requests": 2, "hidden": 2 - len(paths)}
 
 
 async def test_growth_report_compares_with_earlier_stored_counts_and_names_the_main_owner(node):

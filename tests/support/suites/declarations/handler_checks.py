@@ -185,6 +185,7 @@ async def prepare_reports(site):
     cases = [
         Case("read sys/connections", denials=("db/config/payroll",), marker="payroll"),
         Case("read sys/usage/denials", **report),
+        Case("read sys/usage/paths", **report),
         Case("read sys/usage/stale", {"days": 1}, **report),
         Case("read sys/usage/growth", denials=("kv/*",), marker="kv/"),
         Case("update sys/policies/try", proposal, ("sys/policies/acl/reader",), **report),

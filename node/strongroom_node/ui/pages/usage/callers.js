@@ -9,12 +9,29 @@ import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { listPermitted } from "../registry.js";
-import { buildRequest, formatCaller, formatCount, PERIODS, Report, ROWS_MAX, selectChoice } from "./frame.js";
+import { BUSIEST_ROWS_MAX, BusiestPaths } from "./busiest.js";
+import {
+	buildRequest,
+	CountColumn,
+	formatCaller,
+	formatCount,
+	PERIODS,
+	Report,
+	ROWS_MAX,
+	selectChoice,
+} from "./frame.js";
 import { RequestsChart } from "./requests_chart.js";
 
 const FREQUENT_LOGINS_MIN = 100; // fewer logins are no load, however few requests follow each
 const INTERVALS = { "1h": "minute", "24h": "hour" };
-const COUNTS = { denied: "Denied", logins: "Logins", live_tokens: "Live tokens", live_secrets: "Live secrets" };
+const CHARTED_INTERVALS_MIN = 3; // with fewer intervals that have requests, a chart adds nothing to the totals
+const COUNTS = {
+	denied: "Denied",
+	over_quota: "Over quota",
+	logins: "Logins",
+	live_tokens: "Live tokens",
+	live_secrets: "Live secrets",
+};
 
 const LoginHint = ({ logins, requests }) =>
 	logins >= FREQUENT_LOGINS_MIN &&
@@ -29,18 +46,15 @@ function Callers(page, callers, order) {
 		{ title: "Caller", sortBy: formatCaller, cell: (caller) => [Name(caller), LoginHint(caller)] },
 		{ title: "Requests", sortBy: (caller) => caller.requests, cell: ({ requests }) => Bar({ value: requests, max }) },
 		...Object.entries(COUNTS).map(([name, title]) => ({
-			title,
-			class: "number",
+			...CountColumn(name, title),
 			sortBy: (caller) => caller[name],
-			cell: (caller) =>
-				h("span", { class: !caller[name] ? "muted" : name === "denied" && "danger" }, formatCount(caller[name])),
 		})),
 	];
 	return Table({ label: "Callers", columns, rows: callers, key: (caller) => caller.id, order });
 }
 
 function History(page, history, selected) {
-	const sum = (name) => history.series.reduce((total, point) => total + point[name], 0);
+	const sum = (name) => history.series.reduce((total, point) => total + (point[name] ?? 0), 0);
 	const hasLeases =
 		selected?.live_tokens + selected?.live_secrets > 0 && listPermitted().some(({ id }) => id === "leases");
 	const actions = page.query.caller && [
@@ -48,14 +62,17 @@ function History(page, history, selected) {
 		Button({ href: link(page.path, { since: page.query.since }) }, "All callers"),
 	];
 	const subject = page.query.caller ? ` of ${selected ? formatCaller(selected) : "one caller"}` : "";
+	const totals = [
+		pluralize(sum("requests"), "request"),
+		`${formatCount(sum("denied"))} denied`,
+		`${formatCount(sum("over_quota"))} over quota`,
+		pluralize(sum("logins"), "login"),
+	];
+	const hasChart = history.series.filter((point) => point.requests).length >= CHARTED_INTERVALS_MIN;
 	return Section(
-		{ title: `Requests${subject} per ${history.interval}`, actions },
-		h(
-			"p",
-			{ class: "muted" },
-			`${pluralize(sum("requests"), "request")}, ${formatCount(sum("denied"))} denied, ${pluralize(sum("logins"), "login")}`,
-		),
-		RequestsChart(history),
+		{ title: `Requests${subject}${hasChart ? ` per ${history.interval}` : ""}`, actions },
+		h("p", { class: "muted" }, totals.join(", ")),
+		hasChart && h("div", { class: "usage-history" }, RequestsChart(history)),
 	);
 }
 
@@ -64,9 +81,12 @@ export async function openCallers(page) {
 	const since = selectChoice(page.query.since, PERIODS, "24h");
 	const list = buildRequest("callers", { since, limit: ROWS_MAX });
 	const series = buildRequest("requests", { since, interval: INTERVALS[since] ?? "day", caller: page.query.caller });
-	const [{ data, warnings }, history] = await Promise.all([
+	const paths = buildRequest("paths", { since, caller: page.query.caller, limit: BUSIEST_ROWS_MAX });
+	const readIfPermitted = ({ path, query }) => page.can(path, "read", "sudo") && read(path, query, page.signal);
+	const [{ data, warnings }, history, busiest] = await Promise.all([
 		send({ ...list, signal: page.signal }),
-		page.can(series.path, "read", "sudo") && read(series.path, series.query, page.signal),
+		readIfPermitted(series),
+		page.query.caller && readIfPermitted(paths),
 	]);
 	const { callers, total_callers: total } = data;
 	const selected = callers.find(({ id }) => id === page.query.caller);
@@ -83,8 +103,9 @@ export async function openCallers(page) {
 	return () =>
 		Report(
 			page,
-			{ period, requests: [list, series], warnings, listRows },
+			{ period, requests: page.query.caller ? [list, series, paths] : [list, series], warnings, listRows },
 			history && History(page, history, selected),
+			busiest && BusiestPaths(busiest),
 			callers.length
 				? Section({ title }, Callers(page, callers, order))
 				: Empty({ icon: "user", title: "No requests in this period" }),

@@ -10,7 +10,7 @@ import { openStale } from "./stale.js";
 const OPENERS = { callers: openCallers, denials: openDenials, growth: openGrowth, stale: openStale };
 
 export default async function openUsage(page) {
-	const paths = [...Object.keys(REPORTS), "requests"].map((name) => BASE + name);
+	const paths = [...Object.keys(REPORTS), "requests", "paths"].map((name) => BASE + name);
 	const can = await loadCapabilities([...paths, "sys/explain"]);
 	return OPENERS[page.path.slice(BASE.length)]({ ...page, can });
 }
