@@ -80,24 +80,27 @@ class ProblemType:
         self, detail: str = "", *, node: str = "", mount: str = "", subject: str = "", since: float = 0.0, **values: Any
     ) -> Problem:
         """Return an occurrence. `detail` follows the summary. Without `since`, it starts when it is first seen."""
-        fields = {name: clean_text(str(value)) for name, value in (values | {"subject": subject}).items()}
+        fields = {name: _clean_text(str(value)) for name, value in (values | {"subject": subject}).items()}
         summary = self.summary.format_map(fields)
         return Problem(
             code=self.code,
             severity=self.severity,
-            summary=f"{summary}: {clean_text(detail)}" if detail else summary,
+            summary=f"{summary}: {_clean_text(detail)}" if detail else summary,
             remedy=self.remedy,
             alert=self.alert.name,
-            node=clean_text(node),
-            mount=clean_text(mount),
+            node=_clean_text(node),
+            mount=_clean_text(mount),
             subject=fields["subject"],
             since=max(since, 0.0),
         )
 
 
-def clean_text(text: str) -> str:
-    """Truncate a name or an error, and replace the characters that could control a terminal or forge a line."""
-    text = text[:VALUE_CHARACTERS_MAX]
+def _clean_text(text: str) -> str:
+    return make_printable(text[:VALUE_CHARACTERS_MAX])
+
+
+def make_printable(text: str) -> str:
+    """Replace the characters that could control a terminal or forge a line."""
     return text if text.isprintable() else "".join(each if each.isprintable() else " " for each in text)
 
 

@@ -2,7 +2,6 @@
 
 import math
 from collections import deque
-from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -65,12 +64,16 @@ class FreeSpaceTrend:
         return math.inf
 
 
-def forecast_retention_seconds(rotation_times: Sequence[float], files_max: int, now: float) -> float:
-    """Return the period that `files_max` log files will cover if they keep rotating as the latest fifth did."""
-    count = max(2, math.ceil(files_max / 5))
-    if not files_max or len(rotation_times) < count or rotation_times[-count] > now:
+def count_recent_files(files_max: int) -> int:
+    """Return how many of a log's latest rotated files determine its rate: a fifth, and at least two."""
+    return max(2, math.ceil(files_max / 5))
+
+
+def forecast_retention_seconds(capacity_bytes: int, recent_bytes: int, recent_seconds: float) -> float:
+    """Return the period that a log will cover if it keeps growing by `recent_bytes` in `recent_seconds`."""
+    if not (capacity_bytes and recent_bytes) or recent_seconds < 0:
         return math.inf
-    return (now - rotation_times[-count]) / count * files_max
+    return recent_seconds * capacity_bytes / recent_bytes
 
 
 def compute_warning_seconds(lifetime_seconds: float) -> float:

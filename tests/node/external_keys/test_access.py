@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.harness.external_keys import get_external_keys
 from support.harness.hold import start_hold
 from support.harness.namespaces import create_namespaces
+from support.harness.problems import read_summaries
 
 from strongroom_node.external_keys import backend
 from strongroom_node.runtime.gauges import collect_readings_without_scan
@@ -150,6 +151,7 @@ async def test_probe_reports_an_outage_and_the_recovery_without_client_requests(
             reading for reading in collect_readings_without_scan(node.core) if reading.name == "connections.up"
         ]
         assert reading.value == (not is_down)
+        assert len(await read_summaries(node.core, "connection_down")) == is_down
 
 
 async def test_hung_call_times_out(node, hsm, monkeypatch):

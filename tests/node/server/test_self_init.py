@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from support.fakes.scripted_http import ScriptedServer, respond
+from support.harness.problems import read_summaries
 from support.samples.self_init import ADMINISTRATOR, AUDIT, COMPUTED_VALUES, ENVIRONMENT, EXPECTED_VALUES, PASSWORD
 from support.servers.server import free_port
 
@@ -488,12 +489,14 @@ async def test_first_recovery_keys_need_sudo_and_are_created_once(tmp_path, requ
                 await call(node, "update", "sys/rotate/recovery/init", token, **plan)
         assert "keys" not in await call(node, "update", "sys/rekey-recovery-key/init", "", **plan)
         assert ("core.recovery_keys_missing", 1) in read_gauges(node)
+        assert await read_summaries(node.core, "no_recovery_keys")
         first = await call(node, "update", "sys/rotate/recovery/init", **plan)
         (key,) = first["data"]["keys"]
         if require_verification:
             assert node.core.seal_manager.rekey_recovery.lacks_recovery_keys
             await call(node, "update", "sys/rotate/recovery/verify", key=key, nonce=first["verification_nonce"])
         assert ("core.recovery_keys_missing", 0) in read_gauges(node)
+        assert not await read_summaries(node.core, "no_recovery_keys")
         assert "keys" not in await call(node, "update", "sys/rotate/recovery/init", **plan)
         attempt = await call(node, "update", "sys/generate-root/attempt", "")
         assert (await call(node, "update", "sys/generate-root/update", "", key=key, nonce=attempt["nonce"]))["complete"]

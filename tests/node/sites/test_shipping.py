@@ -5,6 +5,7 @@ import base64
 import shutil
 
 import pytest
+from support.harness.problems import read_summaries
 from support.harness.raft_node import Body
 
 from strongroom_cluster.shipping.timelines import build_position
@@ -173,3 +174,16 @@ async def test_metrics_show_the_replication_mode_position_and_lag(pair):
     assert "vault_replication_lag_seconds" not in east
     assert "vault_replication_fsm_last_remote_wal" in west
     assert "vault_replication_lag_seconds" in west
+
+
+async def test_both_sites_report_an_interrupted_replication(pair):
+    await pair.link()
+    for site in pair.sites:
+        assert await read_summaries(site.core, "replication_lag", "not_checked") == []
+    assert "problems" in await pair.west.read("sys/problems", token=pair.east.token)
+    await pair.east.listener.drain(0)
+    for site in pair.sites:
+        for _ in range(3):
+            site.skew_seconds += 11
+            summaries = await read_summaries(site.core, "replication_lag")
+        assert len(summaries) == 1

@@ -1,6 +1,7 @@
 """Secrets reach each cloud, follow their changes, survive its faults, and never replace another owner's secret."""
 
 import pytest
+from support.harness.problems import read_summaries
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system.sync.delivery import RESEND_DELAY_SECONDS, Delivery
@@ -72,6 +73,7 @@ async def test_oversized_secret_is_not_synced_and_the_error_states_the_size_limi
     with pytest.raises(BadRequest, match=r"too large.* allows (25600|65536)"):
         await synced.associate("app")
     assert store.read_values() == {"app": '{"n":1}'}
+    assert ["too large" in text for text in await read_summaries(node.core, "sync_failing")] == [True]
     await synced.write("app", n=2)
     assert await synced.settle() == ["SYNCED"]
 

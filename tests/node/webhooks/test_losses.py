@@ -2,6 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
+from support.harness.problems import read_summaries
 from support.harness.raft_node import Body, running_raft_node
 from support.samples.event_rings import emit_events, shrink_event_log
 from support.servers.webhook_receiver import WebhookReceiver
@@ -28,6 +29,7 @@ async def test_tenant_fills_only_its_share_of_the_queue(hook, monkeypatch):
     await emit_events(hook.node, "", "root")
     await emit_events(hook.node, "loud/", "p")
     await hook.wait_for_status(queued=8, dropped=11)
+    assert len(await read_summaries(hook.node.core, "webhook_lost_events")) == 1
     await hook.receiver.open()
     await hook.wait_for_status(queued=0)
     assert (get_state(hook).queued_by_tenant, get_state(hook).overflowing_tenants) == ({}, frozenset())

@@ -3,6 +3,7 @@
 import pytest
 from support.fakes.scripted_http import respond
 from support.harness.polling import wait_until
+from support.harness.problems import read_summaries
 
 from strongroom_client.common.backoff import Backoff
 from strongroom_node.sdk.web import WebClient
@@ -89,8 +90,12 @@ async def test_410_stops_deliveries_until_the_webhook_is_written(hook, monkeypat
     metrics = (await hook.node.request("read", "sys/metrics", format="prometheus")).raw.body.decode()
     assert 'vault_webhooks_disabled{webhook="chat"} 1' in metrics
     assert hook.receiver.list_subjects() == ["a"]
+    assert await read_summaries(hook.node.core, "webhook_failing") == [
+        'The receiver of the webhook "chat" accepts no events: the receiver responded with status 410'
+    ]
     await hook.node.request("update", hook.path)
     await hook.wait_for_status(state="ok", delivered=2)
+    assert await read_summaries(hook.node.core, "webhook_failing", "webhook_lost_events") == []
 
 
 async def test_410_of_the_previous_url_does_not_disable_the_new_one(hook):

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterable
-from contextlib import suppress
 from datetime import UTC, datetime
 from enum import Enum
 from pathlib import PurePosixPath
@@ -68,13 +67,9 @@ def select_device_names(log_name: str, names: Iterable[str]) -> dict[str, int]:
     return {name: sequence for sequence, name in entries}
 
 
-def list_rotation_times(log_name: str, names: Iterable[str]) -> list[float]:
-    """Return when the device rotated each of its files, in Unix seconds, from the oldest file to the latest."""
-    times = []
-    for name in select_device_names(log_name, names):
-        with suppress(ValueError):
-            times.append(datetime.fromisoformat(strip_compression_suffix(name).rpartition("-")[2]).timestamp())
-    return times
+def parse_rotation_time(name: str) -> float:
+    """Return when a file of the device's scheme was rotated, in Unix seconds. Raises ValueError."""
+    return datetime.fromisoformat(strip_compression_suffix(name).rpartition("-")[2]).timestamp()
 
 
 def parse_rotated_name(log_name: str, name: str) -> RotatedName | None:

@@ -15,7 +15,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.cli.output import print_value
 from strongroom_node.problems.declared import nodes
-from strongroom_node.problems.problem import clean_text
+from strongroom_node.problems.problem import make_printable
 
 EXIT_WARNING: Final = 3
 EXIT_CRITICAL: Final = 4
@@ -47,11 +47,15 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
     try:
         try:
             public = client.call("GET", "sys/problems/public").data().get("problems", [])
-        except APIError:  # an earlier version, which may forward the next request to a later one
+        except APIError:  # an earlier version, or a proxy that requires a token; the next response tells
             public = []
         if _NO_TOKEN_CHECK.isdisjoint(entry["code"] for entry in public):
-            return list(client.call("GET", "sys/problems").data()["problems"])
-        reason = "this node cannot check a token"
+            details = client.call("GET", "sys/problems").data().get("problems")
+            if isinstance(details, list):
+                return details
+            reason = "the response has no list, as for a request that needs an approval"
+        else:
+            reason = "this node cannot check a token"
     except APIError as error:
         if error.status >= 500 and not public:
             return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
@@ -87,7 +91,7 @@ def format_problems(entries: list[Entry], width: int) -> str:
         lines.append(f"{entry['severity'].upper():<{len(_INDENT)}}{cells}{entry['summary']}")
         remedy = textwrap.wrap(entry["remedy"], width - len(_INDENT)) if width else [entry["remedy"]]
         lines += [_INDENT + line for line in (*remedy, f"Runbook: {find_manual_root() / entry['runbook']}")]
-    return "\n".join(line if line.isprintable() else clean_text(line) for line in lines)
+    return "\n".join(map(make_printable, lines))
 
 
 def _select_exit_code(entries: list[Entry]) -> int:

@@ -8,17 +8,20 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from strongroom_cluster.disks.reserve import RESERVE_BYTES
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.snapshots.draft import FREE_BYTES_MIN
 from strongroom_node.audit.delivery import DeviceDelivery
-from strongroom_node.audit.files.names import list_rotation_times
+from strongroom_node.audit.files.names import parse_rotation_time, select_device_names, strip_compression_suffix
+from strongroom_node.audit.files.rotation import RotationPolicy
 from strongroom_node.problems.declared import nodes, security
 from strongroom_node.problems.monitor import SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem, format_period, format_size
-from strongroom_node.problems.trends import DAY_SECONDS, FreeSpaceTrend, forecast_retention_seconds
+from strongroom_node.problems.trends import DAY_SECONDS, FreeSpaceTrend, count_recent_files, forecast_retention_seconds
 from strongroom_node.runtime.core import Core
 from strongroom_node.telemetry.metrics import MetricReading
 
@@ -37,23 +40,48 @@ class _DirectorySample(NamedTuple):
     file_system: int = 0
     free_bytes: int = 0
     total_bytes: int = 0
-    rotation_times: tuple[float, ...] = ()
+    oldest_rotation_time: float = 0.0
+    retention_seconds: float = math.inf
+    """The forecast of the period that an audit log covers."""
 
 
-def _measure_directory(directory: Path, log_name: str) -> _DirectorySample:
+class _Target(NamedTuple):
+    directory: Path
+    log_name: str = ""
+    rotation: RotationPolicy | None = None
+
+
+def _measure_directory(target: _Target) -> _DirectorySample:
+    directory = target.directory
     try:
         usage = os.statvfs(directory)
         sizes = directory.stat().st_dev, usage.f_bavail * usage.f_frsize, usage.f_blocks * usage.f_frsize
-        names = os.listdir(directory) if log_name else []  # noqa: PTH208 -- only the names are needed
-        if log_name in names and not stat.S_ISREG((directory / log_name).lstat().st_mode):
-            return _DirectorySample(directory, f"{directory / log_name} is not a regular file")
-    except FileNotFoundError as error:
-        if error.filename == str(directory / log_name) and log_name:  # it was rotated just now
-            return _measure_directory(directory, log_name)
-        return _DirectorySample(directory, f"{directory} does not exist")
+        sample = _DirectorySample(directory, "", *sizes)
+        with suppress(FileNotFoundError, ValueError):  # the device has just rotated or deleted a file
+            return _measure_log(target, sample) if target.log_name else sample
     except OSError as error:
-        return _DirectorySample(directory, f"{directory}: {error.strerror}")
-    return _DirectorySample(directory, "", *sizes, tuple(list_rotation_times(log_name, names)))
+        return _DirectorySample(directory, f"{directory}: {(error.strerror or '').lower()}")
+    return sample
+
+
+def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
+    directory, log_name, rotation = target
+    if not stat.S_ISREG((directory / log_name).lstat().st_mode):
+        return sample._replace(error=f"{directory / log_name} is not a regular file")
+    names = list(select_device_names(log_name, os.listdir(directory))) if rotation else []  # noqa: PTH208 -- only names
+    if rotation is None or not names:
+        return sample
+    sample = sample._replace(oldest_rotation_time=parse_rotation_time(names[0]))
+    if len(names) < (count := count_recent_files(rotation.files_max)):
+        return sample
+    # The first of these files stands in for the current one, and a compressed file for a full one.
+    recent_bytes = sum(
+        (directory / name).stat().st_size if name == strip_compression_suffix(name) else rotation.bytes_max
+        for name in names[-count:]
+    )
+    recent_seconds = time.time() - parse_rotation_time(names[-count])
+    capacity_bytes = rotation.bytes_max * rotation.files_max
+    return sample._replace(retention_seconds=forecast_retention_seconds(capacity_bytes, recent_bytes, recent_seconds))
 
 
 class DiskChecks:
@@ -70,10 +98,12 @@ class DiskChecks:
         """Measure all directories, unless the previous measurement still runs."""
         if self._measurement is None:
             storage = self._core.config.data_directory
-            targets = {} if storage is None else {_STORAGE: (storage, "")}
+            targets = {} if storage is None else {_STORAGE: _Target(storage)}
             for delivery in self._core.audit_manager.deliveries:
                 if delivery.log_file is not None:
-                    targets[delivery.path] = delivery.log_file.parent, delivery.log_file.name
+                    targets[delivery.path] = _Target(
+                        delivery.log_file.parent, delivery.log_file.name, delivery.rotation
+                    )
             if not targets:
                 self._samples = {}
                 return
@@ -108,7 +138,7 @@ class DiskChecks:
                 continue
             trend = self._trends[sample.file_system] = previous_trends.get(sample.file_system) or FreeSpaceTrend()
             remaining_seconds = trend.forecast(sample.free_bytes, time.monotonic())
-            reserve_bytes = min(FREE_BYTES_MIN, sample.total_bytes // 5)
+            reserve_bytes = max(min(FREE_BYTES_MIN, sample.total_bytes // 5), 2 * RESERVE_BYTES)
             copy_bytes = backend.used_bytes() if backend is not None and name == _STORAGE else 0
             if remaining_seconds < math.inf:
                 detail = f"at the current rate, it is full in {format_period(remaining_seconds)}"
@@ -127,11 +157,10 @@ class DiskChecks:
             if sample is None or (rotation := delivery.rotation) is None:
                 continue
             intended_seconds = rotation.seconds_max * rotation.files_max or DAY_SECONDS
-            seconds = forecast_retention_seconds(sample.rotation_times, rotation.files_max, time.time())
-            if seconds < intended_seconds * RETENTION_FRACTION_MIN:
+            if sample.retention_seconds < intended_seconds * RETENTION_FRACTION_MIN:
                 yield security.AUDIT_HISTORY_SHORT.report(
                     subject=delivery.path.removesuffix("/"),
-                    period=format_period(seconds),
+                    period=format_period(sample.retention_seconds),
                     intended=format_period(intended_seconds),
                 )
 
@@ -145,18 +174,18 @@ class DiskChecks:
                 continue
             labels = (("device", name),)
             yield MetricReading("audit.device.free_bytes", sample.free_bytes, labels)
-            if sample.rotation_times:
+            if sample.oldest_rotation_time:
                 yield MetricReading(
-                    "audit.device.retained_seconds", int(time.time() - sample.rotation_times[0]), labels
+                    "audit.device.retained_seconds", int(time.time() - sample.oldest_rotation_time), labels
                 )
 
 
-def _start_measurement(targets: dict[str, tuple[Path, str]]) -> asyncio.Future[dict[str, _DirectorySample]]:
+def _start_measurement(targets: dict[str, _Target]) -> asyncio.Future[dict[str, _DirectorySample]]:
     """Start a daemon thread. Unlike an executor's, it cannot keep the process from exiting."""
     result: Future[dict[str, _DirectorySample]] = Future()
 
     def measure() -> None:
-        result.set_result({name: _measure_directory(*target) for name, target in targets.items()})
+        result.set_result({name: _measure_directory(target) for name, target in targets.items()})
 
     future = asyncio.wrap_future(result)
     threading.Thread(target=measure, name="disk space", daemon=True).start()

@@ -62,7 +62,8 @@ class RecordScan:
         self._results: dict[str, _NamespaceResult] | None = None
         self._notable: list[_NamespaceResult] = []
         self._scanned_index = -1
-        self._pause_end = -math.inf
+        self._finished_at = -math.inf
+        self._duration_seconds = 0.0
         self._full_scan_at = -math.inf
 
     async def run(self) -> None:
@@ -72,22 +73,25 @@ class RecordScan:
                 await self._requested.wait()
                 started_at = time.monotonic()
                 await self._scan(is_full=started_at >= self._full_scan_at)
-                now = time.monotonic()
-                self._pause_end = now + min(PAUSE_FACTOR * (now - started_at), PAUSE_SECONDS_MAX)
+                self._finished_at = time.monotonic()
+                self._duration_seconds = self._finished_at - started_at
                 self._requested.clear()
                 self._finished.set()
         finally:
             self._results = None
             self._notable = []
-            self._pause_end = self._full_scan_at = -math.inf
+            self._full_scan_at = -math.inf
+            self._duration_seconds = 0.0
 
     async def sample(self) -> None:
         """Start a scan if one is due, and wait for it briefly. The hourly one finds what only time has changed."""
         now = time.monotonic()
         has_changed = self._scanned_index != self._core.store.applied_index or now >= self._full_scan_at
-        if has_changed and now >= self._pause_end and not self._requested.is_set():
+        pause_seconds = min(PAUSE_FACTOR * self._duration_seconds, PAUSE_SECONDS_MAX)
+        if has_changed and now >= self._finished_at + pause_seconds and not self._requested.is_set():
             self._finished.clear()
             self._requested.set()
+        if self._requested.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(SAMPLE_TIMEOUT_SECONDS):
                     await self._finished.wait()

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from support.harness.audit import run_audited_node
+from support.harness.problems import read_summaries
 from support.samples.audit_logs import RECORDS, TWO_RECORDS, build_records, deliver, list_rotated, open_sink, read_log
 
 from strongroom_node.audit.devices import file, registry
@@ -234,4 +235,5 @@ async def test_metric_reports_a_failing_rotation_until_it_succeeds(tmp_path, ste
             patch.setattr(file, step, raise_disk_full)
             await node.request("read", "sys/mounts")
             assert await read_metric() == [1]
+            assert await read_summaries(node.core, "audit_rotation_failing")
         assert await read_metric() == [0]

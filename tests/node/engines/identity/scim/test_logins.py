@@ -6,6 +6,7 @@ from support.harness.due_work import revoke_all_due
 from support.harness.inline_auth import JWT_ROLE
 from support.harness.kv_tools import create_token
 from support.harness.namespaces import create_namespaces, run_due_work
+from support.harness.problems import read_summaries
 
 from strongroom_node.core.offboarding.search import has_index
 from strongroom_node.sdk.errors import PermissionDenied
@@ -146,6 +147,7 @@ async def test_disabled_principal_is_a_problem(okta, node, has_other_login):
     await node.request("update", f"identity/entity/id/{okta.principal}", disabled=True)
     assert (await okta.send("GET", "Users")).status == 403
     assert "disabled" in (await okta.read_status())["problems"]["token"]
+    assert ["is disabled" in text for text in await read_summaries(node.core, "scim_failing")] == [True]
 
 
 async def test_replaced_auth_method_is_a_problem(okta, node):

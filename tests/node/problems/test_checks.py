@@ -1,0 +1,346 @@
+"""Each problem of an in-process node appears with its cause, and disappears with it."""
+
+import os
+import time
+from types import SimpleNamespace
+
+import pytest
+from support.fakes.kms import FakeKMS
+from support.harness.namespaces import create_namespaces, create_token
+from support.harness.node import START, running_node
+from support.harness.polling import wait_until
+from support.harness.problems import read_problems, read_summaries
+from support.harness.raft_node import running_raft_node
+from support.samples.seal_sets import combine_seals
+
+from strongroom_node.audit.devices.file import AllowedDirectories
+from strongroom_node.audit.files.names import build_rotated_name
+from strongroom_node.audit.manager import DeviceRestrictions
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.runtime.problems import disks, flood, rates, records
+from strongroom_node.runtime.problems.node import describe_public_problems
+from strongroom_node.sdk.errors import PermissionDenied, RequestError
+from strongroom_node.telemetry.watchdog import STALL_METRIC
+from strongroom_storage.seal.errors import SealUnavailable
+
+DAY = 86_400
+MIB = 1 << 20
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        yield running
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """Replace the monotonic clock of the checks of rates."""
+    state = SimpleNamespace(now=time.monotonic() + 1000)
+    for module in (flood, rates):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: state.now))
+    return state
+
+
+@pytest.fixture
+def disk(monkeypatch):
+    usage = SimpleNamespace(f_frsize=MIB, f_blocks=100_000, f_bavail=50_000)
+    monkeypatch.setattr(disks, "os", SimpleNamespace(statvfs=lambda _path: usage, listdir=os.listdir))
+    return usage
+
+
+def render_metrics(core):
+    return core.host.metrics.render("prometheus").body.decode()
+
+
+async def create_issuer(node, mount, name, days):
+    fields = {"common_name": name, "issuer_name": name, "key_type": "ec", "ttl": days * DAY}
+    await node.request("update", f"{mount}/root/generate/internal", **fields)
+
+
+async def mount_pki(node, prefix="", days=365):
+    await node.request("update", f"{prefix}sys/mounts/pki", type="pki", config={"max_lease_ttl": "87600h"})
+    await create_issuer(node, f"{prefix}pki", "root", days)
+
+
+# --- access
+
+
+async def test_details_need_read_in_the_root_namespace(node):
+    await create_namespaces(node, "a")
+    reader = await create_token(node, "", 'path "sys/problems" { capabilities = ["read"] }')
+    assert "problems" in (await node.request("read", "sys/problems", reader)).data
+    denied = 'path "sys/*" { capabilities = ["read"] }\npath "sys/ha-status" { capabilities = ["deny"] }'
+    for token in ("", await node.token("default"), await create_token(node, "", denied, "b")):
+        assert isinstance(await node.expect_error("read", "sys/problems", token), PermissionDenied)
+    tenant = await create_token(node, "a/")
+    for path in ("sys/problems", "a/sys/problems"):
+        assert isinstance(await node.expect_error("read", path, tenant), RequestError)
+
+
+async def test_public_list_has_conditions_without_their_details_and_works_while_sealed(node):
+    await mount_pki(node, days=10)
+    node.core.audit_manager.writer._report_failure("/var/lib/x is broken")
+    node.core.audit_manager.writer._failed_at = float("inf")
+    assert await read_summaries(node.core, "audit_failing") == ["Audit records cannot be stored: /var/lib/x is broken"]
+    (entry,) = (await node.request("read", "sys/problems/public", "")).data["problems"]
+    assert entry["summary"] == "Audit records cannot be stored"
+    node.core.audit_manager.writer._failed_at = float("-inf")
+    await node.core.seal_manager.seal()
+    (entry,) = describe_public_problems(node.core)["problems"]
+    assert (entry["code"], entry["severity"]) == ("node_sealed", "critical")
+
+
+# --- issuers
+
+
+async def test_development_server_has_no_problems(node):
+    assert await read_problems(node.core) == []
+
+
+@pytest.mark.parametrize("prefix", ["", "a/"])
+async def test_issuer_is_reported_before_it_limits_a_role_and_until_it_is_rotated(node, prefix):
+    await create_namespaces(node, "a")
+    await mount_pki(node, prefix)
+    await node.request("update", f"{prefix}pki/roles/web", allow_any_name=True, ttl="720h")
+    await node.request("update", f"{prefix}pki/roles/short", allow_any_name=True, ttl="1h")
+    node.time = START + 244 * DAY
+    assert await read_problems(node.core) == []
+    node.time = START + 246 * DAY
+    (entry,) = await read_problems(node.core)
+    assert (entry["code"], entry["severity"], entry["mount"]) == ("issuer_expiring", "warning", f"{prefix}pki/")
+    assert entry["summary"] == 'The issuer "root" expires in 119 days: it limits the TTL of the role "web" in 89 days'
+    node.time = START + 366 * DAY
+    assert [entry["severity"] for entry in await read_problems(node.core, "issuer_expired")] == ["critical"]
+    await create_issuer(node, f"{prefix}pki", "next", 365)
+    await node.request("update", f"{prefix}pki/config/issuers", default="next")
+    assert await read_problems(node.core) == []
+    await node.request("patch", f"{prefix}pki/roles/short", issuer_ref="root")
+    assert await read_summaries(node.core) == ['The issuer "root" has expired']
+    await node.request("delete", f"{prefix}sys/mounts/pki")
+    assert await read_problems(node.core) == []
+
+
+async def test_scan_opens_no_namespace_and_metrics_omit_the_names_of_tenants(node):
+    (namespace_id,) = await create_namespaces(node, "tenant")
+    for prefix in ("", "tenant/"):
+        await mount_pki(node, prefix, days=10)
+    node.core.namespaces.evict(namespace_id)
+    assert [entry["mount"] for entry in await read_problems(node.core)] == ["pki/", "tenant/pki/"]
+    assert node.core.namespaces.open_count == 0
+    lines = [
+        line for line in render_metrics(node.core).splitlines() if line.startswith(("vault_problems", "vault_pki"))
+    ]
+    assert sorted(line.rpartition(" ")[0] for line in lines) == [
+        'vault_pki_issuer_not_after{issuer="root",mount="pki/"}',
+        'vault_problems{code="issuer_expiring",mount="pki/",severity="warning",subject="root"}',
+        'vault_problems{code="issuer_expiring",mount="sys/namespaces/",severity="warning",subject=""}',
+    ]
+
+
+async def test_unreadable_namespace_is_unknown_and_hides_no_other(node):
+    await create_namespaces(node, "a")
+    for prefix in ("", "a/"):
+        await mount_pki(node, prefix, days=10)
+    components = node.core.components
+    with components.barrier.view(components.mounts.get("pki/").storage_prefix).transaction() as tx:
+        tx.put("config/issuers", b"\xc1")
+    await tx.commit()
+    entries = await read_problems(node.core)
+    assert [(entry["code"], entry["mount"]) for entry in entries] == [
+        ("issuer_expiring", "a/pki/"),
+        ("not_checked", ""),
+    ]
+
+
+async def test_idle_cluster_is_not_scanned_again(node, monkeypatch):
+    await read_problems(node.core)
+    monkeypatch.setattr(records, "count_keys", None)
+    assert await read_problems(node.core) == []
+    await node.request("update", "cubbyhole/a", value=1)
+    assert await read_problems(node.core, "not_checked")
+
+
+async def test_irrevocable_leases_are_counted(node):
+    view = node.core.components.barrier.view("lease/irrevocable/")
+    for change, expected in ((lambda: tx.put("a", b""), ["1 in all"]), (lambda: tx.delete("a"), [])):
+        with view.transaction() as tx:
+            change()
+        await tx.commit()
+        assert [text.rpartition(": ")[2] for text in await read_summaries(node.core)] == expected
+
+
+# --- disks and audit files
+
+
+@pytest.mark.parametrize(
+    ("total_mib", "free_mib", "is_reported"),
+    [(100_000, 1100, False), (100_000, 1000, True), (2000, 450, False), (2000, 350, True), (300, 120, True)],
+)
+async def test_storage_disk_is_reported_long_before_it_rejects_writes(tmp_path, disk, total_mib, free_mib, is_reported):
+    disk.f_blocks, disk.f_bavail = total_mib, free_mib
+    async with running_node(data_directory=tmp_path) as node:
+        expected = f"The disk of {tmp_path} has {free_mib} MiB free: a checkpoint or restore may no longer fit"
+        assert await read_summaries(node.core) == [expected] * is_reported
+        assert "vault_disk_free_bytes" in render_metrics(node.core)
+
+
+async def test_directory_that_cannot_be_measured_is_unknown(tmp_path):
+    async with running_node(data_directory=tmp_path / "gone") as node:
+        assert await read_summaries(node.core) == [
+            f"Could not check the storage directory: {tmp_path}/gone: no such file or directory"
+        ]
+
+
+@pytest.fixture
+async def audited(tmp_path, disk):
+    host = HostServices(audit_restrictions=DeviceRestrictions(directories=AllowedDirectories((tmp_path,))))
+    async with running_node(host=host) as node:
+        options = {"file_path": str(tmp_path / "audit.log"), "max_duration": "24h", "max_files": "10"}
+        options["max_bytes"] = str(MIB)
+        await node.request("update", "sys/audit/main", type="file", options=options)
+        await node.request("read", "sys/mounts")
+        await wait_until(lambda: node.core.audit_manager.deliveries)
+        await node.core.audit_manager.deliveries[0].wait_until_delivered()
+        yield node
+
+
+async def test_replaced_audit_file_is_reported_without_a_request(audited, tmp_path):
+    assert await read_problems(audited.core) == []
+    (tmp_path / "audit.log").unlink()
+    (tmp_path / "audit.log").mkdir()
+    assert await read_summaries(audited.core) == [
+        f'The audit device "main" cannot write: {tmp_path}/audit.log is not a regular file'
+    ]
+    (tmp_path / "audit.log").rmdir()
+    assert await read_problems(audited.core) == []
+
+
+async def test_full_audit_disk_is_reported(audited, disk, tmp_path):
+    disk.f_bavail = 500
+    assert await read_summaries(audited.core) == [f"The disk of {tmp_path} has 500 MiB free"]
+
+
+@pytest.mark.parametrize(("interval_seconds", "expected"), [(DAY, []), (3600, ["retains 10 hours instead of 10 days"])])
+async def test_fast_rotation_is_reported_before_retention_deletes_a_file(audited, tmp_path, interval_seconds, expected):
+    for sequence in (1, 2):
+        name = build_rotated_name("audit.log", sequence, time.time() - (3 - sequence) * interval_seconds)
+        (tmp_path / name).write_bytes(bytes(MIB))
+    assert [text.partition('" ')[2] for text in await read_summaries(audited.core)] == expected
+    assert 'vault_audit_device_retained_seconds{device="main/"}' in render_metrics(audited.core)
+
+
+# --- certificates, seals and setup
+
+
+@pytest.mark.parametrize(
+    ("begins_days", "ends_days", "codes"),
+    [
+        (-300, 15, []),
+        (-300, 13, ["certificate_expiring"]),
+        (-2, 1, []),
+        (-3.5, 0.5, ["certificate_expiring"]),
+        (-300, -1, ["certificate_invalid"]),
+    ],
+)
+async def test_listener_certificate_is_reported_before_it_expires(begins_days, ends_days, codes):
+    host = HostServices(list_certificates=lambda: [("api", START + begins_days * DAY, START + ends_days * DAY)])
+    async with running_node(host=host) as node:
+        assert [entry["code"] for entry in await read_problems(node.core)] == codes
+
+
+async def test_failing_seals_are_reported(tmp_path):
+    seals = [FakeKMS("main"), FakeKMS("other")]
+    async with running_raft_node(tmp_path, seal=combine_seals(*seals)) as node:
+        for failing, expected in ((seals[1:], ["seal_degraded"]), (seals, ["seal_unreachable"]), ([], [])):
+            for kms in seals:
+                kms.failure = SealUnavailable("gone") if kms in failing else None
+            await node.core.seal_manager.health_monitor.check_health()
+            entries = await read_problems(node.core, "seal_degraded", "seal_unreachable")
+            assert [entry["code"] for entry in entries] == expected
+
+
+async def test_new_single_node_lacks_only_an_audit_device_and_a_backup(tmp_path):
+    async with running_raft_node(tmp_path) as node:
+        assert [entry["code"] for entry in await read_problems(node.core)] == ["no_audit_device", "backup_missing"]
+
+
+async def test_hold_is_reported_until_the_activation(node):
+    await node.core.components.takeover_hold.start({}, node.time)
+    assert [entry["code"] for entry in await read_problems(node.core)] == ["on_hold"]
+    await node.request("update", "sys/takeover/activate")
+    assert await read_problems(node.core) == []
+
+
+# --- load
+
+
+@pytest.mark.parametrize(
+    ("code", "cause", "lasts_seconds"),
+    [
+        ("overloaded", lambda core: core.host.metrics.record_overload_rejection("requests", "full", 3), 25),
+        ("duplicate_node", lambda core: core.host.metrics.counter("ha.duplicate_node").add(3), 25),
+        ("connections_rejected", lambda core: core.host.metrics.counter("raft.connections.refused").add(3), 25),
+        ("audit_failing", lambda core: setattr(core.audit_manager.broker, "request_failures", 1), 25),
+        ("loop_stalls", lambda core: core.host.metrics.summary(STALL_METRIC).observe(3100), 60),
+    ],
+)
+async def test_growing_counter_is_reported_for_a_while(node, clock, code, cause, lasts_seconds):
+    assert await read_problems(node.core, code) == []
+    cause(node.core)
+    await read_problems(node.core)
+    node.time += 20
+    clock.now += lasts_seconds - 1
+    assert len(await read_problems(node.core, code)) == 1
+    clock.now += 2
+    assert await read_problems(node.core, code) == []
+
+
+async def test_repair_is_reported_for_an_hour(node, clock, monkeypatch):
+    monkeypatch.setattr(type(node.core.store), "local_repair_count", 1)
+    for seconds, count in ((0, 1), (3599, 1), (2, 0)):
+        clock.now += seconds
+        assert len(await read_problems(node.core, "store_repaired")) == count
+
+
+async def test_slow_requests_are_reported_once_they_persist(node):
+    node.core.host.metrics.record_request(2.0, "", "read")
+    assert await read_problems(node.core, "slow_requests") == []
+    node.time += 30
+    assert await read_summaries(node.core, "slow_requests") == ["One request in a hundred takes 2000 ms or more"]
+
+
+async def test_frequent_elections_are_reported_while_they_recur(tmp_path, clock):
+    async with running_raft_node(tmp_path) as node:
+        for count, expected in ((3, []), (4, ["4 unplanned elections were held within an hour"])):
+            node.store.log.stats.unplanned_elections = count
+            assert await read_summaries(node.core, "frequent_elections") == expected
+        clock.now += 601
+        assert await read_problems(node.core, "frequent_elections") == []
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("prefix", ["", "a/"])
+async def test_flooding_caller_is_named_unless_a_quota_limits_it(node, clock, prefix):
+    async def send(flood_count, other_count=10):
+        await node.core.usage.flush()
+        for token, count in ((flooder, flood_count), ("root", other_count)):
+            for _ in range(count):
+                await node.request("read", f"{prefix}auth/token/lookup-self", token)
+        clock.now += 2
+        return await read_problems(node.core, "caller_flood")
+
+    await create_namespaces(node, "a")
+    flooder = await create_token(node, prefix, display_name="loop")
+    await read_problems(node.core)
+    assert await send(150) == []
+    assert await send(210, 210) == []
+    (entry,) = await send(290)
+    assert entry["mount"] == f"{prefix}auth/token/"
+    assert entry["summary"].startswith('The token "token-loop [admin, default]" sends 14')
+    assert "loop" not in render_metrics(node.core).partition("vault_problems{")[2].partition("\n")[0]
+    await node.request("update", "sys/quotas/rate-limit/all", rate=100_000, path=f"{prefix}auth/token/")
+    assert await send(290) == []
+    node.core.host.metrics.record_overload_rejection("requests", "full", 3)
+    await read_problems(node.core)
+    assert len(await send(290)) == 1

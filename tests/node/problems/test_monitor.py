@@ -1,0 +1,30 @@
+"""A monitor dates each problem, delays the transient ones, and lists a failed check as unknown."""
+
+from types import SimpleNamespace
+
+from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.monitor import ProblemMonitor
+
+
+def test_problem_is_listed_after_its_delay_and_dated_from_its_start():
+    state = SimpleNamespace(now=100.0, problems=[nodes.NODE_LAGGING.report()])
+    monitor = ProblemMonitor(lambda: state.now, lambda: "n1")
+    monitor.checks["x"] = lambda: state.problems
+    assert (monitor.evaluate(), monitor.has_findings) == ([], True)
+    state.now += nodes.NODE_LAGGING.delay_seconds
+    assert [(each.node, each.since) for each in monitor.evaluate()] == [("n1", 100.0)]
+    state.problems = []
+    assert (monitor.evaluate(), monitor.has_findings) == ([], False)
+    state.problems = [nodes.NODE_LAGGING.report()]
+    assert monitor.evaluate() == []
+
+
+def test_failed_check_is_unknown_hides_no_other_and_reveals_no_message():
+    def fail():
+        raise ValueError("secret")
+
+    monitor = ProblemMonitor(lambda: 1.0)
+    monitor.checks |= {"the disks": fail, "other": lambda: [nodes.DISK_FULL.report()]}
+    unknown, other = monitor.evaluate()
+    assert (unknown.severity, unknown.summary) == ("unknown", "Could not check the disks: ValueError")
+    assert other.code == "disk_full"
