@@ -9,6 +9,7 @@ from strongroom_node.cli.errors import OK, SERVER_ERROR, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.problem_lookup import look_up_problems
 
 DEVICE_KEYS: Final = ("type", "description", "options", "local", "path")
 
@@ -71,7 +72,24 @@ def _list_devices(context: Context) -> int:
             ],
         )
     context.streams.print_table(("Path", "Type", "Description", "Replication", "Options"), rows)
+    _print_audit_problems(context)
     return OK
+
+
+def _print_audit_problems(context: Context) -> None:
+    """Print the devices that fail on any node. Standard error keeps them out of the table, which scripts parse."""
+    context.streams.flush()
+    problems = look_up_problems(context)
+    if problems is None:
+        problems = look_up_problems(context, "sys/problems/public")
+        if problems is not None and context.streams.stdout.isatty():
+            context.streams.print_stderr(
+                f'\nThe state of the devices is unknown; see "{context.program} operator health".'
+            )
+    if failures := [problem for problem in problems or () if problem["code"].startswith("audit_")]:
+        from strongroom_node.cli.commands.health import format_problems  # imports the declarations of all problems
+
+        context.streams.print_stderr(f"\n{format_problems(failures, 0)}")
 
 
 ENABLE: Final = Command(
@@ -100,7 +118,10 @@ DISABLE: Final = Command(
 )
 LIST: Final = Command(
     "[options]",
-    "Lists the enabled audit devices.",
+    """Lists the enabled audit devices.
+
+With -detailed, the table is followed on standard error by each node's failing
+devices, with their delay and error. That needs "read" on sys/problems.""",
     _list_devices,
     flags=(FORMAT, Flag("detailed", "Print detailed information.", kind="bool", variable="DETAILED")),
 )

@@ -98,7 +98,7 @@ def _show_state(context: Context) -> int:
         lines += [
             f"      {title + ':':<19}{format_go_value(server[key])}"
             for key, title in SERVER_LABELS.items()
-            if server.get(key)
+            if server.get(key) or server.get(key) is False
         ]
     context.streams.print_line("\n".join(lines) + "\n")
     return OK

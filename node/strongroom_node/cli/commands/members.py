@@ -10,6 +10,7 @@ from strongroom_node.cli.errors import OK, CommandFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_go_value
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.problem_lookup import look_up_problems
 from strongroom_node.cli.progress import format_bytes, format_seconds
 
 COLUMNS: Final = {
@@ -26,6 +27,8 @@ COLUMNS: Final = {
 
 TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "Lag", "Seen")
 _BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
+_STATES_BY_PROBLEM: Final = {"node_unreachable": "unreachable", "node_sealed": "sealed", "node_lagging": "lagging"}
+_REPLICA_FAULTS: Final = frozenset({"corrupt", "disputed", "unreadable"})
 
 
 def _print_leader_changes(context: Context) -> int:
@@ -48,8 +51,10 @@ def _list_members(context: Context) -> int:
     nodes = body.get("nodes")
     members = [node for node in nodes if isinstance(node, dict)] if isinstance(nodes, list) else []
     storage_format = body.get("storage_format")  # Vault and earlier releases do not report it
+    states = _find_abnormal_states(context, members)
+    _warn_of_unhealthy_nodes(context, members, states)
     if context.streams.stdout.isatty():
-        rows = [_format_terminal_row(node) for node in members]
+        rows = [_format_terminal_row(node, states.get(_get_name(node), "")) for node in members]
         _print_with_verification(context, list(TERMINAL_COLUMNS), rows, members)
         _print_upgrade_status(context, storage_format, members)
         return OK
@@ -73,6 +78,36 @@ def _list_members(context: Context) -> int:
     if storage_format and not members and storage_format["rollback_possible"]:
         _print_upgrade_status(context, storage_format, members)
     return OK
+
+
+def _get_name(node: dict[str, Any]) -> str:
+    return str(node.get("node_id") or node.get("hostname") or "")
+
+
+def _find_abnormal_states(context: Context, members: list[dict[str, Any]]) -> dict[str, str]:
+    """Return the state of each node that is unreachable, sealed or lagging, by its name."""
+    standbys = [node for node in members if "disk_status" in node and not node.get("active_node")]  # not Vault's
+    problems = look_up_problems(context) if any("conditions" in node for node in standbys) else None  # after 0.6.0
+    if problems is None:  # the active node discards a node's disk status ten seconds after its last echo
+        return {_get_name(node): "unreachable" for node in standbys if node["disk_status"] is None}
+    return {each["node"]: _STATES_BY_PROBLEM[each["code"]] for each in problems if each["code"] in _STATES_BY_PROBLEM}
+
+
+def _warn_of_unhealthy_nodes(context: Context, members: list[dict[str, Any]], states: dict[str, str]) -> None:
+    """Use standard error, because scripts take every line of the table for a node."""
+    findings = []
+    for node in members:
+        name = _get_name(node)
+        faults = list(node.get("conditions") or ())
+        if node.get("replica_state") in _REPLICA_FAULTS:
+            faults.append(f"store {node['replica_state']}")
+        if name in states:
+            findings.append(f"{name} is {states[name]}")
+        elif faults:
+            findings.append(f"{name} is unhealthy ({', '.join(faults)})")
+    if findings:
+        remedy = f'"{context.program} operator health" shows the cause and the remedy.'
+        context.streams.print_stderr(f"WARNING! {'; '.join(findings)}.\n{remedy}\n")
 
 
 def _format_rollback(storage_format: dict[str, Any]) -> str:
@@ -110,21 +145,22 @@ def _print_with_verification(
         header.append("Verified" if is_terminal else "Last Verified")
         for row, node in zip(rows, members, strict=True):
             verified_at = node.get("last_verified") or ""
-            if node.get("replica_state") in {"corrupt", "disputed", "unreadable"}:
+            if node.get("replica_state") in _REPLICA_FAULTS:
                 row.append(node["replica_state"])
             else:
                 row.append(_format_age(verified_at) if is_terminal and verified_at else verified_at)
     context.streams.print_table(header, rows)
 
 
-def _format_terminal_row(node: dict[str, Any]) -> list[str]:
+def _format_terminal_row(node: dict[str, Any], abnormal_state: str) -> list[str]:
     version = str(node.get("version") or "")
     build = _BUILD_VERSION.search(version)
     free_bytes = node.get("disk_free_bytes")
     lag_seconds = node.get("lag_seconds")
+    state = abnormal_state or ("active" if node.get("active_node") else "standby")
     return [
-        str(node.get("node_id") or node.get("hostname") or ""),
-        ", ".join(["active" if node.get("active_node") else "standby", *(node.get("conditions") or ())]),
+        _get_name(node),
+        ", ".join([state, *(node.get("conditions") or ())]),
         str(node.get("api_address") or "").rpartition("//")[2],
         f"{build[1]} {build[2]}{build[3]}" if build else version,
         format_bytes(free_bytes) if node.get("disk_status") == "ok" and free_bytes else _format_disk(node),
@@ -154,6 +190,7 @@ MEMBERS: Final = Command(
 table is compact: Disk is the free space, and Seen is the time since the last
 heartbeat. Output to a pipe or file starts with Vault's columns.
 
+A warning on standard error first names the nodes that are down or unhealthy.
 Also shows each node's conditions, such as audit_failing, whether the nodes can be
 rolled back to an earlier release, and which can be stopped now without an outage.""",
     _list_members,
