@@ -44,6 +44,7 @@ def run_seed(seed: int, schedule: Sequence[Round], options: argparse.Namespace) 
         return False
     log(f"acknowledged: {dict(record.count_acknowledged())}")
     log(f"longest wait: {model.check_service(record):.1f} s; peaks in MiB: {model.check_usage(record)}")
+    log(f"lists of problems checked during an outage: {model.check_diagnosis(record.samples)}")
     log(f"seed {seed} passed in {time.monotonic() - started_at:.0f} s")
     shutil.rmtree(folder)
     return True

@@ -24,6 +24,22 @@ SERVICE_SECONDS_MAX = 25.0
 - 3 s for the next request to wait for an election, with a `performance_multiplier` of 5.
 """
 
+DIAGNOSIS_SECONDS_MAX = 15.0
+"""How long a client may fail before `operator health` must list a critical problem.
+
+A node finds a hung disk or an unreachable peer after 5 s, and HAProxy needs 8.2 s to leave a node. The manual promises
+30 s, but few outages of a run last that long.
+"""
+
+RECOVERY_SECONDS_MAX = 10.0
+"""How long a client may still fail once the cluster is well: 7 s for its request to time out, and 3 s for the next."""
+
+LONG_OUTAGE_SECONDS = 30.0 + RECOVERY_SECONDS_MAX
+"""Long enough to check the lists beyond the 30 s that the manual promises."""
+
+LONG_OUTAGE_LISTS_MIN = 3
+"""The checked lists of one long outage. It has time for 15, unless the command is slow or gets no response."""
+
 STORE_BYTES_MAX = 48 << 20
 """16 MiB for the records of a run, and 32 MiB for the pages that a replica check pins.
 
@@ -82,12 +98,31 @@ class Rewind:
 
 
 @dataclass(frozen=True)
+class ProblemList:
+    """What `operator health` would have printed: the severity of each code."""
+
+    severities: Mapping[str, str]
+    has_earlier_release: bool = False
+
+    @property
+    def is_obtained(self) -> bool:
+        return "no_response" not in self.severities
+
+    @property
+    def reports_outage(self) -> bool:
+        """Require a critical entry, because a run always has warnings. An earlier release yields only `not_checked`."""
+        return bool(self.severities) if self.has_earlier_release else "critical" in self.severities.values()
+
+
+@dataclass(frozen=True)
 class Sample:
     """A short interval. `seconds` omits the time for which a busy machine gave a node no CPU."""
 
     ended_at: float
     seconds: float
     waiting_clients: Collection[str]  # not served in it, although the cluster had a healthy majority
+    failing_clients: Collection[str] = ()  # not served in it, with or without a majority
+    problem_lists: Sequence[ProblemList] = ()  # received in it
 
 
 @dataclass(frozen=True)
@@ -137,6 +172,7 @@ def check_run_so_far(record: Record) -> None:
         check_real_time(operations)
     check_facts(record)
     check_service(record)
+    check_diagnosis(record.samples)
     check_usage(record)
 
 
@@ -204,6 +240,55 @@ def check_service(record: Record) -> float:
     return longest_seconds
 
 
+def check_diagnosis(samples: Sequence[Sample]) -> int:
+    """Check that every list of problems reported the outage of a failing client, and return how many were checked.
+
+    A list counts only if the client fails for `RECOVERY_SECONDS_MAX` more. Otherwise, the outage may have been over.
+    """
+    waits: dict[str, float] = {}
+    pending: list[tuple[Sample, dict[str, float]]] = []  # with the wait at which each client proves the outage
+    checked_count = 0
+    for sample in samples:
+        waits = {client: waits.get(client, 0) + sample.seconds for client in sample.failing_clients}
+        undecided = []
+        for earlier, limits in pending:
+            remaining = {client: limit for client, limit in limits.items() if client in waits}
+            if any(waits[client] > limit for client, limit in remaining.items()):
+                checked_count += _check_problem_lists(earlier, remaining)
+            elif remaining:
+                undecided.append((earlier, remaining))
+        pending = undecided
+        late = {client: seconds for client, seconds in waits.items() if seconds >= DIAGNOSIS_SECONDS_MAX}
+        if late and sample.problem_lists:
+            pending.append((sample, {client: seconds + RECOVERY_SECONDS_MAX for client, seconds in late.items()}))
+    return checked_count
+
+
+def _check_problem_lists(sample: Sample, clients: Collection[str]) -> int:
+    obtained = [problem_list for problem_list in sample.problem_lists if problem_list.is_obtained]
+    for problem_list in obtained:
+        if not problem_list.reports_outage:
+            raise Violation(
+                f"no critical problem is listed although clients have failed for {DIAGNOSIS_SECONDS_MAX:.0f} s:"
+                f" {', '.join(clients)}, at {sample.ended_at:.1f}; the list: {problem_list.severities or 'empty'}"
+            )
+    return len(obtained)
+
+
+def measure_outage(samples: Sequence[Sample]) -> float:
+    """Return the seconds for which the client with the longest current wait has been failing."""
+    waits: dict[str, float] = {}
+    for sample in samples:
+        waits = {client: waits.get(client, 0) + sample.seconds for client in sample.failing_clients}
+    return max(waits.values(), default=0)
+
+
+def check_long_outage(checked_count: int) -> None:
+    """Reject an outage whose lists passed only because the command got none through the load balancer."""
+    if checked_count < LONG_OUTAGE_LISTS_MIN:
+        raise Violation(f"only {checked_count} lists of problems were obtained during a long outage")
+
+
 def check_usage(record: Record) -> dict[str, int]:
     """Check each node's disk and memory use, and return the peaks in MiB."""
     peaks = {}
@@ -244,6 +329,8 @@ def check_coverage(record: Record, round_count: int) -> None:
             raise Violation(f"too little was acknowledged to prove anything: {counts[kind]} of kind {kind}")
     if not check_service(record):
         raise Violation("no client's wait was measured while a healthy majority was connected")
+    if not any(each.is_obtained for sample in record.samples for each in sample.problem_lists):
+        raise Violation("no list of problems was measured")
     for name in USAGE_BYTES_MAX:
         if not any(getattr(usage, f"{name}_bytes") for usage in record.usages):  # a failed measurement is 0
             raise Violation(f"no node's {name} was measured")

@@ -52,9 +52,15 @@ class Monitor:
         previous_at = self._sampled_at
         self._sampled_at = time.monotonic()
         seconds = self._sampled_at - previous_at - self._measure_cpu_wait()
-        owes_service = self._site.has_healthy_majority and not traffic.is_paused
-        waiting = [name for name, span in traffic.latest_successes.items() if span.ended_at < previous_at]
-        return model.Sample(self._sampled_at, min(max(seconds, 0), SAMPLE_SECONDS_MAX), waiting if owes_service else [])
+        unserved = [name for name, span in traffic.latest_successes.items() if span.ended_at < previous_at]
+        failing = [] if traffic.is_paused else unserved
+        return model.Sample(
+            self._sampled_at,
+            min(max(seconds, 0), SAMPLE_SECONDS_MAX),
+            waiting_clients=failing if self._site.has_healthy_majority else [],
+            failing_clients=failing,
+            problem_lists=traffic.observer.take_lists(),
+        )
 
     def _measure_cpu_wait(self) -> float:
         """Return the longest time since the last call for which a node's event loop was ready, but had no CPU."""

@@ -116,11 +116,20 @@ class Runner:
         if step.verb == "heal":
             next(self._active_faults.pop((step.kind, step.role)), None)
             self._site.outages -= outage
+        elif step.kind == "long-outage":
+            self._wait_during_outage()
         else:
             self._site.wait_until_serving()
             self._check_facts(itertools.product(self._site.list_connected(), self._traffic.sentinels))
             getattr(self.actions, method)(node)
         return None
+
+    def _wait_during_outage(self) -> None:
+        """Leave the cluster without a quorum, and require that the observer was told so."""
+        samples = self._record.samples
+        checked_count = model.check_diagnosis(samples)
+        self._site.wait(lambda: model.measure_outage(samples) > model.LONG_OUTAGE_SECONDS, "the outage has lasted")
+        model.check_long_outage(model.check_diagnosis(samples) - checked_count)
 
     def _check_facts(self, probes: Iterator[tuple[Node, model.Fact]]) -> None:
         site = self._site

@@ -42,7 +42,9 @@ QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "s
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
 ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout", "restart-safe-nodes")
 UPGRADE_ACTIONS = ("upgrade", "rollback", "complete-upgrade")
-KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, "backlog", "upgrade")
+QUORUM_FAULTS = ("kill", "pause", "partition", "hung-disk")
+"""Any two of these stop all writes. `long-outage` waits with two, while the operator reads the list of problems."""
+KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, "backlog", "upgrade", "long-outage")
 DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
 """The kinds that need a mounted disk, and therefore root."""
 PREPARATIONS = {"restore": "save-snapshot", "recover": "await-archive", "blackout": "backlog"}
@@ -72,7 +74,10 @@ def draw_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
         rounds += _draw_rounds(rng, UPGRADE_ACTIONS, [kind for kind in RELEASE_FAULTS if kind in kinds])
     actions = [kind for kind in ACTIONS if kind in kinds]
     rounds += _draw_rounds(rng, rng.sample(actions, len(actions)), kinds)
-    return [_select_steps(steps, kinds) for steps in rounds]
+    rounds = [_select_steps(steps, kinds) for steps in rounds]
+    if "long-outage" in kinds:
+        rounds.append(_draw_long_outage(rng, [kind for kind in QUORUM_FAULTS if kind in kinds] or QUORUM_FAULTS))
+    return rounds
 
 
 def draw_short_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
@@ -121,6 +126,13 @@ def _draw_rounds(rng: random.Random, actions: Sequence[str], kinds: Collection[s
         _draw_round(rng, action, list(islice(deck, count)), degradations)
         for action, count in zip(actions, counts, strict=True)
     ]
+
+
+def _draw_long_outage(rng: random.Random, kinds: Sequence[str]) -> Round:
+    survivor, *victims = rng.sample(ROLES, len(ROLES))
+    deck = _deal(rng, kinds)
+    faults = [Step("inject", kind, role, rng.getrandbits(32)) for role, kind in zip(victims, deck, strict=False)]
+    return (*faults, Step("run", "long-outage", survivor), *(Step("heal", fault.kind, fault.role) for fault in faults))
 
 
 def _draw_round(rng: random.Random, action: str, outages: Sequence[str], degradations: Iterator[str]) -> Round:

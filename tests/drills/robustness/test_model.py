@@ -6,10 +6,13 @@ from dataclasses import replace
 import pytest
 from drills.history import Operation, Outcome, Violation
 from drills.robustness import model
-from drills.robustness.model import FACT_KINDS, Fact, Observation, Record, Rewind, Sample, Span, Usage
+from drills.robustness.model import FACT_KINDS, Fact, Observation, ProblemList, Record, Rewind, Sample, Span, Usage
 
 RESTORE = Rewind(keeps_until=10, discards_from=20, completed_at=30)
 RECOVERY = Rewind(keeps_until=10, completed_at=30)
+EMPTY = ProblemList({})
+CRITICAL = ProblemList({"quorum_lost": "critical", "not_checked": "unknown"})
+NO_RESPONSE = ProblemList({"no_response": "critical"})
 
 
 def expect(message):
@@ -145,6 +148,53 @@ def test_each_client_is_served_in_time_however_well_the_others_are(intervals, me
         model.check_run_so_far(Record(samples=samples))
 
 
+def build_outage(before, problem_list, after):
+    """Return the samples around one list. The intervals `before` and `after` it have their seconds and failing clients."""
+    samples = [Sample(0, seconds, "", clients) for seconds, clients in (*before, *after)]
+    samples[len(before) - 1] = replace(samples[len(before) - 1], problem_lists=[problem_list])
+    return samples
+
+
+@pytest.mark.parametrize(
+    ("problem_list", "message"),
+    [
+        (CRITICAL, ""),
+        (EMPTY, "no critical problem is listed .*: a, .* empty"),
+        (ProblemList({"frequent_elections": "warning"}), "frequent_elections"),
+        (ProblemList({"not_checked": "unknown"}), "not_checked"),
+        (ProblemList({"not_checked": "unknown"}, has_earlier_release=True), ""),
+        (ProblemList({}, has_earlier_release=True), "empty"),
+    ],
+)
+@pytest.mark.parametrize("seconds", [15, 30])
+def test_list_has_a_critical_problem_while_a_client_fails(problem_list, message, seconds):
+    samples = build_outage([(seconds, "a")], problem_list, [(10.1, "a"), (1, "a")])
+    with expect(message):
+        model.check_run_so_far(Record(samples=samples))
+    assert message or model.check_diagnosis(samples) == 1
+
+
+@pytest.mark.parametrize(
+    ("before", "problem_list", "after"),
+    [
+        ([(14.9, "a")], EMPTY, [(60, "a")]),
+        ([(10, "a"), (10, "b")], EMPTY, [(60, "ab")]),
+        ([(30, "a")], EMPTY, [(10, "a")]),
+        ([(30, "a")], EMPTY, [(1, "b"), (60, "ab")]),
+        ([(30, "a")], NO_RESPONSE, [(60, "a")]),
+    ],
+)
+def test_list_does_not_count_at_the_start_or_end_of_an_outage_or_without_a_response(before, problem_list, after):
+    assert model.check_diagnosis(build_outage(before, problem_list, after)) == 0
+
+
+def test_long_outage_lasts_while_one_client_fails_and_needs_checked_lists():
+    assert model.measure_outage(build_outage([(5, "a"), (2, "b")], EMPTY, [(1, "ab")])) == 3
+    model.check_long_outage(3)
+    with expect("only 2 lists"):
+        model.check_long_outage(2)
+
+
 @pytest.mark.parametrize("resource", ["store", "directory", "memory"])
 def test_usage_may_not_exceed_its_limit_even_briefly(resource):
     at_limits = Usage("n1", model.STORE_BYTES_MAX, model.DIRECTORY_BYTES_MAX, model.MEMORY_BYTES_MAX)
@@ -165,7 +215,8 @@ def sufficient_record():
     facts = [Fact(kind, kind, Span(1, 2), Span(3, 4)) for kind in FACT_KINDS]
     observations = [Observation(facts[0], False, "n0", Span(5, 6))] * 5
     operations = [write(1, 1), read(1, 3)] * 10
-    record = Record(operations, facts, observations, samples=[Sample(1, 0.25, "a")], usages=[Usage("n0", 1, 1, 1)])
+    samples = [Sample(1, 0.25, "a", problem_lists=[EMPTY])]
+    record = Record(operations, facts, observations, samples=samples, usages=[Usage("n0", 1, 1, 1)])
     model.check_coverage(record, 1)
     return record
 
@@ -181,6 +232,7 @@ def test_run_with_too_few_acknowledged_requests_fails(sufficient_record):
     [
         ({"samples": [Sample(1, 0.25, "")]}, "wait"),
         ({"samples": [Sample(1, 0, "a")]}, "wait"),
+        ({"samples": [Sample(1, 0.25, "a", problem_lists=[NO_RESPONSE])]}, "list of problems"),
         ({"usages": [Usage("n0", 0, 1, 1)]}, "store"),
         ({"usages": [Usage("n0", 1, 0, 1)]}, "directory"),
         ({"usages": [Usage("n0", 1, 1, 0)]}, "memory"),

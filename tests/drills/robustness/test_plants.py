@@ -31,6 +31,7 @@ EXPECTED = {
     "dated-ca": ("clock-ahead step-down", OUTAGE, "certificate is not yet valid"),
     "system-clock": ("clock-ahead step-down", "token lost", ""),
     "kept-connections": ("partition step-down", r"not served .*: (keep-alive \w+ \d, )+at", ""),
+    "mild-problems": ("kill long-outage", "no critical problem is listed .*quorum_lost", ""),
 }
 SHORT_RUN_PLANTS = ("unsynced-journal", "exit-on-repair", "shared-read-index")
 

@@ -7,6 +7,7 @@ from drills.robustness.schedule import (
     KINDS,
     OUTAGES,
     QUORUM_ACTIONS,
+    QUORUM_FAULTS,
     RELEASE_FAULTS,
     UPGRADE_ACTIONS,
     draw_schedule,
@@ -32,6 +33,12 @@ def test_kinds_that_need_root_can_be_left_out(draw):
     assert remaining == kinds - DISK_KINDS - {"backlog"} != kinds
 
 
+@pytest.mark.parametrize(("selected", "faults"), [(["pause"], {"pause"}), (["burst"], set(QUORUM_FAULTS))])
+def test_long_outage_has_the_selected_faults_or_else_any_that_stop_the_quorum(selected, faults):
+    rounds = [steps for seed in SEEDS for steps in draw_schedule(seed, [*selected, "long-outage"])]
+    assert {step.kind for steps in rounds for step in steps if step.verb == "inject"} == faults
+
+
 def test_upgrade_has_only_faults_that_the_earlier_release_tolerates():
     for steps in (steps for seed in SEEDS for steps in draw_schedule(seed)):
         if any(step.kind in UPGRADE_ACTIONS for step in steps):
@@ -54,6 +61,6 @@ def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw)
                 faults.remove((step.kind, step.role))
             else:
                 assert step.role not in down
-                assert len(down) <= (step.kind in QUORUM_ACTIONS)
+                assert len(down) == 2 if step.kind == "long-outage" else len(down) <= (step.kind in QUORUM_ACTIONS)
         assert not faults
     assert overlaps >= {("run", 1), ("heal", 2)}

@@ -19,6 +19,7 @@ from drills.history import Operation, Outcome
 from drills.load import MOUNT, REJECTION_STATUSES, UNKNOWN_WORDS, parse_read
 from drills.robustness.endpoints import Endpoint, KeepAliveEndpoint
 from drills.robustness.model import Fact, Observation, Record, Span
+from drills.robustness.observer import POLL_INTERVAL_SECONDS, Observer
 from drills.robustness.site import ID_HEADER, Site
 from support.harness.clusters.cluster import Node, NoResponse, Reply
 
@@ -45,6 +46,7 @@ class Traffic:
         self.latest_successes: dict[str, Span] = {}
         """By client of the load balancer."""
         self.is_paused = False
+        self.observer = Observer(site)
         self._site = site
         self._rng = random.Random(seed)
         self._numbers = itertools.count(1)
@@ -71,6 +73,7 @@ class Traffic:
                 self._start_balanced_client(endpoint.name, request, endpoint, interval_seconds)
         for node in site.machines:
             self._start_client(partial(self._read_directly, node), READ_INTERVAL_SECONDS)
+        self._start_client(self.observer.poll, POLL_INTERVAL_SECONDS)
 
     def close(self) -> None:
         self._stopping.set()
