@@ -66,19 +66,36 @@ def print_detail(text: str) -> None:
         print_line(f"     {line}".rstrip())
 
 
+def execute_cli(address: str, token: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
+    environment |= {"VAULT_ADDR": address, "VAULT_TOKEN": token}
+    return subprocess.run(
+        [BINARY, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
+    )
+
+
 def run_cli(address: str, token: str, *arguments: str, shown: str = "") -> str:
     """Print and run a CLI command, and return its output. `shown` replaces arguments that must not be printed."""
     print_line(f"     $ strongroom {shown or ' '.join(arguments)}")
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("VAULT_", "BAO_"))}
-    environment |= {"VAULT_ADDR": address, "VAULT_TOKEN": token}
-    result = subprocess.run(
-        [BINARY, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
-    )
+    result = execute_cli(address, token, *arguments)
     if result.returncode != 0:
         raise DemoFailed(
             f"`strongroom {shown or arguments[0]}` exited with {result.returncode}: {result.stderr.strip()}"
         )
     return result.stdout
+
+
+def print_health(nodes: Nodes, token: str, expected_code: str) -> None:
+    """Print the whole output of `operator health`, once it lists a problem that the demo has caused."""
+    outputs: list[str] = []
+
+    def is_listed() -> bool:
+        outputs.append(execute_cli(nodes.balancer_address, token, "operator", "health").stdout)
+        return expected_code in outputs[-1]
+
+    print_line("     $ strongroom operator health")
+    nodes.wait(is_listed, f"`operator health` lists {expected_code}")
+    print_detail(textwrap.indent(outputs[-1].replace(f"{PROJECT}/", ""), "  "))
 
 
 # --- The steps ---------------------------------------------------------------------------------
@@ -198,6 +215,8 @@ def kill_the_leader(nodes: Nodes, shares: list[str], token: str) -> None:
         raise DemoFailed("no write was acknowledged after the leader was killed")
     print_detail(f"{active.name} took over: the longest time without an acknowledged write was {gap:.0f} ms")
     print_detail(f"{after} writes acknowledged since; {load.retried} got no response, and were retried on another node")
+    print_line("")
+    print_health(nodes, token, "node_unreachable")
     print_line("")
     nodes.start(leader)
     nodes.wait(lambda: leader.health() == 503, f"{leader.name} is back, sealed")
@@ -358,6 +377,10 @@ def run(folder: Path | None = None) -> None:
 
     print_step(12, "Render the secret to a file with the agent, and update the secret")
     render_with_the_agent(nodes, token, password)
+
+    print_step(13, "List the problems that remain")
+    print_detail("The killed nodes are back. Unlike a production cluster, this one has no audit device and no backups:")
+    print_health(nodes, token, "no_audit_device")
     print_next_steps(nodes)
 
 
@@ -372,7 +395,7 @@ The servers and the agent keep running.
   logs        {run_directory}/node-1.log and so on
   try         export VAULT_ADDR={nodes.balancer_address} VAULT_TOKEN=$(cat {run_directory}/token)
               .venv/bin/strongroom kv get -mount=secret team/db
-              .venv/bin/strongroom operator members
+              .venv/bin/strongroom operator health
   agent       keeps {run_directory}/app.conf current; try: .venv/bin/strongroom kv patch secret/team/db password=mine
   drill       {nodes.drill_command}
   stop        make stop-demo""")
