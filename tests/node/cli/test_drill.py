@@ -11,6 +11,7 @@ from strongroom_node.cli.commands import drill
 from strongroom_node.cli.drill import load
 from strongroom_node.cli.drill.addresses import find_reachable_standbys, is_active_node
 from strongroom_node.cli.drill.load import OperationStats, RequestSample, summarize_samples
+from strongroom_node.cli.drill.report import build_report
 
 MOUNT = "strongroom-drill/"
 STARTED = {
@@ -165,14 +166,35 @@ def test_a_tls_client_is_never_sent_to_a_plaintext_address(vault, monkeypatch):
     [
         (
             [RequestSample(1), RequestSample(3, "503"), RequestSample(9), RequestSample(7)],
-            OperationStats(4, {"503": 1}, 6),
+            OperationStats(4, {"503": 1}, 6, 3, 0),
         ),
-        ([RequestSample(1), RequestSample(2), RequestSample(15)], OperationStats(3, {}, 8)),
-        ([], OperationStats(0, {}, 10)),
+        ([RequestSample(1), RequestSample(2), RequestSample(15)], OperationStats(3, {}, 8, 3, 0)),
+        ([], OperationStats(0, {}, 10, 0, 0)),
     ],
 )
 def test_longest_downtime_includes_an_outage_without_recovery(samples, expected):
     assert summarize_samples(samples, 0, 10) == expected
+
+
+@pytest.mark.parametrize("operation", ["reads", "writes"])
+@pytest.mark.parametrize(
+    ("failures", "problem"),
+    [
+        ([(0.5, 0), (7, 0), (9, 0)], "3 of 6 {} outside the longest gap failed"),
+        ([(0.5, 0), (7, 0)], ""),
+        ([(0.5, 0), (7, 0), (9, 5), *[(3, 0)] * 10], ""),
+    ],
+    ids=["half", "less than half", "in flight during the gap"],
+)
+def test_drill_fails_if_half_of_the_requests_outside_the_gap_fail(operation, failures, problem):
+    generator = load.LoadGenerator([], MOUNT)
+    generator.end_time = 10
+    generator.acknowledged.append(("key-0", "value"))
+    for samples in (generator.reads, generator.writes):
+        samples.extend(map(RequestSample, (1, 5, 8)))
+    getattr(generator, operation).extend(RequestSample(end, "503", duration) for end, duration in failures)
+    report = build_report(STARTED | {"state": "completed"}, generator, load.WriteVerification([], []), 5)
+    assert (report["passed"], "".join(report["problems"])) == (not problem, problem.format(operation))
 
 
 def test_reason_that_no_poll_has_seen_before_the_deadline_is_printed(strongroom, vault, monkeypatch):

@@ -27,6 +27,16 @@ export function drillFailsForEachLossAndForALongGap(assertEqual) {
 	assertEqual(check({ acknowledged: [] }, "running").length, 2);
 }
 
+export function drillFailsIfHalfOfTheRequestsOutsideTheGapFail(assertEqual) {
+	const check = (...failures) =>
+		listProblems(
+			{ state: "completed" },
+			{ ...LOAD, reads: [...LOAD.reads, ...failures.map((sample) => ({ ...sample, isFailed: true }))] },
+		);
+	assertEqual(check({ time: 50 }, { time: 6000 }, { time: 6500 }), ["3 of 6 reads outside the longest gap failed."]);
+	assertEqual(check({ time: 50 }, { time: 6000 }, { time: 6500, startTime: 5000 }, { time: 3000 }), []);
+}
+
 export function timelineCountsTheRequestsOfEachWholeSecond(assertEqual) {
 	const { series } = buildTimeline({
 		...LOAD,

@@ -36,14 +36,20 @@ class RequestSample(NamedTuple):
 
     end_time: float
     failure: str = ""
+    duration_seconds: float = 0.0
 
 
 class OperationStats(NamedTuple):
-    """The result for one operation. `failures` counts failed requests by cause."""
+    """The result for one operation. `failures` counts failed requests by cause.
+
+    A request is outside the longest gap if it was never in flight during it.
+    """
 
     requests: int
     failures: dict[str, int]
     longest_gap_seconds: float
+    requests_outside_gap: int
+    failures_outside_gap: int
 
 
 class WriteVerification(NamedTuple):
@@ -56,9 +62,18 @@ class WriteVerification(NamedTuple):
 def summarize_samples(samples: Sequence[RequestSample], start_time: float, end_time: float) -> OperationStats:
     """Count the requests, and find the longest time without a success between `start_time` and `end_time`."""
     successes = sorted(sample.end_time for sample in samples if not sample.failure and sample.end_time <= end_time)
-    gap = max(later - earlier for earlier, later in itertools.pairwise([start_time, *successes, end_time]))
+    gap_start, gap_end = max(itertools.pairwise([start_time, *successes, end_time]), key=lambda gap: gap[1] - gap[0])
+    outside = [
+        each for each in samples if each.end_time <= gap_start or each.end_time - each.duration_seconds >= gap_end
+    ]
     failures = Counter(sample.failure for sample in samples if sample.failure)
-    return OperationStats(len(samples), dict(sorted(failures.items())), round(gap, 3))
+    return OperationStats(
+        requests=len(samples),
+        failures=dict(sorted(failures.items())),
+        longest_gap_seconds=round(gap_end - gap_start, 3),
+        requests_outside_gap=len(outside),
+        failures_outside_gap=sum(bool(sample.failure) for sample in outside),
+    )
 
 
 class LoadGenerator:
@@ -150,8 +165,10 @@ class LoadGenerator:
 @contextmanager
 def _record_sample(samples: list[RequestSample]) -> Iterator[None]:
     failure = ""
+    start_time = time.monotonic()
     try:
         yield
     except ClientError as error:
         failure = str(error.status) if isinstance(error, APIError) else NO_RESPONSE
-    samples.append(RequestSample(time.monotonic(), failure))
+    end_time = time.monotonic()
+    samples.append(RequestSample(end_time, failure, end_time - start_time))

@@ -11,6 +11,12 @@ from strongroom_node.cli.drill.load import (
 
 KEYS_SHOWN_MAX = 3
 
+FAILED_SHARE_LIMIT = 0.5
+"""The share of failed requests outside the gap that fails a drill.
+
+A load balancer sends a third of the requests to the silent one of three nodes, until its health check notices.
+"""
+
 
 def build_report(drill: Body, load: LoadGenerator, verification: WriteVerification, max_gap_seconds: float) -> Body:
     """Build the result that `-format=json` prints. `drill` is the server's description of the drill."""
@@ -38,6 +44,11 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
         f"{name} stopped for {operation_stats.longest_gap_seconds:.2f} s, longer than -max-gap ({max_gap_seconds:g} s)"
         for name, operation_stats in stats.items()
         if operation_stats.longest_gap_seconds > max_gap_seconds
+    ]
+    problems += [
+        f"{each.failures_outside_gap} of {each.requests_outside_gap} {name} outside the longest gap failed"
+        for name, each in stats.items()
+        if each.failures_outside_gap >= max(1, FAILED_SHARE_LIMIT * each.requests_outside_gap)
     ]
     return {
         **{name: drill[name] for name in ("kind", "seconds", "start_time", "state", "node", "successor")},

@@ -49,8 +49,9 @@ function startLoad({ load, drill }, signal) {
 	}
 	function start(samples, inFlight, operation) {
 		if (inFlight.size >= IN_FLIGHT_MAX) return;
+		const startTime = Date.now();
 		const record = (isFailed) => () => {
-			samples.push({ time: Date.now(), isFailed });
+			samples.push({ time: Date.now(), isFailed, startTime });
 			inFlight.delete(request);
 		};
 		const request = operation().then(record(false), record(true));

@@ -2,16 +2,33 @@
 
 import { pluralize } from "../../format.js";
 
-/** @typedef {{time: number, isFailed: boolean}} Sample A finished request. */
+/** @typedef {{time: number, isFailed: boolean, startTime?: number}} Sample A finished request. */
 /** @typedef {{startTime: number, endTime: number, reads: Sample[], writes: Sample[], acknowledged: any[], staleReads: number, lost: number, unverified: number}} Measurements */
 
 export const GAP_SECONDS_MAX = 5;
+const FAILED_SHARE_LIMIT = 0.5; // of the requests outside the gap
 
-/** Return the longest time without a success in seconds, including the start and the end. */
-export function findLongestGap(/** @type {Sample[]} */ samples, { startTime, endTime }) {
+/** Return the start and the end of the longest time without a success. */
+function locateLongestGap(/** @type {Sample[]} */ samples, { startTime, endTime }) {
 	const successes = samples.filter(({ time, isFailed }) => !isFailed && time <= endTime).map(({ time }) => time);
 	const times = [startTime, ...successes, endTime];
-	return Math.max(...times.slice(1).map((time, index) => time - times[index])) / 1000;
+	const gaps = times.slice(1).map((end, index) => ({ start: times[index], end }));
+	return gaps.reduce((longest, gap) => (gap.end - gap.start > longest.end - longest.start ? gap : longest));
+}
+
+/** Return the longest time without a success in seconds, including the start and the end. */
+export function findLongestGap(/** @type {Sample[]} */ samples, load) {
+	const { start, end } = locateLongestGap(samples, load);
+	return (end - start) / 1000;
+}
+
+/** Describe too many failures among the requests that were never in flight during the longest gap. */
+function describeFailures(name, /** @type {Sample[]} */ samples, load) {
+	const { start, end } = locateLongestGap(samples, load);
+	const outside = samples.filter(({ time, startTime = time }) => time <= start || startTime >= end);
+	const count = outside.filter(({ isFailed }) => isFailed).length;
+	const isTooMany = count >= Math.max(1, FAILED_SHARE_LIMIT * outside.length);
+	return isTooMany && `${count} of ${outside.length} ${name} outside the longest gap failed.`;
 }
 
 /** Return why the drill failed; nothing if it passed. `drill` is the server's description. */
@@ -28,6 +45,8 @@ export function listProblems(drill, /** @type {Measurements} */ load) {
 		load.staleReads && `${pluralize(load.staleReads, "read")} returned stale data.`,
 		!load.acknowledged.length && "No write was acknowledged.",
 		...gaps,
+		describeFailures("reads", load.reads, load),
+		describeFailures("writes", load.writes, load),
 	].filter(Boolean);
 }
 
