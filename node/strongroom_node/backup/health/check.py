@@ -12,7 +12,7 @@ from strongroom_cluster.history import LogHistory
 from strongroom_node.backup.health.read_back import LogObjects, LogReadBack
 from strongroom_node.backup.health.report import CheckResult
 from strongroom_node.backup.log_archive.errors import ArchiveError
-from strongroom_node.backup.log_archive.histories import History, assess_history, list_key_sets
+from strongroom_node.backup.log_archive.histories import GAPS_MAX, History, assess_history, list_key_sets
 from strongroom_node.backup.log_archive.names import KeySetName, SegmentName, compute_earliest_micros
 from strongroom_node.backup.log_archive.progress import ArchiveProgress
 from strongroom_node.backup.log_archive.segment import SEGMENT_BYTES_MAX, decrypt_segment
@@ -21,7 +21,7 @@ from strongroom_node.backup.object_stores.store import StoredObject, read_object
 from strongroom_node.backup.snapshots.destination import Destination
 from strongroom_node.backup.snapshots.flat_files import FlatFiles
 from strongroom_node.backup.snapshots.layout import StoredSnapshot, find_snapshot, list_snapshots
-from strongroom_node.backup.snapshots.schedule import ScheduleStatus
+from strongroom_node.backup.snapshots.schedule import ScheduleStatus, list_missing_names
 from strongroom_node.backup.snapshots.verdict import BAD, GOOD
 from strongroom_node.sdk.errors import ObjectUnusable
 from strongroom_storage.barrier.barrier import Barrier
@@ -60,7 +60,7 @@ class BackupChecker:
         if self._short_checks_left and (self._full_result.url, self._full_result.result) == (status.url, GOOD):
             self._short_checks_left -= 1
             result = await self._check_series(target, status, progress, status.started_at)
-            if result.result == GOOD:
+            if (result.result, result.missing_snapshots) == (GOOD, self._full_result.missing_snapshots):
                 return replace(self._full_result, snapshot_etag=result.snapshot_etag)
         self._full_result = await self._check_series(target, status, progress, 0.0)
         return self._full_result
@@ -87,10 +87,11 @@ class BackupChecker:
         if not since:
             self._short_checks_left = 0 if len(earlier) <= SMALL_ARCHIVE_SEGMENTS_MAX else FULL_CHECK_EVERY - 1
             since = earlier[0].time + 1 if len(earlier) == EARLIER_SEGMENTS_MAX else 0.0
+        missing_names = list_missing_names(snapshots, target.schedule, status)
         if not (snapshots := [snapshot for snapshot in snapshots if snapshot.started_at >= int(since)]):
             return _judge(None, status, progress)
         history = await asyncio.to_thread(assess_history, snapshots, [*earlier, *recent], key_sets)
-        result = _judge(history, status, progress)
+        result = _add_missing_snapshots(_judge(history, status, progress), target, missing_names)
         if progress is None or result.error:
             return result
         objects = _select_log_objects(history, progress, recent, key_sets)
@@ -138,6 +139,12 @@ def _judge(history: History | None, status: ScheduleStatus, progress: ArchivePro
         result = replace(result, snapshot_etag=latest.etag)
     first = next(snapshot for snapshot in history.snapshots if snapshot.index == history.periods[-1].first_index)
     return replace(result, periods=history.periods, gaps=history.gaps, unbroken_since=first.started_at)
+
+
+def _add_missing_snapshots(result: CheckResult, target: Destination, names: Sequence[str]) -> CheckResult:
+    urls = tuple(f"{target.store.url}/{target.series.snapshot_prefix}{name}" for name in names[-GAPS_MAX:])
+    gaps = (*(f"the retained snapshot {url} is missing" for url in urls), *result.gaps)
+    return replace(result, missing_snapshots=urls, gaps=gaps)
 
 
 def _find_defect(history: History | None, status: ScheduleStatus, progress: ArchiveProgress | None) -> str:

@@ -15,7 +15,8 @@ class CheckResult:
     """What a listing showed while the snapshot at `url` was the latest one.
 
     `result` is `bad` for a defect that a new snapshot repairs, and `not_verified` if the listing failed. The last of
-    the `periods` starts with a snapshot of the time `unbroken_since`.
+    the `periods` starts with a snapshot of the time `unbroken_since`. No repair brings back the `missing_snapshots`, so
+    they are among the `gaps`.
     """
 
     url: str = ""
@@ -27,6 +28,7 @@ class CheckResult:
     unbroken_since: float = 0.0
     has_other_writer: bool = False
     snapshot_etag: str = ""
+    missing_snapshots: tuple[str, ...] = ()
 
     def is_snapshot_modified(self, status: ScheduleStatus) -> bool:
         """Return whether the snapshot was written again after it passed, possibly with the same content."""

@@ -31,6 +31,7 @@ from strongroom_node.backup.snapshots.schedule import (
     is_dated_in_future,
     is_on_schedule,
     list_inapplicable_fields,
+    record_deletions,
     record_snapshot,
 )
 from strongroom_node.backup.snapshots.stream import ArchiveStream, SnapshotStreamer
@@ -156,6 +157,10 @@ class AutoSnapshots:
             schedule = self.get_schedule(name)
             if schedule is not None:
                 yield name, schedule
+
+    def list_archiving_names(self) -> list[str]:
+        """Return the names of the schedules with `archive_log`, which are those that a recovery drill can test."""
+        return [name for name, schedule in self.iter_schedules() if schedule.archive_log]
 
     async def configure(self, name: str, changes: dict[str, Any]) -> list[str]:
         """Create a schedule or update the given fields, test its bucket, and return warnings. Raises BadRequest."""
@@ -443,6 +448,11 @@ class AutoSnapshots:
             _log.error("old automatic snapshots not deleted", schedule=name, reason=describe_failure(error))
         if deleted_paths:
             self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
+        updated = record_deletions(status, deleted_paths)
+        if isinstance(target, Destination) and updated != status:
+            with suppress(StorageError):
+                if self.get_status(name) == status:  # or the schedule was deleted and created again
+                    await self._store_status(name, target.schedule, updated)
         self._notify(name)
 
 

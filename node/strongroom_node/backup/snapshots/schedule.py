@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any, Final
 
@@ -112,7 +112,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     `scheduled_at`. `node_id` saved the snapshot at `url`, which has `size_bytes` unless that is 0.
 
     A state with this record has the writes of `series_id` up to `log_index`, which tells a copy where it branched.
-    `defect` is the latest reason for a repair, and was found at `defect_found_at`.
+    `defect` is the latest reason for a repair, and was found at `defect_found_at`. `deleted_names` are those of
+    `scheduled_names` that retention has deleted early, such as for lack of space.
     """
 
     consecutive_errors: int = field(name="errors", default=0)
@@ -138,6 +139,12 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     size_bytes: int = 0
     local_names: tuple[str, ...] = ()
     verified_etag: str = ""
+    deleted_names: tuple[str, ...] = ()
+
+    @property
+    def scheduled_names(self) -> list[str]:
+        """Return the file names of the latest scheduled snapshots, oldest first."""
+        return [name for name in self.saved_names or self.local_names if name and name not in self.unscheduled_names]
 
     @property
     def position(self) -> tuple[str, int]:
@@ -270,6 +277,24 @@ def record_snapshot(
         verified_error="",
         verified_etag="",
     )
+
+
+def record_deletions(status: ScheduleStatus, urls: Iterable[str]) -> ScheduleStatus:
+    """Return the status after retention has deleted snapshots. It changes only if one would count as missing."""
+    names = {url.rpartition("/")[2] for url in urls}
+    if names.isdisjoint(status.scheduled_names):
+        return status
+    names.update(status.deleted_names)
+    return replace(status, deleted_names=tuple(name for name in status.scheduled_names if name in names))
+
+
+def list_missing_names(
+    snapshots: Iterable[StoredSnapshot], schedule: SnapshotSchedule, status: ScheduleStatus
+) -> list[str]:
+    """Return the file names of the retained snapshots before the latest one that a series' listing lacks."""
+    explained_names = {snapshot.name.rpartition("/")[2] for snapshot in snapshots}
+    explained_names.update(status.deleted_names, [status.url.rpartition("/")[2]])
+    return [name for name in status.scheduled_names[-schedule.retained_count :] if name not in explained_names]
 
 
 def select_expired(

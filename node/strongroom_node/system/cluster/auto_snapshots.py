@@ -106,6 +106,7 @@ def _describe_recovery(report: CheckResult) -> dict[str, Any]:
         "recoverable_periods": periods,
         "recoverable_until": periods[-1]["to"] if periods else "",
         "gaps": list(report.gaps),
+        "missing_snapshots": list(report.missing_snapshots),
     }
 
 

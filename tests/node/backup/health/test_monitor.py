@@ -84,6 +84,41 @@ async def test_gap_before_the_latest_snapshot_is_found_by_a_full_check_and_short
     assert (await node.check())["recovery_result"] == "bad"
 
 
+@pytest.mark.parametrize(("storage_type", "archive_log"), [("local", True), ("aws-s3", True), ("aws-s3", False)])
+async def test_missing_retained_snapshot_is_a_gap_until_it_would_have_expired(
+    tmp_path, monkeypatch, storage_type, archive_log
+):
+    monkeypatch.setattr(opener, "open_bucket", lambda *_arguments: MemoryObjectStore())
+    monkeypatch.setattr(check, "SMALL_ARCHIVE_SEGMENTS_MAX", -1)  # a short check must notice it too
+    schedule = {"storage_type": storage_type, "aws_s3_bucket": "backups", "aws_s3_region": "eu-west-1", "retain": 2}
+    async with running_backed_up_node(tmp_path, **schedule, archive_log=archive_log) as node:
+        await node.settle(DAY)
+        assert (await node.settle(DAY))["gaps"] == []
+        oldest, latest = node.list_objects(".snap")
+        del node.bucket.objects[oldest]
+        url = f"{node.bucket.url}/{oldest}"
+        status = await node.settle()
+        assert (status["gaps"], status["missing_snapshots"]) == ([f"the retained snapshot {url} is missing"], [url])
+        assert (read_metric(node, "check.gaps"), node.list_objects(".snap")) == (1, [latest])
+        assert (await node.settle(DAY))["gaps"] == []
+
+
+async def test_snapshot_that_retention_deleted_early_is_no_gap(tmp_path):
+    async with running_backed_up_node(tmp_path, retain=3) as node:
+        for _ in range(2):
+            await node.settle(DAY)
+        await node.configure(retain=2)
+        await node.cluster.snapshot_services.auto_snapshots.verify_snapshot("daily")
+        await node.configure(retain=3)
+        assert ((await node.check())["gaps"], len(node.list_objects(".snap"))) == ([], 2)
+        size = len(node.bucket.objects[node.list_objects(".snap")[-1]])
+        await node.configure(retain=1, local_max_space=int(size * 3.2))
+        await node.settle(DAY)
+        await node.configure(retain=3)
+        await node.restart()
+        assert ((await node.check())["gaps"], len(node.list_objects(".snap"))) == ([], 1)
+
+
 async def test_archive_beyond_the_memory_limit_is_assessed_from_a_later_snapshot_without_a_gap(node, monkeypatch):
     monkeypatch.setattr(check, "EARLIER_SEGMENTS_MAX", 2)
     await write_segments(node, "abc")
