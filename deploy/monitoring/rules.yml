@@ -226,10 +226,14 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "the latest snapshot of the schedule {{ $labels.snapshot_config_name }} has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
       - alert: StrongroomRecoveryDrillFailed
-        expr: max by (job) (vault_autosnapshots_drill_failed) > 0
+        # Version 0.6 has only one result for all schedules.
+        expr: |-
+          max by (job, snapshot_config_name) (vault_autosnapshots_drill_schedule_failed) > 0
+          or (max by (job) (vault_autosnapshots_drill_failed) > 0
+          unless on (job) vault_autosnapshots_drill_schedule_failed)
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "the last recovery drill failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
+        annotations: {summary: "the last recovery drill{{ with $labels.snapshot_config_name }} of the schedule {{ . }}{{ end }} failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
       - alert: StrongroomReplicationLag
         # Standbys add their own delay, so the lowest value is the site's.
         expr: min by (job) (vault_replication_lag_seconds) > 60
@@ -245,7 +249,10 @@ groups:
         annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
       - alert: StrongroomRecoveryDrillOverdue
         # A monthly drill may be a few days late, and a new archive has a day for its first.
-        expr: time() - max by (job) (vault_autosnapshots_drill_last_time) > 3024000
+        expr: |-
+          time() - max by (job, snapshot_config_name) (vault_autosnapshots_drill_schedule_last_time) > 3024000
+          or (time() - max by (job) (vault_autosnapshots_drill_last_time) > 3024000
+          unless on (job) vault_autosnapshots_drill_schedule_last_time)
         for: 1d
         labels: {severity: warning}
-        annotations: {summary: "no recovery drill has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
+        annotations: {summary: "no recovery drill{{ with $labels.snapshot_config_name }} of the schedule {{ . }}{{ end }} has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}

@@ -224,6 +224,27 @@ tests:
       - {eval_time: 15m, alertname: StrongroomRecoveryDrillFailed, exp_alerts: []}
   - interval: 5m
     input_series:
+      # A drill fails for "offsite", and then one passes for "main". None has run for "new".
+      - {series: 'vault_autosnapshots_drill_failed{job="strongroom", instance="one:8200"}', values: '1 1 0 0'}
+      - {series: 'vault_autosnapshots_drill_last_time{job="strongroom", instance="one:8200"}', values: '0x300'}
+      - {series: 'vault_autosnapshots_drill_schedule_failed{job="strongroom", instance="one:8200", snapshot_config_name="offsite"}', values: '1 1 1 1'}
+      - {series: 'vault_autosnapshots_drill_schedule_failed{job="strongroom", instance="one:8200", snapshot_config_name="main"}', values: '0 0 0 0'}
+      - {series: 'vault_autosnapshots_drill_schedule_last_time{job="strongroom", instance="one:8200", snapshot_config_name="main"}', values: '0x300'}
+      - {series: 'vault_autosnapshots_drill_schedule_last_time{job="strongroom", instance="one:8200", snapshot_config_name="new"}', values: '-9000000x300'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomRecoveryDrillFailed
+        exp_alerts: &offsite_drill_failed
+          - exp_labels: {job: strongroom, snapshot_config_name: offsite, severity: warning}
+            exp_annotations: {summary: "the last recovery drill of the schedule offsite failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
+      - {eval_time: 15m, alertname: StrongroomRecoveryDrillFailed, exp_alerts: *offsite_drill_failed}
+      - eval_time: 24h10m
+        alertname: StrongroomRecoveryDrillOverdue
+        exp_alerts:
+          - exp_labels: {job: strongroom, snapshot_config_name: new, severity: warning}
+            exp_annotations: {summary: "no recovery drill of the schedule new has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
+  - interval: 5m
+    input_series:
       # The test's clock starts at 0, so these drills were 35 and 30 days ago.
       - {series: 'vault_autosnapshots_drill_last_time{job="strongroom", instance="one:8200"}', values: '-3024000x300'}
       - {series: 'vault_autosnapshots_drill_last_time{job="other", instance="two:8200"}', values: '-2592000x300'}

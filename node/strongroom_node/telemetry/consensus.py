@@ -162,11 +162,18 @@ def collect_archive_metrics(archives: LogArchiveService) -> Iterable[MetricReadi
 
 
 def collect_drill_metrics(schedules: AutoSnapshots, barrier: Barrier) -> Iterable[MetricReading]:
-    """Yield the result of the last recovery drill, if the cluster has a log archive, without which none can run."""
-    if any(schedule.archive_log for _, schedule in schedules.iter_schedules()):
-        result = RecoveryDrillStore(barrier).get_result()
-        yield MetricReading("autosnapshots.drill.failed", int(result is not None and bool(result.problems)))
-        yield MetricReading("autosnapshots.drill.last.time", 0 if result is None else int(result.end_time))
+    """Yield the result of the last recovery drill, and of each schedule's. None can run without a log archive."""
+    if not (names := schedules.list_archiving_names()):
+        return
+    store = RecoveryDrillStore(barrier)
+    result = store.get_result()
+    yield MetricReading("autosnapshots.drill.failed", int(result is not None and bool(result.problems)))
+    yield MetricReading("autosnapshots.drill.last.time", 0 if result is None else int(result.end_time))
+    for name, result in store.list_results(names).items():
+        labels = (("snapshot_config_name", name),)
+        has_failed = result is not None and bool(result.problems)
+        yield MetricReading("autosnapshots.drill.schedule.failed", int(has_failed), labels)
+        yield MetricReading("autosnapshots.drill.schedule.last.time", int(result.end_time) if result else 0, labels)
 
 
 def collect_backup_check_metrics(monitor: BackupMonitor) -> Iterable[MetricReading]:

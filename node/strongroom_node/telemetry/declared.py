@@ -73,7 +73,7 @@ DECLARED: Final = (
     MetricDeclaration(
         "autosnapshots.check.gaps",
         "gauge",
-        "Places at which the retained log archive lacks an object, on the active node",
+        "Places at which the retained period lacks a snapshot or a log segment, on the active node",
         (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
@@ -87,6 +87,18 @@ DECLARED: Final = (
         "autosnapshots.drill.last.time",
         "gauge",
         "Unix time of the last recovery drill, or 0, if a schedule archives the log",
+    ),
+    MetricDeclaration(
+        "autosnapshots.drill.schedule.failed",
+        "gauge",
+        "1 if the schedule's last recovery drill failed",
+        (_SNAPSHOT_CONFIG_LABEL,),
+    ),
+    MetricDeclaration(
+        "autosnapshots.drill.schedule.last.time",
+        "gauge",
+        "Unix time of the schedule's last recovery drill, or 0, if it archives the log",
+        (_SNAPSHOT_CONFIG_LABEL,),
     ),
     MetricDeclaration(
         "autosnapshots.last.defect.time",

@@ -7,12 +7,15 @@ import shutil
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec import msgpack
+from msgspec.structs import replace
 from support.fakes.vault import FakeResponse, FakeVault, running_fake
-from support.harness.clusters.log_archive import running_archiving_node
+from support.harness.clusters.log_archive import AUTO, SCHEDULE, running_archiving_node
 from support.samples.snapshot import create_static_seal
 from support.takeover.recovery import format_seal, list_objects, open_shared_store, replace_recovery_keys, run_cli
 
 from strongroom_node.backup.log_archive.drill import MARKERS_MAX, RecoveryDrillStore
+from strongroom_node.backup.snapshots.layout import DRILL_RESULT_KEY
 from strongroom_node.backup.snapshots.verdict import FailureReason, VerificationFailed
 from strongroom_node.cli.commands.recovery_drill import POLICY
 from strongroom_node.core.ceremonies.seal_status import build_backend_status
@@ -54,9 +57,9 @@ class NodeAPI(FakeVault):
             response = await self.node.request(operation, path, token=self.token, body=request.json or {})
         except RequestError as error:
             return FakeResponse(400, json.dumps({"errors": list(error.messages)}).encode())
-        return (
-            FakeResponse(204) if response is None else FakeResponse(200, json.dumps({"data": response.data}).encode())
-        )
+        if response is None or response.data is None:
+            return FakeResponse(204, headers={} if response is None else response.headers)
+        return FakeResponse(200, json.dumps({"data": response.data}).encode())
 
     async def run_drill(self, *flags, keys=KEYS, source=None, share=""):
         config = self.rig.folder / "seals.hcl"
@@ -204,6 +207,62 @@ async def test_defect_before_the_latest_snapshot_fails_the_drill(api, suffix, po
     assert (code, "recovered the marker" in out, message in out) == (1, True, True), out
 
 
+async def test_retained_snapshot_that_the_status_misses_fails_the_drill(api):
+    api.node.clock.advance(3600)
+    await api.node.take_snapshot()
+    list_objects(api.rig.backup, ".snap")[0].unlink()
+    await api.node.service.prune("daily")  # which shortens the promised period
+    await api.node.cluster.snapshot_services.backup_monitor.check("daily")
+    code, out, _ = await api.run_drill("-yes", keys={"main": KEYS["main"]})
+    assert (code, "Failed: the retained snapshot" in out) == (1, True), out
+
+
+async def record_result(node, schedule, *problems):
+    marker_id = (await node.request("update", f"{RESULT}/marker")).data["id"]
+    await node.request("update", RESULT, id=marker_id, schedule=schedule, recovered_with=["a"], problems=list(problems))
+
+
+async def read_passed(node):
+    schedules = (await node.request("read", RESULT)).data["schedules"]
+    return {name: result and result["passed"] for name, result in schedules.items()}
+
+
+async def test_passed_drill_does_not_hide_the_failed_drill_of_another_schedule(api):
+    node = api.node
+    await node.request("update", f"{AUTO}/config/offsite", **SCHEDULE)
+    assert await read_passed(node) == {"daily": None, "offsite": None}
+    snapshot = await node.save()
+    await record_result(node, "offsite", "a gap")
+    code, _, err = await api.run_drill("-yes", keys={"main": KEYS["main"]})
+    assert (code, "WARNING! the last drill of these other schedules failed: offsite." in err) == (0, True), err
+    await node.restore(snapshot)
+    assert ((await api.read_latest())["passed"], await read_passed(node)) == (True, {"daily": True, "offsite": False})
+    readings = collect_drill_metrics(node.cluster.snapshot_services.auto_snapshots, node.store.barrier)
+    assert {reading.labels: reading.value for reading in readings if reading.name.endswith("failed")} == {
+        (): 0,
+        (("snapshot_config_name", "daily"),): 0,
+        (("snapshot_config_name", "offsite"),): 1,
+    }
+    await node.request("delete", f"{AUTO}/config/offsite")
+    await record_result(node, "daily")
+    await node.request("update", f"{AUTO}/config/offsite", **SCHEDULE)
+    assert await read_passed(node) == {"daily": True, "offsite": None}
+
+
+async def test_result_that_version_0_6_stored_counts_for_its_schedule(api):
+    node = api.node
+    await node.request("update", f"{AUTO}/config/offsite", **SCHEDULE)
+    await record_result(node, "offsite")
+    failed = replace(RecoveryDrillStore(node.store.barrier).get_result(), problems=("a gap",))
+    with node.store.barrier.root_view.transaction() as tx:
+        tx.put(DRILL_RESULT_KEY, msgpack.encode(failed))
+    await tx.commit()
+    assert await read_passed(node) == {"daily": None, "offsite": False}
+    for schedule in ("", "unknown", "daily"):
+        await record_result(node, schedule)
+    assert await read_passed(node) == {"daily": True, "offsite": False}
+
+
 async def test_printed_command_recovers_the_cluster_from_a_shared_prefix(api):
     async with api.rig.run_source("other"):
         pass
@@ -226,12 +285,12 @@ async def test_metrics_have_the_last_result_while_a_drill_is_possible(api):
             for reading in collect_drill_metrics(node.cluster.snapshot_services.auto_snapshots, node.store.barrier)
         ]
 
-    assert read_metrics() == [0, 0]
+    assert read_metrics() == [0, 0] * 2
     marker_id = (await node.request("update", f"{RESULT}/marker")).data["id"]
     for problems in ([], ["a gap"]):
         snapshot = await node.save()
         await node.request("update", RESULT, id=marker_id, recovered_with=["unseal keys"], problems=problems)
-        assert read_metrics() == [len(problems), int(node.clock())]
+        assert read_metrics() == [len(problems), int(node.clock())] * 2
     await node.restore(snapshot)
     assert read_metrics()[0] == 1
     await node.configure(archive_log=False)

@@ -156,6 +156,9 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
         result = {"schedule": "daily", "loss_window_seconds": 5.04, "recovery_seconds": 12.3}
         result |= {"recovered_with": ['seal "main"'], "problems": ['seal "<b>hsm": cannot decrypt']}
         api.write("sys/drill/recovery", id=api.write("sys/drill/recovery/marker")["data"]["id"], **result)
+        drills = api.read("sys/drill/recovery")
+        drills["schedules"] |= {"new": None, "offsite": drills["latest"] | {"passed": True, "problems": []}}
+        tab.page.route("**/v1/sys/drill/recovery", lambda route: route.fulfill(json={"data": drills}))
         status = api.send("GET", "sys/seal-backend-status")[1]
         status["backends"].append(status["backends"][0] | {"name": "hsm", "healthy": False})
         tab.page.route("**/v1/sys/seal-backend-status", lambda route: route.fulfill(json=status))
@@ -168,6 +171,8 @@ def test_page_shows_the_recoverable_period_the_seals_and_the_last_recovery_drill
             "Archiving daily: ",
             "Unhealthy hsm",
             "Failed daily",
+            "None new",
+            "Passed offsite",
             "Loss window 5.0 s",
             "<b>hsm",
             "/snapshots/a'",

@@ -24,6 +24,12 @@ SERIES_KEY: Final = "core/raft/snapshot-series"
 """The record with the ID of this cluster's series. Whatever creates a copy of the cluster must omit it."""
 
 DRILL_RESULT_KEY: Final = "core/drill-recovery"  # unlike a drill's markers, a recovered cluster does not inherit it
+DRILL_RESULT_PREFIX: Final = f"{DRILL_RESULT_KEY}/"
+"""The records with the latest drill of each schedule. `DRILL_RESULT_KEY` has the latest of all."""
+
+DOWNLOAD_KEY: Final = "core/raft/snapshot-download"
+"""The record with the time at which a client last downloaded a snapshot."""
+
 SCHEDULE_PREFIX: Final = "core/raft/snapshot-auto/"
 STATUS_PREFIX: Final = "core/raft/snapshot-status/"
 

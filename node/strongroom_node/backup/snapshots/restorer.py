@@ -26,7 +26,9 @@ from strongroom_cluster.snapshots.staging import UNPACKED_DRAFT, UPLOAD_FILE, St
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.layout import (
+    DOWNLOAD_KEY,
     DRILL_RESULT_KEY,
+    DRILL_RESULT_PREFIX,
     PROGRESS_PREFIX,
     SCHEDULE_PREFIX,
     SERIES_KEY,
@@ -439,6 +441,7 @@ class SnapshotRestorer:
         # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
         local_prefixes += (SERIES_KEY.encode(),)
         local_prefixes += (RESULT_KEY.encode(),)  # describes other stores
+        local_prefixes += (DOWNLOAD_KEY.encode(), DRILL_RESULT_KEY.encode())  # may describe another cluster's backups
         # Without its progress, the log archive starts a new timeline.
         local_prefixes += (PROGRESS_PREFIX.encode(),)
         # The missing markers tell webhooks and secret sync that history was discarded.
@@ -454,8 +457,9 @@ def _read_backup_records(barrier: Barrier) -> dict[str, bytes]:
     A corrupt record is omitted, because it may be the reason for the restore.
     """
     schedules = barrier.view(SCHEDULE_PREFIX)
-    paths = [SERIES_KEY, DRILL_RESULT_KEY]
+    paths = [SERIES_KEY, DOWNLOAD_KEY, DRILL_RESULT_KEY]
     for name in schedules.walk():
+        paths.append(DRILL_RESULT_PREFIX + name)
         paths.append(STATUS_PREFIX + name)  # with an older one, a snapshot would be due and displace the latest
         with suppress(FrameInvalid):
             if (schedule := schedules.get_cached(name, decode_schedule)) is not None and schedule.has_series:

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from strongroom_client.common.durations import SECOND
 from strongroom_client.errors import ClientError
+from strongroom_client.request import WARNING_HEADER
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
@@ -89,7 +90,9 @@ class RecoveryDrill:
         result = {name: report[name] for name in _RESULT_FIELDS}
         problems = [problem[:_PROBLEM_CHARACTERS_MAX] for problem in report["problems"][:_PROBLEMS_MAX]]
         try:
-            self._client.call("POST", RESULT_PATH, {**result, "id": marker_id, "problems": problems})
+            response = self._client.call("POST", RESULT_PATH, {**result, "id": marker_id, "problems": problems})
+            if warning := response.headers.get(WARNING_HEADER):
+                report["warnings"].append(warning)
         except ClientError as client_error:
             report["warnings"].append(f"the result was not recorded in the cluster: {client_error}")
         return report
@@ -192,7 +195,9 @@ class RecoveryDrill:
             return PeriodCheck(problems=(f"the retained period cannot be checked: {error}",))
         problems = list(result.problems)
         with suppress(ClientError):  # a listing cannot show that its oldest snapshots are missing
-            promised = self._read_status(self._archive.schedule)["recoverable_from"]
+            status = self._read_status(self._archive.schedule)
+            problems += [f"the retained snapshot {url} is missing" for url in status.get("missing_snapshots", ())]
+            promised = status["recoverable_from"]
             if promised and datetime.fromisoformat(promised).timestamp() < result.oldest_time:
                 problems.append(f"the status promises a recovery from {promised} on, but no snapshot is that old")
         words = [self._context.program, "operator", "recover", "-config=server.hcl", f"-from={self.plan['source']}"]

@@ -5,6 +5,8 @@ from typing import Final
 from strongroom_node.problems.problem import Alert, ProblemType
 from strongroom_node.problems.trends import DAY_SECONDS, HOUR_SECONDS
 
+_OF_SCHEDULE: Final = "{{ with $labels.snapshot_config_name }} of the schedule {{ . }}{{ end }}"
+
 BACKUP_FAILING: Final = ProblemType(
     "backup_failing",
     "warning",
@@ -84,9 +86,12 @@ RECOVERY_DRILL_FAILED: Final = ProblemType(
     "Repair what it found, and have an administrator repeat it.",
     Alert(
         "StrongroomRecoveryDrillFailed",
-        "the last recovery drill failed",
-        "max by (job) (vault_autosnapshots_drill_failed) > 0",
+        f"the last recovery drill{_OF_SCHEDULE} failed",
+        "max by (job, snapshot_config_name) (vault_autosnapshots_drill_schedule_failed) > 0\n"
+        "or (max by (job) (vault_autosnapshots_drill_failed) > 0\n"
+        "unless on (job) vault_autosnapshots_drill_schedule_failed)",
         duration="1m",
+        comment="Version 0.6 has only one result for all schedules.",
     ),
 )
 
@@ -126,12 +131,14 @@ BACKUP_MISSING: Final = ProblemType(
 RECOVERY_DRILL_OVERDUE: Final = ProblemType(
     "recovery_drill_overdue",
     "warning",
-    "No recovery drill has run in the last 35 days",
+    'No recovery drill of the schedule "{subject}" has run in the last 35 days',
     'Have an administrator run "strongroom operator drill recovery", and schedule it monthly.',
     Alert(
         "StrongroomRecoveryDrillOverdue",
-        "no recovery drill has run in the last 35 days",
-        "time() - max by (job) (vault_autosnapshots_drill_last_time) > $threshold",
+        f"no recovery drill{_OF_SCHEDULE} has run in the last 35 days",
+        "time() - max by (job, snapshot_config_name) (vault_autosnapshots_drill_schedule_last_time) > $threshold\n"
+        "or (time() - max by (job) (vault_autosnapshots_drill_last_time) > $threshold\n"
+        "unless on (job) vault_autosnapshots_drill_schedule_last_time)",
         duration="1d",
         comment="A monthly drill may be a few days late, and a new archive has a day for its first.",
     ),

@@ -1,7 +1,7 @@
 """`sys/drill/recovery`: the markers and the result of `operator drill recovery`, which runs in the CLI."""
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict
 
@@ -12,7 +12,7 @@ from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.response import Response, build_warning_response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.cluster.snapshots import require_snapshot_support
 from strongroom_storage.crypto.entropy import random_bytes
@@ -29,6 +29,10 @@ def _open_store(engine: "SystemEngine") -> RecoveryDrillStore:
     return RecoveryDrillStore(engine.components.barrier)
 
 
+def _list_schedules(engine: "SystemEngine") -> list[str]:
+    return require_snapshot_support(engine).auto_snapshots.list_archiving_names()
+
+
 async def write_marker(engine: "SystemEngine", _request: Request) -> Response:
     """Write a marker, and return its ID and log index."""
     marker_id = random_bytes(16).hex()
@@ -36,16 +40,20 @@ async def write_marker(engine: "SystemEngine", _request: Request) -> Response:
 
 
 async def read_result(engine: "SystemEngine", _request: Request) -> Response:
-    """Return the result of the latest recovery drill."""
-    result = _open_store(engine).get_result()
+    """Return the result of the latest recovery drill, and of the latest one of each schedule."""
+    store = _open_store(engine)
+    schedules = {name: _describe_result(result) for name, result in store.list_results(_list_schedules(engine)).items()}
+    return Response(data={"latest": _describe_result(store.get_result()), "schedules": schedules})
+
+
+def _describe_result(result: RecoveryDrillResult | None) -> dict[str, Any] | None:
     if result is None:
-        return Response(data={"latest": None})
-    end_time = format_rfc3339(result.end_time)
-    return Response(data={"latest": asdict(result) | {"end_time": end_time, "passed": not result.problems}})
+        return None
+    return asdict(result) | {"end_time": format_rfc3339(result.end_time), "passed": not result.problems}
 
 
-async def write_result(engine: "SystemEngine", request: Request) -> None:
-    """Store the result of a recovery drill."""
+async def write_result(engine: "SystemEngine", request: Request) -> Response | None:
+    """Store the result of a recovery drill, and warn if the last drill of another schedule failed."""
     result = RecoveryDrillResult(
         end_time=engine.components.now(),
         schedule=request.get("schedule", ""),
@@ -56,7 +64,13 @@ async def write_result(engine: "SystemEngine", request: Request) -> None:
     )
     if not result.recovered_with and not result.problems:
         raise BadRequest('specify "recovered_with" or "problems"')
-    await _open_store(engine).put_result(request.get("id", ""), result)
+    store = _open_store(engine)
+    schedules = _list_schedules(engine)
+    await store.put_result(request.get("id", ""), result, schedules)
+    results = store.list_results(schedules)
+    if failed := [name for name, other in results.items() if other is not None and other.problems and other != result]:
+        return build_warning_response(f"the last drill of these other schedules failed: {', '.join(failed)}")
+    return None
 
 
 def _get_seconds(request: Request, name: str) -> float:
@@ -85,7 +99,7 @@ PATHS = (
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL | OnSecondary.NO_REDIRECT,
         reaches=Reach.OWN_OBJECTS,
-        help="The result of the latest recovery drill.",
+        help="The result of the latest recovery drill, and of each schedule's.",
         description="`operator drill recovery` writes the result. The server does not verify it.",
     ),
     Path(

@@ -74,9 +74,9 @@ function Seal({ name, healthy, configured, disabled, unhealthy_since: since }) {
 	return h("div", null, badge, ` ${name}`, since && [", since ", Time(since)]);
 }
 
-const LastDrill = (latest) => [
+const LastDrill = (name, latest) => [
 	Badge(latest.passed ? "ok" : "danger", latest.passed ? "Passed" : "Failed"),
-	` ${latest.schedule}, `,
+	` ${name}, `,
 	Time(latest.end_time),
 	latest.recovered_with.length > 0 &&
 		Help(
@@ -85,6 +85,15 @@ const LastDrill = (latest) => [
 		),
 	latest.problems.map((problem) => Help(problem)),
 ];
+
+/** Show the last drill of each schedule. A node of an earlier release reports only the last one of all. */
+function LastDrills({ latest, schedules }) {
+	const results = Object.entries(schedules ?? (latest ? { [latest.schedule]: latest } : {}));
+	if (!results.some(([, result]) => result)) return "None";
+	return Stack(
+		results.map(([name, result]) => h("div", null, result ? LastDrill(name, result) : [Badge("", "None"), ` ${name}`])),
+	);
+}
 
 /** Build the command for the first archive. A snapshot's URL has five segments after the schedule's prefix. */
 function buildDrillCommand(schedules) {
@@ -113,7 +122,7 @@ export function Recovery({ schedules, seals, recoveryDrill }) {
 			["Recoverable period", Periods(schedules)],
 			seals && ["Seals", Stack(seals.backends.map(Seal))],
 			seals && ["Recovery keys", canRecoveryKeysUnseal ? "Can replace the seals" : "Cannot replace the seals"],
-			recoveryDrill && ["Last recovery drill", recoveryDrill.latest ? LastDrill(recoveryDrill.latest) : "None"],
+			recoveryDrill && ["Last recovery drill", LastDrills(recoveryDrill)],
 		]),
 		command && [Help("A drill needs the keys, so it runs in the CLI:"), CodeBlock(command, "command")],
 	);
