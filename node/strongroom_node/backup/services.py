@@ -11,6 +11,7 @@ from strongroom_node.backup.log_archive.service import LogArchiveService
 from strongroom_node.backup.seal_info import ClusterSealInfo
 from strongroom_node.backup.snapshots.automated import AutoSnapshots, SnapshotObserver
 from strongroom_node.backup.snapshots.directory import AllowedDirectories
+from strongroom_node.backup.snapshots.downloads import SnapshotDownloads
 from strongroom_node.backup.snapshots.opener import DestinationOpener, HoldState
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.backup.snapshots.stream import SnapshotSourceMetadata, SnapshotStreamer
@@ -46,6 +47,7 @@ class SnapshotServices:
     ) -> None:
         self.restorer = restorer
         self.snapshots = SnapshotStreamer(store, hooks.get_snapshot_source, now)
+        self.downloads = SnapshotDownloads(store.barrier, now)
         self.verifier = SnapshotVerifier(directory, "upload", hooks.seal_info)
         destinations = DestinationOpener(
             store.barrier,
@@ -70,11 +72,12 @@ class SnapshotServices:
         self._pause_while_untrusted = hooks.pause_while_untrusted
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
-        """Return the loops that take snapshots, archive the log and check the backups."""
+        """Return the loops that take snapshots, archive the log, check the backups and record downloads."""
         return {
             "snapshots": self._pause_while_untrusted(self.auto_snapshots.run),
             "log archive": self.log_archives.run,
             "backup check": self.backup_monitor.run,
+            "snapshot downloads": self.downloads.run,
         }
 
     async def stop(self) -> None:

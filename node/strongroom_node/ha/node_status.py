@@ -52,6 +52,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     conditions: ConditionNames | None = None
     connected_voters: tuple[str, ...] | None = None  # only with Raft
     problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition
+    snapshot_downloaded_at: float | None = None
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""

@@ -6,6 +6,7 @@ from typing import Final
 from strongroom_cluster.shipping.local_keys import SITE_PREFIX, SITE_STATE_KEY
 from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY_MARKER_PREFIX
 from strongroom_node.backup.snapshots.layout import (
+    DOWNLOAD_KEY,
     PROGRESS_PREFIX,
     SERIES_KEY,
     STATUS_PREFIX,
@@ -33,6 +34,7 @@ _DROPPED_PREFIXES: Final = (
     SERIES_KEY.encode(),
     STATUS_PREFIX.encode(),
     PROGRESS_PREFIX.encode(),
+    DOWNLOAD_KEY.encode(),
     b"core/drill",
     # The missing markers signal to webhooks and secret sync that history was discarded.
     CONTINUITY_MARKER_PREFIX.encode(),

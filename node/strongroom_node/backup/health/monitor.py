@@ -44,6 +44,7 @@ class _ScheduleHealth:
 
     checker: "BackupChecker"
     result: CheckResult = field(default_factory=CheckResult)
+    listing_started_at: float = 0.0
     repair_count: int = 0
     repaired_at: float = 0.0
     repaired_url: str = ""
@@ -73,6 +74,10 @@ class BackupMonitor:
     def get_check(self, name: str) -> CheckResult:
         """Return the result of a schedule's latest listing."""
         return self._health[name].result if name in self._health else CheckResult()
+
+    def get_listing_start(self, name: str) -> float:
+        """Return when a schedule's listing in progress started, or 0 if there is none."""
+        return self._health[name].listing_started_at if name in self._health else 0.0
 
     def build_report(self, name: str, schedule: SnapshotSchedule) -> CheckResult:
         """Return what a schedule's backup can recover now."""
@@ -113,7 +118,11 @@ class BackupMonitor:
         from strongroom_node.backup.health.check import BackupChecker  # noqa: PLC0415 - not needed to start a node
 
         health = self._health.setdefault(name, _ScheduleHealth(BackupChecker(self._barrier, self._log_history)))
-        result = await self._list_backup(name, schedule, status, health.checker)
+        health.listing_started_at = self._now()
+        try:
+            result = await self._list_backup(name, schedule, status, health.checker)
+        finally:
+            health.listing_started_at = 0.0
         if self._schedules.get_status(name).url != status.url:
             return  # the new snapshot has requested another check
         if result.result == NOT_VERIFIED and result.error and not health.result.error:

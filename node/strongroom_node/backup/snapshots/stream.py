@@ -45,10 +45,13 @@ class SnapshotStreamer:
         self._executor = ThreadPoolExecutor(CONCURRENT_SNAPSHOTS_MAX, thread_name_prefix="snapshot")
         self._open_streams: set[ArchiveStream] = set()
 
-    def open_stream(self) -> "ArchiveStream":
-        """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running."""
+    def open_stream(self, *, on_complete: Callable[[float], None] | None = None) -> "ArchiveStream":
+        """Return an archive that starts when its first chunk is read. Raises Unavailable if too many are running.
+
+        `on_complete` receives the time of the archive's state, once its last chunk has been read.
+        """
         self.require_available()
-        return ArchiveStream(self)
+        return ArchiveStream(self, on_complete)
 
     def require_available(self) -> None:
         """Raise Unavailable if the store is known to be corrupt, or too many snapshots are in progress."""
@@ -109,8 +112,9 @@ class ArchiveInProgress:
 class ArchiveStream:
     """The chunks of one archive, produced on demand on a thread."""
 
-    def __init__(self, owner: SnapshotStreamer) -> None:
+    def __init__(self, owner: SnapshotStreamer, on_complete: Callable[[float], None] | None = None) -> None:
         self._owner = owner
+        self._on_complete = on_complete
         self._archive: ArchiveInProgress | None = None
         self._is_closed = False
 
@@ -154,6 +158,8 @@ class ArchiveStream:
             elapsed_seconds = round(time.monotonic() - archive.started_at, 3)
             _log.info("snapshot completed", index=archive.index, bytes=archive.size, seconds=elapsed_seconds)
             self._release_view()
+            if self._on_complete is not None:
+                self._on_complete(archive.state_time)
             raise StopAsyncIteration
         archive.size += len(chunk)
         return chunk

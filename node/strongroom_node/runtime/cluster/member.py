@@ -266,7 +266,8 @@ class ClusterMember:
         status = self._read_status()
         if status.conditions or self._problems.has_findings:
             self._problems.evaluate()
-        return replace(status, problems=encode_problems(self._problems.problems))
+        downloaded_at = self.snapshot_services.downloads.noted_at or None
+        return replace(status, problems=encode_problems(self._problems.problems), snapshot_downloaded_at=downloaded_at)
 
     def _read_status(self) -> NodeStatus:
         return build_status(
@@ -281,6 +282,8 @@ class ClusterMember:
     async def handle_echo(self, node_id: str, payload: bytes) -> None:
         """Handle another node's echo on the active node. Raises BadRequest."""
         self.statuses.record_echo(node_id, payload)
+        if (status := self.statuses.find_recent_status(node_id)) and status.snapshot_downloaded_at:
+            self.snapshot_services.downloads.note(status.snapshot_downloaded_at)
         await self.store_node_record(node_id, decode_echo(payload))
 
     async def _store_own_record(self, record: NodeRecord) -> None:

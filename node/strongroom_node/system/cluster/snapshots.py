@@ -42,7 +42,8 @@ def require_snapshot_support(engine: "SystemEngine") -> SnapshotServices:
 
 async def save_snapshot(engine: "SystemEngine", _request: Request) -> Response:
     """Stream a snapshot archive."""
-    return Response(stream=Stream(require_snapshot_support(engine).snapshots.open_stream(), GZIP))
+    services = require_snapshot_support(engine)
+    return Response(stream=Stream(services.snapshots.open_stream(on_complete=services.downloads.note), GZIP))
 
 
 async def restore_snapshot(engine: "SystemEngine", request: Request) -> Response | None:
