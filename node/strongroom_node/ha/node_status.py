@@ -53,6 +53,11 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     connected_voters: tuple[str, ...] | None = None  # only with Raft
     problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition
     snapshot_downloaded_at: float | None = None
+    latest_format: int | None = None
+
+    def get_latest_format(self) -> int:
+        """Return the latest format of a node that reports its limit. Of those, only 0.6.0 does not report this too."""
+        return self.latest_format or 6
 
     def get_conditions(self) -> NodeConditions:
         """Return the node's conditions. 0.6.0 reports them, and reads ours, in the other fields."""

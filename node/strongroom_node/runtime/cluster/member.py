@@ -276,6 +276,7 @@ class ClusterMember:
             disk_free_bytes=measure_free_bytes(self.store.directory),
             disk_latency_seconds=self.store.disk_watch.health.latency_seconds,
             format_limit=self.store.format_limit,
+            latest_format=LATEST_FORMAT,
             connected_voters=self.coordination.list_connected_voters(),
         )
 
@@ -349,13 +350,14 @@ class ClusterMember:
         for node_id in sorted({*records, *self.log.members.addresses} - {self.node_id}):
             echo_age_seconds = self.node_records.measure_echo_age(node_id)
             status = self.statuses.find_recent_status(node_id)
-            is_same_version = node_id in records and records[node_id].version == self.own_record.version
             if self.log.is_active and (echo_age_seconds is None or echo_age_seconds > STATUS_AGE_SECONDS_MAX):
                 names.append(f"the unreachable node {node_id}")
             elif status is not None and status.format_limit is not None:
-                if status.format_limit < number:  # without the setting, an older version reports its own latest format
-                    names.append(f"max_storage_format on {node_id}" if is_same_version else f"the node {node_id}")
-            elif not is_same_version:
+                if status.get_latest_format() < number:  # its limit is that low even without the setting
+                    names.append(f"the node {node_id}")
+                elif status.format_limit < number:
+                    names.append(f"max_storage_format on {node_id}")
+            elif node_id not in records or records[node_id].version != self.own_record.version:
                 names.append(f"the node {node_id}")
         return names
 
