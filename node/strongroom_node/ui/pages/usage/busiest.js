@@ -28,12 +28,8 @@ export const BusiestPaths = ({ mounts, paths, totals }) =>
 	totals.requests > 0 &&
 	Section(
 		{ title: "Busiest mounts and paths" },
-		h(
-			"div",
-			{ class: "usage-busiest" },
-			Ranking("Busiest mounts", "Mount", mounts),
-			Ranking("Busiest paths", "Path", paths),
-		),
+		Ranking("Busiest mounts", "Mount", mounts),
+		Ranking("Busiest paths", "Path", paths),
 		totals.hidden > 0 &&
 			h("p", { class: "muted" }, `Your token may not see the paths of ${pluralize(totals.hidden, "request")}.`),
 	);
