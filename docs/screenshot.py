@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from playwright.sync_api import Browser, Route
 from support.fakes.sync_clouds import running_stores_for_servers
 from support.harness.clients.browser import API, Tab, running_chromium
 from support.harness.clusters.cluster import running_cluster
+from support.samples.ui_problems import build_incident
 from support.samples.ui_showcase import build_takeover, create_showcase, fill_series
 
 DOCS = Path(__file__).parent
@@ -37,12 +39,13 @@ _LIST_ROUTES = """async () => {
 
 @dataclass(frozen=True)
 class Scene:
-    """A route, and the steps that lead to a state of its page."""
+    """A route, and the steps that lead to a state of its page. `problems` replaces the data of `sys/problems`."""
 
     name: str
     route: str
     prepare: Callable[[Tab], object] = lambda _tab: None
     is_developer: bool = False
+    problems: dict[str, Any] | None = None
 
 
 def _review_narrower_policy(tab: Tab) -> None:
@@ -75,6 +78,10 @@ _FURTHER_SCENES = (
     Scene("policies-review", "sys/policies/acl/team?view=edit", _review_narrower_policy),
     Scene("kv-folder", "secret/team/"),
     Scene("search-box", "sys/policies/acl/", lambda tab: tab.page.get_by_label("Search or go").fill("orders")),
+    Scene("cluster-charts", "sys/ha-status", lambda tab: tab.page.get_by_text("Requests, latency and lag").click()),
+    Scene("cluster-problems", "sys/ha-status", problems=build_incident()),
+    Scene("audit-problems", "sys/audit", problems=build_incident()),
+    Scene("home-problems", "", problems=build_incident()),
     Scene("home-developer", "", is_developer=True),
 )
 
@@ -96,9 +103,14 @@ def _show(tab: Tab, scene: Scene) -> None:
     tab.page.evaluate("import('/ui/components/dialog.js').then((dialogs) => dialogs.closeDialog())")
     tab.page.get_by_label("Search or go").fill("")
     tab.page.evaluate("document.activeElement.blur()")
+    tab.page.unroute("**/v1/sys/problems")
+    if scene.problems:
+        tab.page.route("**/v1/sys/problems", lambda route: route.fulfill(json={"data": scene.problems}))
+    tab.page.evaluate("import('/ui/pages/problems/monitor.js').then((monitor) => monitor.refreshHealth())")
     tab.go(scene.route)
     scene.prepare(tab)
     tab.page.evaluate("document.querySelector('#sidebar details:not(:has([aria-current]))')?.removeAttribute('open')")
+    tab.page.evaluate("scrollTo(0, 0)")
     tab.page.mouse.move(0, 0)
     tab.page.wait_for_timeout(SETTLE_MS)
     tab.page.wait_for_selector("body:not(:has([aria-busy=true]))")

@@ -86,7 +86,8 @@ def check_checklist(shell, expected):
     with running_chromium() as browser:
         tab = Tab(browser.new_context(ignore_https_errors=True), "https://127.0.0.1:8200")
         tab.log_in(shell.run("strongroom print token").strip())
-        tab.expect_text("Nothing needs attention")
+        tab.expect_text("No problems")
+        expect(tab.page.locator("main [aria-busy=true]")).to_have_count(0)
         expect(tab.page.locator(".home-checklist summary")).to_have_text(expected)
 
 
@@ -112,6 +113,7 @@ def run_page(directory):
     check_checklist(shell, ["Production checklist 12 of 13 done"])
     shell.run_step(recovery)
     check_checklist(shell, [])
+    shell.wait("strongroom operator health")
 
     check_hosts(shell, directory)
     check_second_run(shell, directory)
@@ -140,6 +142,7 @@ def check_second_run(shell, directory):
     shell.wait_for_voters(4)
     renewed = (directory / "cluster" / NODES[0] / "tls.pem").read_text()
     wait_for(lambda: ssl.get_server_certificate((NODES[0], 8200)) == renewed)
+    shell.wait("strongroom operator health")
 
     assert "belongs to another node" in shell.try_run(f"sh cluster/{NODES[0]}/install.sh root@{NODES[1]}")[1]
     shell.run(f"ssh {NODES[0]} 'echo // edited >> /etc/strongroom/server.hcl'")

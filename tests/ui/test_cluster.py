@@ -21,6 +21,15 @@ def cluster(browser, tmp_path_factory):
         yield started
 
 
+def find_row(tab, node):
+    return tab.page.get_by_role("row").filter(has_text=node.address)
+
+
+def expect_healthy_nodes(tab, count):
+    expect(tab.page.get_by_role("cell", name="Healthy", exact=True)).to_have_count(count)
+    expect(tab.page.locator(".problems [data-code^=node_]")).to_have_count(0)
+
+
 def watch_failover(open_tab, cluster, summary, **options):
     """Kill the leader while a standby's cluster page is open. Return the tab and the killed node."""
     leader = cluster.leader()
@@ -28,18 +37,21 @@ def watch_failover(open_tab, cluster, summary, **options):
     tab.allow("status of 50")
     tab.log_in(cluster.token, "sys/ha-status")
     tab.expect_text(summary)
-    expect(tab.page.locator(".topbar .health")).to_have_text("Healthy")
+    expect_healthy_nodes(tab, 3)
+    leader_id = find_row(tab, leader).locator("strong").inner_text()
     cluster.kill(leader)
     wait_for_new_leader(tab, leader.name)
-    expect(tab.page.get_by_role("row").filter(has_text=leader.address)).to_contain_text("Unreachable")
-    expect(tab.page.get_by_role("row").filter(has_text=cluster.leader().address)).to_contain_text("Leader")
-    expect(tab.page.locator(".topbar .health")).to_have_text("Degraded")
+    expect(find_row(tab, leader)).to_contain_text("Unreachable")
+    expect(find_row(tab, cluster.leader())).to_contain_text("Leader")
+    expect(tab.page.locator("[data-code=node_unreachable]")).to_contain_text(f"Node {leader_id}")
+    expect(tab.page.locator(".topbar .health")).to_have_attribute("title", re.compile("down or unreachable"))
     return tab, leader
 
 
 def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(open_tab, cluster):
-    watcher, node = watch_failover(open_tab, cluster, "Healthy: 1 of 3 nodes can fail", bypass_csp=True)
-    watcher.expect_text("2 of 3 nodes healthy, no node can fail")
+    watcher, node = watch_failover(open_tab, cluster, "Failure tolerance: 1 of 3 nodes can fail", bypass_csp=True)
+    watcher.expect_text("if one more node fails: 2 of 3 voters healthy")
+    watcher.expect_text("Failure tolerance: no node can fail")
     watcher.expect_text(f"Safe to stop now, one at a time: {node.name}")
     watcher.expect_text("Rollback: not possible")
     watcher.check_accessibility()
@@ -61,13 +73,48 @@ def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(
     node.request("PUT", "sys/unseal", {"reset": True})
     tabs[1].expect_text("All shares must be entered again")
     unseal_together(tabs, cluster.shares)
-    watcher.expect_text("Healthy: 1 of 3 nodes can fail")
+    watcher.expect_text("Failure tolerance: 1 of 3 nodes can fail")
+    expect_healthy_nodes(watcher, 3)
+
+
+def test_failing_audit_file_of_a_standby_and_a_lost_quorum_are_named(open_tab, tmp_path):
+    with running_ui_cluster(tmp_path) as nodes:
+        leader = nodes.leader()
+        survivor, other = nodes.standbys()
+        log = tmp_path / "audit.log"
+        API(leader.address, nodes.token).write("sys/audit/main", type="file", options={"file_path": str(log)})
+        API(other.address, nodes.token).read("sys/audit")  # an idle standby opens a new device late
+        tab = open_tab(survivor.address, bypass_csp=True)
+        tab.allow("status of 50")
+        tab.log_in(nodes.token, "sys/audit")
+        states = tab.page.locator(".audit-delivery li")
+        expect(states).to_have_text([f"{node.name}Up to date" for node in nodes])
+        log.unlink()
+        log.mkdir()
+        expect(states.filter(has_text=other.name)).to_contain_text("Failing for")
+        problem = tab.page.locator("[data-code=audit_device_failing]", has_text=f"Node {other.name}")
+        expect(problem).to_contain_text("is not a regular file")
+        tab.check_accessibility()
+
+        tab.go("sys/ha-status")
+        expect(find_row(tab, other)).to_contain_text("Audit device failing")
+        nodes.kill(leader)
+        nodes.kill(other)
+        expect(tab.page.locator(".problems li").first).to_contain_text(re.compile("1 of 3 voters reachable.*Start and"))
+        expect(tab.page.locator(".topbar .health")).to_have_text("Critical")
+        expect(find_row(tab, survivor)).to_contain_text("Running, no leader")
+        expect(tab.page.get_by_role("cell", name="Unreachable")).to_have_count(2)
+        tab.check_accessibility()
+        tab.page.close()
 
 
 def test_cluster_page_shows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
-        tab, _ = watch_failover(open_tab, nodes, "Healthy: 2 of 3 nodes can fail")
-        tab.expect_text("1 of 3 nodes can fail")
+        node_ids = [node["node_id"] for node in API(nodes.leader().address, nodes.token).read("sys/ha-status")["nodes"]]
+        summary = f"Safe to stop now, one at a time: {', '.join(node_ids)}"
+        tab, _ = watch_failover(open_tab, nodes, summary)
+        expect(tab.page.get_by_role("cell", name="Healthy", exact=True)).to_have_count(2)
+        tab.expect_text(summary)
         tab.go("sys/storage/raft/snapshot-auto/")
         tab.expect_text("No snapshots are scheduled")
         tab.page.close()
@@ -123,19 +170,21 @@ def test_an_operator_steps_the_leader_down_removes_a_node_and_seals_one(open_tab
         tab = open_tab(first.address, bypass_csp=True)
         tab.allow("status of 50")
         tab.log_in(nodes.token, "sys/ha-status")
-        tab.expect_text("Healthy: 1 of 3 nodes can fail")
+        tab.expect_text("Failure tolerance: 1 of 3 nodes can fail")
         tab.click("Step down")
         tab.click("Step down")
         second = nodes[wait_for_new_leader(tab, first.name)]
         latest = tab.page.get_by_role("table", name="Changes of leader").locator("tbody tr").first
         expect(latest).to_contain_text(second.name + first.name)
+        expect(tab.page.get_by_role("figure")).to_have_count(0)
+        tab.page.get_by_text("Requests, latency and lag").click()
         expect(tab.page.get_by_role("figure")).to_have_count(3)
         [third] = [node for node in nodes if node not in (first, second)]
-        tab.page.get_by_role("row").filter(has_text=third.address).get_by_role("button", name="Remove").click()
-        expect(tab.page.get_by_role("dialog")).to_contain_text("Afterwards, no node can fail")
+        find_row(tab, third).get_by_role("button", name="Remove").click()
+        expect(tab.page.get_by_role("dialog")).to_contain_text("Afterwards, a quorum needs 2 of 2 voters")
         tab.page.get_by_label("to confirm").fill(third.name)
         tab.click("Remove")
-        tab.expect_text("Healthy: no node can fail")
+        tab.expect_text("Failure tolerance: no node can fail")
         servers = API(second.address, nodes.token).read("sys/storage/raft/configuration")["config"]["servers"]
         assert {server["node_id"] for server in servers} == {first.name, second.name}
         tab.click("Seal this node")

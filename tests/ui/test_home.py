@@ -11,10 +11,18 @@ def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(op
     api.write(f"{tenant}/ca/root/generate/internal", common_name="<b>Root", key_type="ec", ttl="120h")
     api.write_many([f"{tenant}/ca/roles/{name}" for name in ("web", "web-admin", "mail")], allow_any_name=True)
     tab = open_tab(bypass_csp=True)
+    api.write(f"sys/mounts/{tenant}-ca", type="pki")
+    api.write(f"{tenant}-ca/root/generate/internal", common_name="Issuer", key_type="ec", ttl="120h")
+    api.write(f"{tenant}-ca/roles/web", allow_any_name=True, key_type="ec")
+    api.write(f"{tenant}-ca/issue/web", common_name="leaf", ttl="1m")
     tab.log_in(api.token, f"?namespace={tenant}")
-    expect(tab.page.locator(".home-findings li")).to_contain_text(["A CA expires in 5 days", "<b>Root"])
+    expect(tab.page.locator(".home-tasks li")).to_contain_text(["1 certificate expires within a week<b>Root"])
     expect(tab.page.locator("main")).not_to_contain_text("audit device")
+    expect(tab.page.locator(".problems, .topbar .health")).to_have_count(0)
     tab.go("")
+    expect(tab.page.locator(".home-tasks")).to_contain_text("leaf")
+    expect(tab.page.locator(".home-tasks")).not_to_contain_text("Issuer")  # the problems cover it
+    api.send("DELETE", f"sys/mounts/{tenant}-ca")
     tab.expect_text("Production checklist")
     tab.expect_text("Show as a table")
     tab.check_accessibility()
@@ -24,7 +32,7 @@ def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(op
     api.write(f"{tenant}/sys/policies/acl/web", policy=policy)
     tab.switch_token(api.write(f"{tenant}/auth/token/create", policies=["web"])["auth"]["client_token"])
     expect(tab.page.locator("section", has_text="Your credentials").locator("code")).to_have_text(["ca/issue/web"])
-    expect(tab.page.locator("main")).not_to_contain_text("Needs attention")
+    expect(tab.page.locator("main")).not_to_contain_text("problems")
 
 
 def test_checklist_reports_a_cluster_without_recovery_keys(open_tab, api):

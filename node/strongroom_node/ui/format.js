@@ -64,6 +64,12 @@ export function formatBytes(bytes) {
 export const pluralize = (count, noun, plural = `${noun}s`) =>
 	`${count.toLocaleString("en")} ${count === 1 ? noun : plural}`;
 
+const NAMES_MAX = 3;
+
+/** List the first few of `names`. */
+export const formatNames = (/** @type {string[]} */ names) =>
+	names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ", …" : "");
+
 /** Turn a field name or path into a label: `token_max_ttl` becomes `Token max TTL`. */
 export function formatLabel(name) {
 	const words = name.split(/[-_/ ]+/).map((word) => (Object.hasOwn(WORDS, word) ? WORDS[word] : word));

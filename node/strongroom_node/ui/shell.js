@@ -5,6 +5,7 @@ import { ApprovalLayer, watchApprovals } from "./components/approval_wait.js";
 import { Notice } from "./components/basics.js";
 import { closeDialog, confirmAction, DialogLayer } from "./components/dialog.js";
 import { Empty, Failure, Page, Placeholder } from "./components/page.js";
+import { loadPublicProblems, ProblemList } from "./components/problems.js";
 import { focusSearch } from "./components/search_box.js";
 import { maskAll } from "./components/secret_value.js";
 import { Sidebar } from "./components/sidebar.js";
@@ -21,7 +22,7 @@ import { StepUpLayer } from "./components/step_up.js";
 import { TopBar } from "./components/topbar.js";
 import { hasJobs, waitForJobs } from "./jobs.js";
 import { ManualLink } from "./manual.js";
-import { findPage, listPermitted, PAGES, refreshPagesWithData } from "./pages/registry.js";
+import { CATALOG_PATHS, findPage, listPermitted, refreshPagesWithData } from "./pages/registry.js";
 import { h, redraw } from "./render.js";
 import { currentNamespace, currentRoute, link } from "./router.js";
 import { isSealed, refreshSeal, session } from "./session.js";
@@ -167,9 +168,7 @@ async function openPage(state) {
 	closeDialog();
 	maskAll();
 	const timer = setTimeout(show, PLACEHOLDER_DELAY_MS, Placeholder);
-	const view = await loadPage(state, signal).catch(
-		(error) => () => Page({ title: currentRoute().path || "Home" }, Failure(error)),
-	);
+	const view = await loadPage(state, signal).catch(openFailure);
 	clearTimeout(timer);
 	if (signal.aborted) return;
 	state.isLoading = false;
@@ -181,6 +180,12 @@ async function openPage(state) {
 	});
 }
 
+/** Return the view of a page that failed to load. The node may know the cause, such as a lost quorum. */
+async function openFailure(error) {
+	const problems = error.status >= 500 ? await loadPublicProblems() : [];
+	return () => Page({ title: currentRoute().path || "Home" }, ProblemList(problems), Failure(error));
+}
+
 async function loadPage(state, signal) {
 	const route = currentRoute();
 	const namespace = currentNamespace();
@@ -189,7 +194,7 @@ async function loadPage(state, signal) {
 		state.namespace = null;
 		clearStatus(); // an undo would now write to this namespace
 		refreshNamespaces().then(redraw, () => {});
-		await loadCatalog(PAGES.filter((page) => page.needs).map((page) => page.needs[0]));
+		await loadCatalog(CATALOG_PATHS);
 		state.namespace = namespace;
 		loadWidgets(state);
 		refreshPagesWithData().then(redraw);

@@ -30,8 +30,10 @@ def test_guide_links_existing_people_to_a_token_that_can_only_provision_and_work
     guide.expect_result("can offboard everyone")
 
     api.write("auth/jwt/login", jwt=sign_jwt("00uBob"))
-    tab.go(f"?namespace={api.namespace}")
-    tab.page.get_by_role("link", name="The SCIM client okta may not offboard people").click()
+    tab.go("")
+    problem = tab.page.locator("[data-code=scim_failing]", has_text=api.namespace)
+    expect(problem).to_contain_text('The SCIM client "okta" needs attention')
+    problem.get_by_role("link", name="SCIM client").click()
     expect(tab.page.get_by_role("main")).to_contain_text("Matched users")
     guide.check_page("status")
     for name, text in (("okta", "00uBob"), ("entra", "Nothing to link")):

@@ -1,57 +1,76 @@
-import { assessCluster } from "/ui/pages/cluster/health.js";
+import { describeDelivery } from "/ui/pages/audit/delivery.js";
+import { describeNodes } from "/ui/pages/cluster/nodes.js";
 import { sumOwners } from "/ui/pages/leases.js";
 
-const NOW = Date.parse("2030-01-01T00:00:00Z");
 const buildMembers = (...changes) =>
 	changes.map((change, index) => ({
 		node_id: `n${index}`,
+		api_address: `https://n${index}`,
 		active_node: !index,
 		disk_status: "ok",
-		lag_seconds: 0,
+		conditions: [],
 		...change,
 	}));
+const buildHealth = (...entries) => ({
+	isComplete: true,
+	problems: entries.map(([node, code, subject = "", severity = "warning"]) => ({ node, code, subject, severity })),
+});
+const listStatuses = (cluster, health, origin) =>
+	describeNodes(cluster, health, origin).map(({ tone, status }) => `${tone}: ${status}`);
 
-function summarize(cluster) {
-	const { nodes, title, detail } = assessCluster({ now: NOW, ...cluster });
-	return [`${title}: ${detail}`, ...nodes.map((node) => node.status)];
-}
-
-export function withPostgreSQLAnyReachableNodeCanServe(assertEqual) {
-	const silent = { disk_status: null, last_echo: "2029-12-31T23:59:00Z" };
-	const olderVersion = { disk_status: null, last_echo: "2029-12-31T23:59:59Z" };
-	assertEqual(summarize({ members: buildMembers({}, silent, olderVersion, { lag_seconds: 9 }) }), [
-		"Degraded: 2 of 4 nodes healthy, 2 of 4 nodes can fail",
-		"Healthy",
-		"Unreachable",
-		"Healthy",
-		"Lagging",
+export function aNodeIsLabelledWithItsFirstProblemInTheToneOfItsWorst(assertEqual) {
+	const members = buildMembers({}, {}, {}, { conditions: ["reads_failing"] }, { disk_status: null }, {});
+	const health = buildHealth(
+		["n1", "audit_device_failing"],
+		["n1", "audit_failing", "", "critical"],
+		["n2", "node_unreachable"],
+		["n5", "not_checked", "this node", "unknown"],
+		["", "backup_missing"],
+	);
+	assertEqual(listStatuses({ members }, health), [
+		"ok: Healthy",
+		"danger: Audit device failing",
+		"warning: Unreachable",
+		"warning: Reads failing",
+		": No report",
+		": Not checked",
 	]);
 }
 
-export function aNodeIsShownWithItsWorstCondition(assertEqual) {
-	const members = buildMembers({}, { conditions: ["audit_failing", "clock_wrong"] }, { conditions: ["clock_wrong"] });
-	assertEqual(summarize({ members, isRaft: false }).slice(1), ["Healthy", "Audit failing", "Clock wrong"]);
+export function noNodeIsHealthyWithoutTheCompleteProblems(assertEqual) {
+	const members = buildMembers({}, {}, {}, { conditions: ["clock_wrong"] });
+	const servers = { n1: { node_status: "failed" }, n2: { node_status: "alive", healthy: false } };
+	for (const health of [null, { isComplete: false, problems: [] }])
+		assertEqual(listStatuses({ members, autopilot: { servers } }, health), [
+			": Running",
+			"warning: Unreachable",
+			"warning: Unhealthy",
+			"warning: Clock wrong",
+		]);
 }
 
-export function withRaftOnlyVotersAddTolerance(assertEqual) {
-	const members = buildMembers({}, { disk_status: "low" }, {}, {});
-	const servers = Object.fromEntries(
-		members.map(({ node_id: id }) => [
-			id,
-			{ node_status: "alive", healthy: true, last_contact: id === "n2" ? "4000.000ms" : "20.000ms" },
-		]),
+export function withoutALeaderOnlyTheRespondingNodeIsKnownToRun(assertEqual) {
+	const list = (leader, origin) => listStatuses({ members: buildMembers({}, {}), isStale: true, leader }, null, origin);
+	assertEqual(list({ raft_reachable_voters: 1 }, "https://n1"), ["danger: Unreachable", "warning: Running, no leader"]);
+	assertEqual(list({ raft_reachable_voters: 2 }, "https://n1"), [": Unknown", "warning: Running, no leader"]);
+	assertEqual(list({ raft_reachable_voters: 1 }, "https://balancer"), [": ", ": "]);
+	assertEqual(list(null, "https://n1"), [": ", ": "]);
+}
+
+export function anAuditDeviceHasAStateOnEachNode(assertEqual) {
+	const health = buildHealth(
+		["n1", "audit_history_short", "a"],
+		["n1", "audit_rotation_failing", "a"],
+		["n2", "audit_failing"],
+		["n3", "node_sealed"],
+		["n4", "audit_device_missing", "a"],
+		["n0", "audit_device_failing", "ab"],
+		["n0", "not_checked", "the seals"],
 	);
 	assertEqual(
-		summarize({ members, isRaft: true, autopilot: { servers, voters: ["n0", "n1", "n2"], failure_tolerance: 1 } }),
-		[
-			"Degraded: 2 of 4 nodes healthy, no node can fail without an outage",
-			"Healthy",
-			"Disk low",
-			"Unreachable",
-			"Healthy",
-		],
+		describeDelivery("a", ["n0", "n1", "n2", "n3"], health).map(({ node, text }) => `${node}: ${text}`),
+		["n0: Up to date", "n1: Cannot rotate", "n2: Rejects requests", "n3: Unknown", "n4: Not in effect"],
 	);
-	assertEqual(summarize({ members: buildMembers({}, {}), isRaft: true })[0], "Healthy: 2 of 2 nodes healthy");
 }
 
 export function theStepsOfALeaseScanAddUp(assertEqual) {

@@ -2,6 +2,7 @@
 
 import { send } from "../api.js";
 import { Button, Field, Notice, Options, Standalone } from "../components/basics.js";
+import { loadPublicProblems, ProblemList } from "../components/problems.js";
 import { h, redraw } from "../render.js";
 import { currentNamespace, currentRoute, setNamespace } from "../router.js";
 import { logIn, session } from "../session.js";
@@ -22,17 +23,19 @@ const PRESELECTED_TYPES = ["oidc", "ldap", "okta"];
 export function openLogin(purpose) {
 	const { choice, mount, namespace } = preferences.load("lastLogin") ?? {};
 	if (namespace && !purpose && !location.hash) setNamespace(namespace);
-	const state = { choice, advertised: {}, values: { mount }, mfaStep: null, error: "", isBusy: false };
+	const state = { choice, advertised: {}, values: { mount }, mfaStep: null, problems: [], error: "", isBusy: false };
 	if (currentRoute().query.with) Object.assign(state, { choice: currentRoute().query.with, values: {} });
 	state.hasChosen = Boolean(state.choice);
 	state.choice ??= "token";
 	document.title = "Log in · Strongroom";
 	loadMethods(state);
+	loadProblems(state);
 	return () =>
 		state.mfaStep?.() ??
 		Standalone(
 			"Log in",
 			purpose && h("p", { class: "muted" }, purpose),
+			ProblemList(state.problems),
 			session.notice && Notice("info", session.notice),
 			invitation.secret && Notice("info", "Log in to add your passkey."),
 			h(
@@ -53,6 +56,12 @@ async function loadMethods(state) {
 	// The response can arrive after the user has started to type.
 	if (!state.hasChosen && !Object.values(state.values).some(Boolean))
 		state.choice = findProvider(state.advertised) ?? "token";
+	redraw();
+}
+
+/** Without a quorum, no login works, and this page is all that an operator sees. */
+async function loadProblems(state) {
+	state.problems = (await loadPublicProblems()).filter(({ severity }) => severity === "critical");
 	redraw();
 }
 
@@ -134,6 +143,7 @@ async function submit(state) {
 	} catch (error) {
 		const isRejected = isToken && error.status === 403;
 		state.error = isRejected ? "This token is invalid or expired, or may not look itself up." : error.message;
+		if (error.status >= 500 || state.problems.length) loadProblems(state);
 	} finally {
 		Object.assign(state, { isBusy: false, popup: null });
 	}

@@ -25,7 +25,13 @@ const matchInMounts = (type, pattern) => (path, mount) =>
 	mount?.type === type && pattern.test(path.slice(mount.path.length));
 
 export const PAGES = [
-	{ id: "home", path: "", menu: { group: "", title: "Home", icon: "home" }, load: () => import("./home/index.js") },
+	{
+		id: "home",
+		path: "",
+		menu: { group: "", title: "Home", icon: "home" },
+		load: () => import("./home/index.js"),
+		widget: () => import("./problems/summary.js"),
+	},
 	{
 		id: "engines",
 		path: "sys/mounts/",
@@ -157,7 +163,6 @@ export const PAGES = [
 		menu: { group: "Operations", title: "Cluster", icon: "cluster" },
 		needs: ["sys/ha-status", "read"],
 		load: () => import("./cluster/index.js"),
-		widget: () => import("./cluster/monitor.js"),
 	},
 	{
 		id: "backups",
@@ -329,6 +334,12 @@ export const PAGES = [
 		examples: ["pki/?view=all", "pki/roles/web", "auth/userpass/users/alice?view=edit"],
 	},
 ];
+
+export const PROBLEMS_PATH = "sys/problems";
+export const AUDIT_PATH = "sys/audit";
+
+/** The paths whose capabilities `catalog.can` knows: those for the navigation, the problems and their links. */
+export const CATALOG_PATHS = [...PAGES.flatMap((page) => page.needs?.[0] ?? []), PROBLEMS_PATH, AUDIT_PATH];
 
 const exists = (page) => (!page.endpoint || hasEndpoint(page.endpoint)) && (page.when?.() ?? true);
 

@@ -1,20 +1,22 @@
-// The audit devices, with their lag on the node that serves this page.
+// The audit devices, with their state on each node.
 
 import { loadCapabilities, PREVIEW, read, remove } from "../../api.js";
 import { Badge, Button } from "../../components/basics.js";
 import { confirmAction } from "../../components/dialog.js";
 import { Empty, Page } from "../../components/page.js";
+import { ProblemList } from "../../components/problems.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
-import { formatSpan } from "../../format.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
-import { listSeries, METRICS } from "../cluster/metrics.js";
+import { isClustered } from "../cluster/monitor.js";
+import { getHealth, watchHealth } from "../problems/monitor.js";
+import { AUDIT_PATH } from "../registry.js";
+import { describeDelivery, listAuditProblems } from "./delivery.js";
 import { enableDevice, TYPES } from "./enable.js";
 
-export const DEVICES = "sys/audit";
-const POLL_INTERVAL_MS = 5000;
-const LAG_SECONDS_MAX = 10; // as in sys/health
+const MEMBERS = "sys/ha-status";
+const POLL_INTERVAL_MS = 10_000; // a standby checks its devices this often
 
 const getName = (device) => device.path.slice(0, -1);
 
@@ -22,9 +24,16 @@ const getName = (device) => device.path.slice(0, -1);
 const formatTarget = ({ options }) =>
 	options.file_path ?? options.path ?? options.address ?? URL.parse(options.uri)?.origin ?? options.facility ?? "";
 
-function Lag(seconds) {
-	if (seconds == null) return Badge("", "Unknown");
-	return seconds > LAG_SECONDS_MAX ? Badge("danger", `${formatSpan(seconds)} behind`) : Badge("ok", "Up to date");
+function Delivery(device, nodeIDs) {
+	const Line = ({ node, tone, text }) => h("li", null, node && h("span", null, node), Badge(tone, text));
+	return h("ul", { class: "audit-delivery" }, describeDelivery(getName(device), nodeIDs, getHealth()).map(Line));
+}
+
+/** Return the IDs of the nodes, or none for a single node and if the token may not list them. */
+async function loadNodeIDs(can, signal) {
+	if (!can(MEMBERS, "read") || !(await isClustered())) return [];
+	const status = await read(MEMBERS, {}, signal, PREVIEW).catch(() => null);
+	return status?.nodes.flatMap((node) => node.node_id ?? []) ?? [];
 }
 
 const Name = (device) => [
@@ -40,7 +49,7 @@ async function disableDevice(device, isLast) {
 		isLast && "This is the only device, so no request will be audited. ",
 		"Its undelivered records are lost, and you can no longer compute the hashes in its log.",
 	];
-	const run = () => remove(`${DEVICES}/${name}`);
+	const run = () => remove(`${AUDIT_PATH}/${name}`);
 	if (!(await confirmAction({ title: `Disable ${name}?`, text, action: "Disable", name, run }))) return;
 	announce(`Disabled ${name}.`);
 	reload();
@@ -48,44 +57,34 @@ async function disableDevice(device, isLast) {
 
 /** @type {(page: any, header: {title: string}) => Promise<() => unknown>} */
 export async function openDevices(page, header) {
-	const devices = Object.values(await read(DEVICES, {}, page.signal));
-	const newPaths = Object.keys(TYPES).map((type) => `${DEVICES}/${type}`);
-	const can = await loadCapabilities([METRICS, ...newPaths, ...devices.map((row) => `${DEVICES}/${getName(row)}`)]);
-	const hasLag = devices.length > 0 && can(METRICS, "read");
-	let lags = new Map();
-	async function refresh() {
-		const metrics = await read(METRICS, {}, page.signal, PREVIEW).catch(() => null); // the lag is then shown as unknown
-		lags = new Map(listSeries(metrics?.Gauges, "audit.device.lag").map((gauge) => [gauge.Labels.device, gauge.Value]));
-	}
-	if (hasLag) {
-		await refresh();
-		page.every(POLL_INTERVAL_MS, refresh);
-	}
+	const devices = Object.values(await read(AUDIT_PATH, {}, page.signal));
+	const newPaths = Object.keys(TYPES).map((type) => `${AUDIT_PATH}/${type}`);
+	const can = await loadCapabilities([MEMBERS, ...newPaths, ...devices.map((row) => `${AUDIT_PATH}/${getName(row)}`)]);
+	const [nodeIDs] = await Promise.all([loadNodeIDs(can, page.signal), watchHealth(page, POLL_INTERVAL_MS)]);
 	const Disable = (device) =>
-		can(`${DEVICES}/${getName(device)}`, "delete", "sudo") &&
+		can(`${AUDIT_PATH}/${getName(device)}`, "delete", "sudo") &&
 		Button({ kind: "quiet danger", onclick: () => disableDevice(device, devices.length === 1) }, "Disable");
 	const columns = [
 		{ title: "Device", cell: Name },
 		{ title: "Type", cell: ({ type }) => TYPES[type]?.title ?? type },
 		{ title: "Writes to", cell: (device) => h("code", null, formatTarget(device)) },
-		hasLag && { title: "Delivery", cell: (device) => Lag(lags.get(device.path)) },
+		{ title: "Delivery", cell: (device) => Delivery(device, nodeIDs) },
 		{ title: "Actions", class: "end", cell: Disable },
 	];
 	const actions =
 		newPaths.some((path) => can(path, "update", "sudo")) &&
-		Button({ kind: "primary", icon: "plus", onclick: () => enableDevice(DEVICES) }, "Enable a device");
+		Button({ kind: "primary", icon: "plus", onclick: () => enableDevice(AUDIT_PATH) }, "Enable a device");
 	const requests = () => [
-		{ label: "List the devices", method: "GET", path: DEVICES, sudo: true, cli: ["audit", "list"] },
+		{ label: "List the devices", method: "GET", path: AUDIT_PATH, sudo: true, cli: ["audit", "list"] },
 	];
 	const text = "No request is recorded. A file device also lets you search the log here.";
-	const note =
-		"Delivery is that of the node that serves this page. Each node spools its records until a device accepts them.";
 	return () =>
 		Page(
 			{ ...header, actions, requests },
+			ProblemList(listAuditProblems(getHealth())),
 			devices.length
 				? Table({ label: "Devices", columns, rows: devices, key: getName })
 				: Empty({ icon: "eye", title: "No audit device is enabled", text }),
-			hasLag && h("p", { class: "help" }, note),
+			devices.length > 0 && h("p", { class: "help" }, "Each node spools its records until a device accepts them."),
 		);
 }

@@ -8,7 +8,7 @@ import { startScan } from "../../components/scan.js";
 import { reportErrors } from "../../components/status.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
-import { DEVICES } from "./devices.js";
+import { AUDIT_PATH } from "../registry.js";
 import { Entries, exportEntries, FIND, findEntries, RESULTS } from "./entries.js";
 
 const PERIODS = [
@@ -20,7 +20,7 @@ const PERIODS = [
 
 /** Return whether it is known that no audit device writes a file. */
 export const lacksFileDevice = async (can) =>
-	can(DEVICES, "read", "sudo") && !Object.values(await read(DEVICES)).some((device) => device.type === "file");
+	can(AUDIT_PATH, "read", "sudo") && !Object.values(await read(AUDIT_PATH)).some((device) => device.type === "file");
 
 // An empty result is evidence only for the nodes and the period that were searched.
 const Coverage = (nodes) =>
@@ -35,7 +35,7 @@ const NoDevice = () =>
 		icon: "file",
 		title: "No audit file to search",
 		text: "Requests are recorded from the moment that you enable a file audit device.",
-		action: Button({ kind: "primary", href: link(DEVICES) }, "Set up a device"),
+		action: Button({ kind: "primary", href: link(AUDIT_PATH) }, "Set up a device"),
 	});
 
 function Filters(state) {

@@ -7,8 +7,8 @@ import { announce } from "../../components/status.js";
 import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { refreshSeal, session } from "../../session.js";
-import { countToleranceWithout } from "./health.js";
-import { cluster, poll } from "./monitor.js";
+import { cluster, listNodes, poll } from "./monitor.js";
+import { findOwnNode } from "./nodes.js";
 
 export const STEP_DOWN = "sys/step-down";
 export const REMOVE_PEER = "sys/storage/raft/remove-peer";
@@ -16,7 +16,9 @@ export const SEAL = "sys/seal";
 
 const Paragraph = (...content) => h("p", null, content);
 const listSuccessors = () =>
-	cluster.nodes.filter((node) => !node.active_node && node.role !== "Non-voter" && node.tone !== "danger");
+	listNodes().filter(
+		(node) => !node.active_node && node.role !== "Non-voter" && !node.isSilent && node.tone !== "danger",
+	);
 
 async function stepDown(leader) {
 	const successors = new Intl.ListFormat("en", { type: "disjunction" }).format(listSuccessors().map(({ id }) => id));
@@ -30,15 +32,15 @@ async function stepDown(leader) {
 	await poll();
 }
 
-function describeTolerance(tolerance) {
-	if (tolerance === null) return "";
-	if (tolerance < 0) return "The remaining voters would have no quorum.";
-	return `Afterwards, ${tolerance ? pluralize(tolerance, "node") : "no node"} can fail without an outage.`;
+function describeRemoval({ id, safe_to_stop: isSafe }) {
+	const count = cluster.autopilot?.voters.filter((voter) => voter !== id).length;
+	const quorum = count && `Afterwards, a quorum needs ${Math.floor(count / 2) + 1} of ${pluralize(count, "voter")}.`;
+	return [quorum, isSafe === false && "This node is not safe to stop now."].filter(Boolean).join(" ");
 }
 
-async function removePeer({ id }) {
-	const effect = describeTolerance(countToleranceWithout(cluster, id));
-	const text = `${id} stops serving, and can rejoin only with an empty storage directory. ${effect}`;
+async function removePeer(node) {
+	const { id } = node;
+	const text = `${id} stops serving, and can rejoin only with an empty storage directory. ${describeRemoval(node)}`;
 	let warning = "";
 	const run = async () => (warning = (await write(REMOVE_PEER, { server_id: id })).warnings?.[0]);
 	if (!(await confirmAction({ title: `Remove ${id} from the cluster?`, text, action: "Remove", name: id, run })))
@@ -48,9 +50,9 @@ async function removePeer({ id }) {
 }
 
 async function seal(hasCluster) {
-	const node =
-		hasCluster && cluster.nodes.find(({ api_address: address }) => URL.parse(address)?.origin === location.origin);
-	const isOutage = !hasCluster || (cluster.tolerance < 1 && node?.role !== "Non-voter");
+	const nodes = hasCluster ? listNodes() : [];
+	const node = findOwnNode(nodes, location.origin);
+	const isOutage = !nodes.length || cluster.isStale || (node ? [node] : nodes).some((each) => !each.safe_to_stop);
 	const text = [
 		Paragraph(`${node ? node.id : "The node"} discards its keys, and serves no requests until it is unsealed.`),
 		hasCluster && Paragraph("The other nodes stay unsealed."),

@@ -6,7 +6,7 @@ import { Section } from "../../components/page.js";
 import { h, redraw } from "../../render.js";
 import { RequestsChart } from "../usage/requests_chart.js";
 import { listSeries, METRICS } from "./metrics.js";
-import { cluster, HISTORY_MS } from "./monitor.js";
+import { cluster, HISTORY_MS, listNodes } from "./monitor.js";
 
 export const REQUESTS = "sys/usage/requests";
 const REQUESTS_INTERVAL_MS = 60_000; // each query makes all nodes store their counters
@@ -42,8 +42,8 @@ function Latency(samples) {
 
 function Lag() {
 	const { times, groups } = groupByStep(cluster.history, LAG, Date.now());
-	const findLag = (id, sample) => sample.nodes.find((node) => node.id === id)?.lag_seconds;
-	const series = cluster.nodes
+	const findLag = (id, sample) => sample.members.find((node) => (node.node_id ?? node.api_address) === id)?.lag_seconds;
+	const series = listNodes()
 		.filter((node) => !node.active_node)
 		.map(({ id }) => ({
 			name: id,
@@ -53,12 +53,8 @@ function Lag() {
 	return series.length > 0 && Section({ title: label }, TimeChart({ label, times, series, format: formatIn("s") }));
 }
 
-/**
- * Start polling what the token may read, and return the view of the charts.
- * @param {any} page
- * @param {(path: string, ...capabilities: string[]) => boolean} can
- */
-export function startCharts(page, can) {
+/** Start polling what the token may read, and return the view of the charts. */
+function startCharts(page, can) {
 	const state = { requests: null, latencies: [] };
 	// After a failure, as during an election, the chart stays as it is until the next poll.
 	function poll(intervalMs, path, query, update) {
@@ -75,9 +71,24 @@ export function startCharts(page, can) {
 			const sample = { ...listSeries(metrics?.Samples, "core.handle_request")[0], time: Date.now() };
 			state.latencies = [...state.latencies.slice(-2 * LATENCY.count), sample];
 		});
-	return () => [
-		state.requests && Section({ title: "Requests per minute, on all nodes" }, RequestsChart(state.requests)),
-		h("div", { class: "cluster-charts" }, hasLatency && Latency(state.latencies), Lag()),
-		h("p", { class: "help" }, "Latency and lag are collected while this page is open."),
-	];
+	return () =>
+		h(
+			"div",
+			{ class: "cluster-charts" },
+			state.requests && Section({ title: "Requests per minute" }, RequestsChart(state.requests)),
+			hasLatency && Latency(state.latencies),
+			Lag(),
+			h("p", { class: "help" }, "Latency and lag are collected while this page is open."),
+		);
+}
+
+/**
+ * Return the view of a closed section with the charts. They start almost empty, and poll only once it has been opened.
+ * @param {any} page
+ * @param {(path: string, ...capabilities: string[]) => boolean} can
+ */
+export function openCharts(page, can) {
+	let Charts = null;
+	const ontoggle = () => (Charts ??= startCharts(page, can));
+	return () => h("details", { key: "charts", ontoggle }, h("summary", null, "Requests, latency and lag"), Charts?.());
 }

@@ -5,7 +5,7 @@ import { h } from "../../render.js";
 
 const NAME_LINES_MAX = 5;
 const LINE_PIXELS = 16;
-const SYMBOLS = { ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
+const SYMBOLS = { "": "M-7 0h14", ok: "M-7 1l5 4 9-10", warning: "M0-8v9M0 7v.1", danger: "M-6-6l12 12M6-6l-12 12" };
 
 export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
 	if (entries == null) return "unknown";
@@ -31,21 +31,17 @@ export function Diagram({ nodes, isStale }) {
 		const angle = Math.PI * (1 + (2 * standbys.indexOf(node) + Number(isRing)) / standbys.length);
 		return node.active_node ? [0, 0] : [radius.x * Math.cos(angle), radius.y * Math.sin(angle)];
 	}
-	const classify = (node) => `${isStale ? "" : node.tone} ${node.status === "Unreachable" || isStale ? "dashed" : ""}`;
+	const classify = (node) => `${node.tone} ${node.isSilent ? "dashed" : ""}`;
 	const Edge = (node, [x, y]) =>
 		h(
 			"g",
-			{ key: node.id, class: classify(node) },
+			{ key: node.id, class: isStale ? "dashed" : classify(node) },
 			h("path", { class: "edge", d: `M0 0L${x} ${y}` }),
 			!isStale &&
 				h(
 					"text",
 					isRing ? { x, y: y - 28 } : { x: x / 2, y: -8 }, // in a ring, names cover the middle of an edge
-					node.status === "Unreachable"
-						? "offline"
-						: width < 640
-							? formatLag(node).replace(/.*, /, "")
-							: formatLag(node),
+					node.isSilent ? "offline" : width < 640 ? formatLag(node).replace(/.*, /, "") : formatLag(node),
 				),
 		);
 	const Node = (node, [x, y]) =>
@@ -57,7 +53,7 @@ export function Diagram({ nodes, isStale }) {
 				class: `node ${classify(node)} ${node.active_node && !isStale ? "leader" : ""}`,
 			},
 			h("circle", { r: node.active_node ? 26 : 20 }),
-			!isStale && h("path", { d: SYMBOLS[node.tone] }),
+			node.status && h("path", { d: SYMBOLS[node.tone] }),
 			h(
 				"text",
 				{ y: 44, class: "name" },

@@ -1,4 +1,4 @@
-// The cluster: a summary, a live diagram, the nodes with their actions, charts, and the changes of leader.
+// The cluster: its problems, a live diagram, the nodes with their actions, the changes of leader, and charts.
 
 import { loadCapabilities } from "../../api.js";
 import { Badge, Notice } from "../../components/basics.js";
@@ -6,16 +6,19 @@ import { NodeLink } from "../../components/node_link.js";
 import { Empty, Failure, Page, Section, Time } from "../../components/page.js";
 import { Moment } from "../../components/record.js";
 import { Table } from "../../components/table.js";
-import { formatBytes } from "../../format.js";
+import { formatBytes, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
+import { getHealth, watchHealth } from "../problems/monitor.js";
+import { Health } from "../problems/summary.js";
 import { NodeAction, REMOVE_PEER, SEAL, SealButton, STEP_DOWN } from "./actions.js";
-import { REQUESTS, startCharts } from "./charts.js";
+import { openCharts, REQUESTS } from "./charts.js";
 import { Diagram, formatLag } from "./diagram.js";
 import { METRICS } from "./metrics.js";
-import { AUTOPILOT, CLUSTERED_STORAGES, cluster, isClustered, poll } from "./monitor.js";
+import { AUTOPILOT, CLUSTERED_STORAGES, cluster, isClustered, listNodes, poll } from "./monitor.js";
 
 const POLL_INTERVAL_MS = 2000;
+const SINGLE_NODE_INTERVAL_MS = 10_000;
 
 const formatDisk = ({ disk_free_bytes: bytes }) => (bytes == null ? "unknown" : formatBytes(bytes));
 
@@ -40,9 +43,9 @@ function Nodes({ nodes, isStale }, can) {
 				class: "cluster-node",
 				cell: (node) => [h("strong", null, node.id), h("div", null, Address(node))],
 			},
-			{ title: "Status", cell: (node) => (isStale ? Badge("", "Unknown") : Badge(node.tone, node.status)) },
+			nodes[0].status && { title: "Status", cell: (node) => Badge(node.tone, node.status) },
 			{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
-			{ title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
+			!isStale && { title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
 			{ title: "Free disk", class: "cluster-disk", cell: formatDisk },
 			{ title: "Store verified", cell: (node) => (node.last_verified ? Time(node.last_verified) : "–") },
 			{ title: "Version", cell: Version },
@@ -57,6 +60,7 @@ function Maintenance({ nodes, storageFormat: format }) {
 	const rollback = format.rollback_possible ? `possible to ${format.rollback_version}` : "not possible";
 	return Section(
 		{ title: "Maintenance" },
+		cluster.autopilot && Line("Failure tolerance", describeTolerance()),
 		Line("Safe to stop now, one at a time", safe.join(", ") || "none"),
 		Line("Rollback", `${rollback} (storage format ${format.current})`),
 		format.waiting_for.length > 0 && Line(`Format ${format.latest} waits for`, format.waiting_for.join(", ")),
@@ -102,25 +106,52 @@ const LeaderChanges = (changes) =>
 		h("p", { class: "help" }, "As the current leader has seen them since it started."),
 	);
 
+function describeTolerance() {
+	const { autopilot, members } = cluster;
+	const { failure_tolerance: tolerance } = autopilot;
+	return tolerance
+		? `${tolerance} of ${pluralize(members.length, "node")} can fail`
+		: "no node can fail without an outage";
+}
+
+function describeFailure() {
+	const { error, leader } = cluster;
+	if (!leader) return "The node that serves this page does not respond.";
+	if (!error) return "This node knows no leader.";
+	return error.status > 0 && error.status < 500 ? error.message : "The leader does not respond.";
+}
+
+/** The problems are polled separately. Until they explain a failed poll, they must not read as "No problems". */
+function Summary() {
+	if (cluster.isStale && !getHealth()?.problems.length) return Notice("danger", describeFailure());
+	return Health();
+}
+
+function describeSilence(nodes) {
+	return nodes[0].status
+		? "To unseal a node, open its address."
+		: "These were the nodes at the last update. Open their addresses to see which of them run.";
+}
+
 function Content({ can, Charts }) {
-	const { nodes, history, tone, title, detail, error, isStale, site, leaderChanges, storageFormat } = cluster;
+	const { history, error, isStale, site, leaderChanges, storageFormat } = cluster;
 	if (error?.status === 403) return Failure(error);
+	const nodes = listNodes();
 	return [
-		h("div", { "aria-live": "polite" }, Notice(tone, h("strong", null, title), `: ${detail}`)),
+		Summary(),
 		nodes.length > 0 && [
 			h(
 				"div",
 				{ class: "card" },
-				Diagram(cluster),
-				isStale && h("p", { class: "help" }, "Last updated ", Time(history.at(-1).time), ". Retrying…"),
+				Diagram({ nodes, isStale }),
+				isStale && h("p", { class: "help" }, `${describeFailure()} Last updated `, Time(history.at(-1).time), "."),
 			),
-			Nodes(cluster, can),
-			nodes.some((node) => node.status === "Unreachable") &&
-				h("p", { class: "muted" }, "An unreachable node may be sealed. Open its address to unseal it."),
+			Nodes({ nodes, isStale }, can),
+			nodes.some((node) => node.isSilent) && h("p", { class: "muted" }, describeSilence(nodes)),
 			storageFormat && !isStale && Maintenance({ nodes, storageFormat }),
 			site?.state && Sites(site),
-			Charts?.(),
 			leaderChanges?.length > 0 && LeaderChanges(leaderChanges),
+			Charts?.(),
 		],
 	];
 }
@@ -130,6 +161,7 @@ export default async function openCluster(page) {
 	const storage = session.seal.storage_type;
 	const requests = () => [
 		{ label: "List the nodes", method: "GET", path: "sys/ha-status", cli: ["operator", "members"] },
+		{ label: "List the problems", method: "GET", path: "sys/problems", cli: ["operator", "health"] },
 		storage === "raft" && {
 			label: "Read their health",
 			method: "GET",
@@ -148,11 +180,13 @@ export default async function openCluster(page) {
 		{ label: "Seal a node", method: "POST", path: SEAL, sudo: true, cli: ["operator", "seal"] },
 	];
 	if (!hasCluster) {
+		watchHealth(page, SINGLE_NODE_INTERVAL_MS);
 		const actions = SealButton(await loadCapabilities([SEAL]), hasCluster);
 		const text = `Its storage, ${storage}, has no standbys. High availability needs raft, postgresql or mysql storage.`;
 		return () =>
 			Page(
 				{ title: "Cluster", requests, actions },
+				Health(),
 				Empty({ icon: "cluster", title: "This server is a single node", text }),
 			);
 	}
@@ -162,7 +196,7 @@ export default async function openCluster(page) {
 		await poll();
 		if (controls.Charts || cluster.isStale) return;
 		const can = await loadCapabilities([STEP_DOWN, REMOVE_PEER, SEAL, REQUESTS, METRICS]).catch(() => null);
-		if (can) Object.assign(controls, { can, Charts: startCharts(page, can) });
+		if (can) Object.assign(controls, { can, Charts: openCharts(page, can) });
 	}
 	await refresh();
 	page.every(POLL_INTERVAL_MS, refresh);

@@ -6,15 +6,16 @@ import { buildManualURL } from "../../manual.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { dependsOnOneKey } from "../backups/recovery.js";
-import { findLink } from "./attention.js";
-import { getClusterHealth } from "./overview.js";
+import { findLink } from "../problems/links.js";
+import { getHealth } from "../problems/monitor.js";
 
 const isArchivedInBucket = (status) => Boolean(status.archived_time) && !status.last_snapshot_url.startsWith("file:");
 
-// `isDone` is undefined if the token may not find out.
+// `isDone` is undefined if the token may not find out. An item is omitted while its `problem` is listed above it.
 function listItems(values) {
-	const { audit, backups, drill, quotas, recoveryDrill, seals, trash } = values;
-	const nodes = getClusterHealth()?.nodes;
+	const { audit, backups, drill, members, quotas, recoveryDrill, seals, trash } = values;
+	const nodes = members?.nodes;
+	const codes = getHealth()?.problems.map(({ code }) => code) ?? [];
 	const urls = nodes?.length ? nodes.map((node) => node.api_address) : [location.origin];
 	return [
 		{ title: "Run at least three nodes", isDone: nodes?.length >= 3, page: "cluster" },
@@ -23,7 +24,12 @@ function listItems(values) {
 			isDone: urls.every((url) => url.startsWith("https:")),
 			manual: "operations/configure#tls",
 		},
-		{ title: "Enable an audit device", isDone: Object.keys(audit).length > 0, path: "sys/audit" },
+		{
+			title: "Enable an audit device",
+			isDone: Object.keys(audit).length > 0,
+			path: "sys/audit",
+			problem: "no_audit_device",
+		},
 		{
 			title: "Set up an auth method",
 			isDone: catalog.mounts.some((mount) => mount.isAuth && mount.type !== "token"),
@@ -33,6 +39,7 @@ function listItems(values) {
 			title: "Create recovery keys",
 			isDone: session.seal?.recovery_seal ? session.seal.n > 0 : undefined,
 			page: "recovery-keys",
+			problem: "no_recovery_keys",
 		},
 		{ title: "Depend on more than one key", isDone: seals && !dependsOnOneKey(seals), page: "backups" },
 		{
@@ -41,7 +48,7 @@ function listItems(values) {
 			manual: "tutorials/single-sign-on",
 		},
 		{ title: "Set a rate limit", isDone: quotas && quotas.keys.length > 0, path: "sys/quotas/rate-limit/" },
-		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups" },
+		{ title: "Schedule snapshots", isDone: backups && backups.count > 0, page: "backups", problem: "backup_missing" },
 		{ title: "Archive the log to a bucket", isDone: backups?.statuses.some(isArchivedInBucket), page: "backups" },
 		{
 			title: "Set undo_window on each node",
@@ -50,7 +57,7 @@ function listItems(values) {
 		},
 		{ title: "Run a failover drill", isDone: drill && drill.latest?.state === "completed", page: "backups" },
 		{ title: "Run a recovery drill", isDone: recoveryDrill && Boolean(recoveryDrill.latest?.passed), page: "backups" },
-	].filter(({ isDone }) => isDone !== undefined && isDone !== null);
+	].filter(({ isDone, problem }) => isDone != null && (isDone || !codes.includes(problem)));
 }
 
 /** Link to the page that completes an item, or to the manual if the token has no such page. */

@@ -1,4 +1,4 @@
-// Load what the home page assesses. Nobody asked for these requests, so only those that the token may send are sent.
+// Load the data of the tasks and the checklist. The user did not choose these requests, so only permitted ones are sent.
 
 import { ApprovalError, list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { catalog, hasEndpoint } from "../../catalog.js";
@@ -6,68 +6,46 @@ import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { loadSeals, RECOVERY_DRILL } from "../backups/recovery.js";
 import { isClustered } from "../cluster/monitor.js";
-import { parseCertificate } from "../pki/x509.js";
+import { isHealthShown } from "../problems/monitor.js";
+import { PROBLEMS_PATH } from "../registry.js";
 
 export const CERTIFICATE_DAYS = 7;
 const SCHEDULES = "sys/storage/raft/snapshot-auto/config/";
 const SCHEDULE_STATUS = "sys/storage/raft/snapshot-auto/status/";
-const DESTINATIONS = "sys/sync/destinations/";
-const SCIM_CLIENTS = "identity/scim/client/";
-/** Each schedule, destination, SCIM client and PKI mount costs requests whenever the page opens. */
+/** Each schedule and PKI mount costs requests whenever the page opens. */
 const ITEMS_MAX = 20;
-
-/** Read those of `paths` that the token may, and return the data with its `path`. */
-async function readPermitted(paths, capabilities, signal) {
-	const can = await loadCapabilities(paths);
-	const permitted = paths.filter((path) => can(path, ...capabilities));
-	return Promise.all(permitted.map(async (path) => ({ ...(await read(path, {}, signal, PREVIEW)), path })));
-}
 
 async function loadBackups(signal) {
 	if (!(await isClustered())) return undefined;
 	const { keys } = await list(SCHEDULES, {}, signal, PREVIEW);
 	const paths = keys.slice(0, ITEMS_MAX).map((name) => SCHEDULE_STATUS + name);
-	const statuses = await readPermitted(paths, ["read", "sudo"], signal);
-	return { count: keys.length, statuses, isPartial: statuses.length < keys.length };
-}
-
-async function loadSync(signal) {
-	const { key_info: names } = await list(DESTINATIONS, {}, signal, PREVIEW);
-	const paths = Object.entries(names).flatMap(([type, ofType]) =>
-		ofType.map((name) => `${DESTINATIONS}${type}${name}/associations`),
-	);
-	const destinations = await readPermitted(paths.slice(0, ITEMS_MAX), ["read"], signal);
-	return { destinations, isPartial: destinations.length < paths.length };
-}
-
-async function loadSCIM(signal) {
-	const { keys } = await list(SCIM_CLIENTS, {}, signal, PREVIEW);
-	if (!keys.length) return undefined;
-	const paths = keys.slice(0, ITEMS_MAX).map((name) => `${SCIM_CLIENTS}${name}/status`);
-	const statuses = await readPermitted(paths, ["read"], signal);
-	return { statuses, isPartial: statuses.length < keys.length };
+	const can = await loadCapabilities(paths);
+	const permitted = paths.filter((path) => can(path, "read", "sudo"));
+	const statuses = await Promise.all(permitted.map((path) => read(path, {}, signal, PREVIEW)));
+	return { count: keys.length, statuses: statuses.filter(Boolean) };
 }
 
 async function loadMountCertificates(mount, signal) {
 	const end = new Date(Date.now() + CERTIFICATE_DAYS * 86_400_000).toISOString().replace(/\.\d+/, "");
-	const [inventory, issuers] = await Promise.all([
-		read(`${mount}inventory`, { ends_before: end, unreplaced: true }, signal, PREVIEW),
-		list(`${mount}issuers`, {}, signal, PREVIEW),
-	]);
-	const id = issuers.keys.find((key) => issuers.key_info[key].is_default);
-	const issuer = id && (await read(`${mount}issuer/${id}/json`, {}, signal, PREVIEW));
+	const inventory = await read(`${mount}inventory`, { ends_before: end, unreplaced: true }, signal, PREVIEW);
+	const entries = Object.entries(inventory?.key_info ?? {}).filter(([, certificate]) => !certificate.revoked);
+	// An expiring issuer is among the problems, but only operators of the root namespace see those.
+	const mayRepeatProblem = entries.length > 0 && isHealthShown() && catalog.can(PROBLEMS_PATH, "read");
+	const issuers = mayRepeatProblem ? (await list(`${mount}issuers`, {}, signal, PREVIEW)).key_info : {};
+	const serials = Object.values(issuers).map((issuer) => issuer.serial_number);
 	return {
-		mount,
-		expiring: Object.values(inventory?.key_info ?? {}).filter((certificate) => !certificate.revoked),
+		expiring: entries.filter(([serial]) => !serials.includes(serial)).map(([, certificate]) => certificate),
 		hasMore: Boolean(inventory?.after),
-		issuerExpiry: issuer ? Date.parse(parseCertificate(issuer.certificate).notAfter) : null,
 	};
 }
 
 async function loadCertificates(signal) {
 	const paths = catalog.searchablePKI.slice(0, ITEMS_MAX);
 	const mounts = await Promise.all(paths.map((mount) => loadMountCertificates(mount, signal)));
-	return paths.length ? { mounts, isPartial: paths.length < catalog.searchablePKI.length } : undefined;
+	return {
+		expiring: mounts.flatMap((mount) => mount.expiring),
+		isPartial: paths.length < catalog.searchablePKI.length || mounts.some((mount) => mount.hasMore),
+	};
 }
 
 /**
@@ -86,13 +64,12 @@ const SOURCES = {
 		load: loadBackups,
 	},
 	certificates: { noun: "certificates", load: loadCertificates },
-	leases: {
-		noun: "leases",
-		needs: ["sys/leases/count", "read"],
-		load: (signal) => read("sys/leases/count", { type: "irrevocable" }, signal, PREVIEW),
+	members: {
+		noun: "nodes",
+		needs: ["sys/ha-status", "read"],
+		clusterWide: true,
+		load: async (signal) => ((await isClustered()) ? read("sys/ha-status", {}, signal, PREVIEW) : undefined),
 	},
-	scim: { noun: "SCIM", needs: [SCIM_CLIENTS, "list"], endpoint: "", load: loadSCIM },
-	sync: { noun: "sync", needs: [DESTINATIONS, "list"], endpoint: "sys/sync/config", load: loadSync },
 	drill: {
 		noun: "drills",
 		needs: ["sys/drill", "read", "sudo"],
@@ -117,26 +94,25 @@ const SOURCES = {
 };
 
 /** The paths whose capabilities `startFacts` and `isOperator` need. */
-export const FACT_PATHS = ["sys/ha-status", ...Object.values(SOURCES).flatMap(({ needs }) => needs?.[0] ?? [])];
+export const FACT_PATHS = ["sys/leases/count", ...Object.values(SOURCES).flatMap(({ needs }) => needs?.[0] ?? [])];
 
 export const isOperator = (can) =>
 	can("sys/ha-status", "read") || can("sys/audit", "read", "sudo") || can("sys/leases/count", "read");
 
 /**
- * Start loading. `values` gains an entry for each source that applies and that the token may read; `checked` and `failed`
- * name the sources in words.
+ * Start loading. `values` gains an entry for each source that applies and that the token may read; `failed` names the others
+ * that could not be loaded.
  * @param {(path: string, ...capabilities: string[]) => boolean} can
  * @param {AbortSignal} signal
- * @returns {{values: Record<string, any>, checked: string[], failed: string[], isBusy: boolean}}
+ * @returns {{values: Record<string, any>, failed: string[], isBusy: boolean}}
  */
 export function startFacts(can, signal) {
-	const facts = { values: {}, checked: [], failed: [], isBusy: true };
+	const facts = { values: {}, failed: [], isBusy: true };
 	async function loadFact([name, { noun, needs, endpoint = needs?.[0], clusterWide, load }]) {
 		if ((clusterWide && currentNamespace()) || (endpoint && !hasEndpoint(endpoint))) return;
 		if (needs && !can(needs[0], ...needs.slice(1))) return;
 		try {
 			facts.values[name] = await (load ? load(signal) : read(endpoint, {}, signal, PREVIEW));
-			if (facts.values[name]) facts.checked.push(facts.values[name].isPartial ? `${noun} (in part)` : noun);
 		} catch (error) {
 			if (error.status !== 403 && !(error instanceof ApprovalError)) facts.failed.push(noun);
 		}

@@ -1,4 +1,4 @@
-// The home page: what needs attention, the state of the cluster for operators, and what the token can use.
+// The home page: the cluster's problems for operators, the user's tasks, and what the token can use.
 
 import { loadCapabilities } from "../../api.js";
 import { catalog, findMount } from "../../catalog.js";
@@ -7,13 +7,15 @@ import { h } from "../../render.js";
 import { listRecentPaths } from "../../shortlist.js";
 import { formatType } from "../mount_header.js";
 import { AUTH_METHODS, ENGINES, EnableButton, listMounts } from "../mounts.js";
-import { openAttention } from "./attention.js";
+import { isHealthShown, refreshHealth } from "../problems/monitor.js";
+import { Health } from "../problems/summary.js";
 import { openChecklist } from "./checklist.js";
 import { FACT_PATHS, isOperator, startFacts } from "./facts.js";
 import { listStepPaths, openFirstSteps } from "./first_steps.js";
 import { ACL_PATH, openGrants } from "./grants.js";
 import { openOverview, REQUESTS_PATH } from "./overview.js";
 import { Links, Note, Panel } from "./panel.js";
+import { Tasks } from "./tasks.js";
 
 const RECENT_MAX = 6;
 
@@ -56,16 +58,18 @@ export default async function openHome(page) {
 	const facts = startFacts(canLoad, page.signal);
 	const hasOperations = isOperator(canLoad);
 	const overview = openOverview(canLoad, page);
-	const attention = openAttention(facts, hasOperations);
+	const hasHealth = isHealthShown();
+	if (hasHealth) refreshHealth(); // the top bar repeats it
 	const firstSteps = openFirstSteps(canLoad, page.signal);
 	const checklist = openChecklist(facts, firstSteps);
 	const grants = openGrants({ can: canLoad, signal: page.signal, withSearch: !hasOperations });
 	return () =>
 		Page(
 			{ title: "Home" },
+			hasHealth && Health(),
 			firstSteps.view(),
 			overview.Figures(),
-			h("div", { class: "home-panels" }, attention(), overview.Chart()),
+			h("div", { class: "home-panels" }, Tasks(facts), overview.Chart()),
 			checklist(),
 			h("div", { class: "home-panels" }, grants()),
 			h(

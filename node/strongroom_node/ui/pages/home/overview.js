@@ -1,10 +1,9 @@
-// The health of the cluster, and the requests of the last day.
+// The requests of the last day.
 
 import { PREVIEW, read } from "../../api.js";
-import { catalog, hasEndpoint } from "../../catalog.js";
+import { hasEndpoint } from "../../catalog.js";
 import { h, redraw } from "../../render.js";
 import { link } from "../../router.js";
-import { cluster } from "../cluster/monitor.js";
 import { findPage } from "../registry.js";
 import { RequestsChart } from "../usage/requests_chart.js";
 import { Panel } from "./panel.js";
@@ -13,16 +12,12 @@ export const REQUESTS_PATH = "sys/usage/requests";
 const USAGE_PAGE = "sys/usage/callers";
 const REFRESH_INTERVAL_MS = 300_000; // each request makes all nodes flush their counters
 
-/** Return the health that the top bar polls, or null if there is none for this token and namespace. */
-export const getClusterHealth = () =>
-	hasEndpoint("sys/ha-status") && catalog.can("sys/ha-status", "read") && cluster.title ? cluster : null;
-
-const Figure = ({ label, value, detail, tone = "" }) =>
+const Figure = ({ label, value, detail }) =>
 	h(
 		"div",
 		{ class: "card", key: label },
 		h("dt", null, label),
-		h("dd", null, h("span", { class: `home-figure ${tone}` }, value), h("span", { class: "help" }, detail)),
+		h("dd", null, h("span", { class: "home-figure" }, value), h("span", { class: "help" }, detail)),
 	);
 
 function listUsageFigures(series) {
@@ -59,12 +54,8 @@ export function openOverview(can, page) {
 		page.every(REFRESH_INTERVAL_MS, load);
 	}
 	function Figures() {
-		const health = getClusterHealth();
-		const figures = [
-			...(health ? [{ label: "Cluster", value: health.title, detail: health.detail, tone: health.tone }] : []),
-			...(hasUsage && !state.error ? listUsageFigures(state.usage?.series) : []),
-		];
-		return figures.length > 0 && h("dl", { class: "home-figures" }, figures.map(Figure));
+		const figures = listUsageFigures(state.usage?.series);
+		return hasUsage && !state.error && h("dl", { class: "home-figures" }, figures.map(Figure));
 	}
 	function Chart() {
 		if (!hasUsage) return null;
