@@ -9,8 +9,8 @@ import { link } from "../../router.js";
 import { ensureMount, parseName } from "./resources.js";
 import { removeFieldNames } from "./test_login.js";
 
-// An LDAP mount without a configuration returns the defaults.
-const isConfigured = (config) =>
+/** Return whether a mount has a configuration. An LDAP mount without one returns the defaults. */
+export const isConfigured = (config) =>
 	Boolean(config) && !(config.url === "ldap://127.0.0.1" && !config.userdn && !config.upndomain);
 
 async function readConfigs(types, signal) {

@@ -6,7 +6,7 @@ import { GrantedPaths, loadGrantedPaths } from "../../components/name_list.js";
 import { Empty, Page, Section } from "../../components/page.js";
 import { listTopLevel, matchEndpoint } from "../../openapi.js";
 import { h } from "../../render.js";
-import { MountGuides } from "../connect/index.js";
+import { MountGuides } from "../connect/mount_guides.js";
 import { describeMountHeader, listMountPaths } from "../mount_header.js";
 import {
 	canCreate,
