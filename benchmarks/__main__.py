@@ -22,6 +22,7 @@ PROGRAMS = {
     "inline-auth": "benchmarks.macro.inline_auth",
     "overload": "benchmarks.macro.overload",
     "plugins": "benchmarks.macro.plugins",
+    "problems": "benchmarks.macro.problems",
     "profile": "benchmarks.macro.profile",
     "log-archive": "benchmarks.macro.log_archive",
     "replication": "benchmarks.macro.replication",

@@ -420,6 +420,78 @@ tests:
           - exp_labels: {job: strongroom, severity: warning}
             exp_annotations: {summary: "the secondary site is 5m 0s behind its primary", runbook: runbooks/StrongroomReplicationLag.md}
 
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_lagging", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomNodeUnhealthy
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "node_lagging", severity: warning}
+            exp_annotations: {summary: "one:8200 is out of service: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="disk_filling", subject="/data", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: StrongroomDiskFilling
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "disk_filling", subject: "/data", severity: warning}
+            exp_annotations: {summary: "the disk of /data on one:8200 is running out of space", runbook: runbooks/StrongroomDiskFilling.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="not_checked", subject="the mounts", severity="unknown"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: StrongroomNotChecked
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "not_checked", subject: "the mounts", severity: warning}
+            exp_annotations: {summary: "one:8200 cannot check the mounts", runbook: runbooks/StrongroomNotChecked.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="caller_flood", mount="kv/", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomCallerFlood
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "caller_flood", mount: "kv/", severity: warning}
+            exp_annotations: {summary: "one caller sends most of the requests of one:8200, without a rate limit", runbook: runbooks/StrongroomCallerFlood.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="audit_history_short", subject="main", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomAuditHistoryShort
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "audit_history_short", subject: "main", severity: warning}
+            exp_annotations: {summary: "the audit device main of one:8200 retains a much shorter period than configured", runbook: runbooks/StrongroomAuditHistoryShort.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="issuer_expiring", mount="pki/", subject="root", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomIssuerExpiring
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "issuer_expiring", mount: "pki/", subject: "root", severity: warning}
+            exp_annotations: {summary: "the PKI issuer root of pki/ is expiring", runbook: runbooks/StrongroomIssuerExpiring.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="no_audit_device", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: StrongroomNoAuditDevice
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "no_audit_device", severity: warning}
+            exp_annotations: {summary: "no audit device is enabled, or one that is declared is missing", runbook: runbooks/StrongroomNoAuditDevice.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="sync_failing", subject="aws-sm/prod", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: StrongroomSyncFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "sync_failing", subject: "aws-sm/prod", severity: warning}
+            exp_annotations: {summary: "secrets fail to sync to aws-sm/prod", runbook: runbooks/StrongroomSyncFailing.md}
   # A healthy cluster fires no alert.
   - interval: 1m
     input_series:

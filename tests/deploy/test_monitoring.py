@@ -96,6 +96,7 @@ def test_on_call_policy_allows_the_runbook_commands():
     for_anybody = {
         ("status",),
         ("operator", "unseal"),
+        ("operator", "new-cluster"),
         ("operator", "recover"),
         ("print", "token"),
     }

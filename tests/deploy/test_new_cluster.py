@@ -27,8 +27,8 @@ def run_scenario(tmp_path):
     libraries = haproxy.environment.get("LD_LIBRARY_PATH", "")
     install_program(tmp_path, "haproxy", f'LD_LIBRARY_PATH="{libraries}" exec "{haproxy.program}" "$@"')
 
-    def run(name, *arguments):
-        command = [*ISOLATE, sys.executable, Path(__file__).with_name("new_cluster.py"), name, tmp_path, *arguments]
+    def run(name, *arguments, script="new_cluster.py"):
+        command = [*ISOLATE, sys.executable, Path(__file__).with_name(script), name, tmp_path, *arguments]
         code = subprocess.call(command, env={**os.environ, "PYTHONPATH": str(PROJECT / "tests")})
         logs = [*tmp_path.glob("*.log"), *tmp_path.glob("*/var/log/*.log")]
         assert code == 0, "".join(f"\n--- {log}\n{log.read_text()[-2000:]}" for log in logs)
@@ -69,6 +69,12 @@ def test_page_leads_from_empty_hosts_to_a_finished_checklist(tmp_path, run_scena
 )
 def test_printed_steps_of_a_local_cluster_form_it(run_scenario, hosts):
     run_scenario("local", find_program("vault", "vault"), *hosts.split())
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(TIMEOUT_SECONDS)
+def test_health_names_each_incident_and_its_runbook_ends_it(run_scenario):
+    run_scenario(os.environ.get("STRONGROOM_INCIDENTS", "all"), script="incidents.py")
 
 
 @pytest.mark.slow

@@ -148,7 +148,11 @@ class DeviceDelivery:
             await self._delivered_event.wait()
 
     def reopen(self) -> None:
-        """Reopen the device at the next delivery, because its file may have been rotated."""
+        """Create a new sink, because the file may have been rotated or the options changed."""
+        self._close_sink()
+        self._wake_event.set()  # without a new record, `log_file` and `rotation` would stay outdated
+
+    def _close_sink(self) -> None:
         sink, self._sink = self._sink, None
         if sink is not None:
             self._executor.submit(sink.close)
@@ -158,7 +162,7 @@ class DeviceDelivery:
 
         If the device was disabled (`is_disabled`), also delete the file that stores its position.
         """
-        self.reopen()
+        self._close_sink()
         self._executor.submit(self._close_position_file, is_disabled)
         self._executor.shutdown(wait=False)
 

@@ -113,10 +113,10 @@ class UsageService:
         if self._pending_size >= COUNTERS_MAX // 2:
             self._flush_requested.set()
 
-    def list_unflushed(self) -> list[tuple[str, Caller, str, int]]:
+    def list_unflushed(self) -> list[tuple[str, Caller, str, str, int]]:
         """Return the counts of all processes since the last flush, as `ProcessCounters.list_counts` does."""
         return self._process_counters.list_counts() + [
-            (namespace_id, key.caller, key.path, total.requests)
+            (namespace_id, key.caller, key.operation, key.path, total.requests)
             for namespace_id, table in self._pending_tables.items()
             for key, total in table.totals.items()
         ]

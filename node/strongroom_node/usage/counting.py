@@ -106,10 +106,10 @@ class ProcessCounters:
             for listener in self._half_full_listeners:
                 listener()
 
-    def list_counts(self) -> list[tuple[str, Caller, str, int]]:
-        """Return the namespace ID, caller, path and number of requests of each counter, and keep counting."""
+    def list_counts(self) -> list[tuple[str, Caller, str, str, int]]:
+        """Return the namespace ID, caller, operation, path and requests of each counter, and keep counting."""
         return [
-            (namespace_id, caller, key[0], cell[0])
+            (namespace_id, caller, key[1], key[0], cell[0])
             for (namespace_id, caller), counts in self._by_caller.items()
             for key, cell in counts.items()
         ]

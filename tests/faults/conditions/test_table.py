@@ -12,6 +12,7 @@ from support.harness.clusters.workers import write_patched_command
 
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.health.handover import SETTLE_SECONDS
+from strongroom_node.runtime.problems.node import TYPES_BY_CONDITION
 
 pytestmark = pytest.mark.slow
 
@@ -65,6 +66,11 @@ def list_by_node(cluster, field):
     return {names[node["api_address"]]: node[field] for node in response.body.get("nodes", ())}
 
 
+def list_problem_codes(cluster, node):
+    problems = node.request("GET", "sys/problems", token=cluster.token).body.get("data", {}).get("problems", ())
+    return [problem["code"] for problem in problems]
+
+
 def read_health(node):
     return node.request("GET", "sys/health?standbyok=true")
 
@@ -87,6 +93,8 @@ def test_one_node_with_a_condition_leaves_the_service_to_the_others(cluster, con
         cluster.wait(lambda: any(map(is_active, others)), "another node is active")
     conditions = {node.name: [condition] if node is sick else [] for node in cluster}
     cluster.wait(lambda: list_by_node(cluster, "conditions") == conditions, "sys/ha-status has the condition")
+    code = TYPES_BY_CONDITION[condition].code
+    cluster.wait(lambda: list_problem_codes(cluster, others[0])[:1] == [code], "it is the first problem")
     safe = {node.name: node is sick or cluster.storage != "raft" for node in cluster}
     cluster.wait(lambda: list_by_node(cluster, "safe_to_stop") == safe, "it does not count as a spare")
     if cluster.storage == "raft":

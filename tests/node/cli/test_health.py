@@ -90,3 +90,10 @@ def test_watch_prints_each_change_until_it_is_interrupted(vault, strongroom, mon
         respond(vault, DETAILS, *entries)
     outcome = strongroom("operator", "health", "-watch")
     assert (outcome.code, outcome.out.count("OK  No problems"), outcome.out.count("CRITICAL")) == (4, 1, 1)
+
+
+def test_one_failing_node_behind_a_balancer_is_not_reported_as_the_cluster(vault, strongroom):
+    respond(vault, PUBLIC)
+    vault.add_response("GET", DETAILS, {"errors": ["failed"]}, 503)
+    respond(vault, DETAILS, EXPIRING)
+    assert list_codes(strongroom("operator", "health", "-format=json")) == ["issuer_expiring"]

@@ -2,6 +2,7 @@
 
 import os
 import time
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -13,6 +14,7 @@ from support.harness.problems import read_problems, read_summaries
 from support.harness.raft_node import running_raft_node
 from support.samples.seal_sets import combine_seals
 
+from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.files.names import build_rotated_name
 from strongroom_node.audit.manager import DeviceRestrictions
@@ -216,6 +218,20 @@ async def test_replaced_audit_file_is_reported_without_a_request(audited, tmp_pa
     assert await read_problems(audited.core) == []
 
 
+async def test_idle_node_checks_the_new_file_after_a_reload(audited, tmp_path):
+    (tmp_path / "audit.log").unlink()
+    (tmp_path / "audit.log").mkdir()
+    manager = audited.core.audit_manager
+    options = {"file_path": str(tmp_path / "second.log")}
+    stanza = DeviceDeclaration(
+        path="main/", type="file", sink_options=options, directories=manager.restrictions.directories
+    )
+    manager.restrictions = replace(manager.restrictions, declared=(stanza,))
+    manager.deliveries[0].reopen()
+    await wait_until(lambda: manager.deliveries[0].log_file.name == "second.log")
+    assert await read_problems(audited.core) == []
+
+
 async def test_full_audit_disk_is_reported(audited, disk, tmp_path):
     disk.f_bavail = 500
     assert await read_summaries(audited.core) == [f"The disk of {tmp_path} has 500 MiB free"]
@@ -289,7 +305,7 @@ async def test_growing_counter_is_reported_for_a_while(node, clock, code, cause,
     assert await read_problems(node.core, code) == []
     cause(node.core)
     await read_problems(node.core)
-    node.time += 20
+    node.time += 60
     clock.now += lasts_seconds - 1
     assert len(await read_problems(node.core, code)) == 1
     clock.now += 2
@@ -320,6 +336,15 @@ async def test_frequent_elections_are_reported_while_they_recur(tmp_path, clock)
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize(("count", "is_flood"), [(190, False), (210, True)])
+async def test_varied_requests_are_a_flood_only_at_a_higher_rate(node, clock, count, is_flood):
+    await read_problems(node.core)
+    for _ in range(count):
+        await node.request("update", "sys/tools/random")
+    clock.now += 2
+    assert len(await read_problems(node.core, "caller_flood")) == is_flood
+
+
 @pytest.mark.parametrize("prefix", ["", "a/"])
 async def test_flooding_caller_is_named_unless_a_quota_limits_it(node, clock, prefix):
     async def send(flood_count, other_count=10):
@@ -333,14 +358,14 @@ async def test_flooding_caller_is_named_unless_a_quota_limits_it(node, clock, pr
     await create_namespaces(node, "a")
     flooder = await create_token(node, prefix, display_name="loop")
     await read_problems(node.core)
-    assert await send(150) == []
-    assert await send(210, 210) == []
-    (entry,) = await send(290)
+    assert await send(40) == []
+    assert await send(60, 60) == []
+    (entry,) = await send(70)
     assert entry["mount"] == f"{prefix}auth/token/"
-    assert entry["summary"].startswith('The token "token-loop [admin, default]" sends 14')
+    assert entry["summary"].startswith('The token "token-loop [admin, default]" sends 35 requests')
     assert "loop" not in render_metrics(node.core).partition("vault_problems{")[2].partition("\n")[0]
     await node.request("update", "sys/quotas/rate-limit/all", rate=100_000, path=f"{prefix}auth/token/")
-    assert await send(290) == []
+    assert await send(70) == []
     node.core.host.metrics.record_overload_rejection("requests", "full", 3)
     await read_problems(node.core)
-    assert len(await send(290)) == 1
+    assert len(await send(70)) == 1

@@ -43,7 +43,7 @@ def test_sealed_and_dead_members_and_a_lost_quorum_are_told_apart(tmp_path):
         cluster.kill(first)
         down, _ = wait_for_problems(cluster, second, [("node_unreachable", first.name), ("no_failure_tolerance", "")])
         assert "its API port refuses connections" in down["summary"]
-        cluster.kill(second)
+        cluster.pause(second)  # its connections stay open
         (lost,) = wait_for_problems(cluster, leader, [("quorum_lost", "")], "sys/problems/public")
         assert "1 of 3 voters reachable" in lost["summary"]
 
@@ -78,3 +78,18 @@ def test_node_of_the_previous_release_is_unknown_and_accepts_our_echoes(tmp_path
         )
         cluster.activate(node)
         wait_for_problems(cluster, node, [("not_checked", old.name)])
+
+
+@pytest.mark.slow
+def test_former_active_node_checks_its_local_snapshot(tmp_path):
+    with running_cluster(tmp_path, environment=PATIENT) as cluster:
+        former = cluster.leader()
+        path = "sys/storage/raft/snapshot-auto/{}/daily"
+        schedule = {"interval": "24h", "storage_type": "local", "local_max_space": 1 << 30, "path_prefix": "d"}
+        cluster.root(former, "PUT", path.format("config"), schedule)
+        cluster.wait(lambda: cluster.root(former, "GET", path.format("status")).data.get("verified_result"), "verified")
+        cluster.activate(cluster.standbys()[0])
+        wait_for_problems(cluster, former, [])
+        (file,) = former.data.glob("snapshots/d/*")
+        file.unlink()
+        wait_for_problems(cluster, former, [("backup_defect", former.name)])

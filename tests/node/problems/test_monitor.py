@@ -1,7 +1,11 @@
 """A monitor dates each problem, delays the transient ones, and lists a failed check as unknown."""
 
+import threading
 from types import SimpleNamespace
 
+from support.harness.polling import wait_until
+
+from strongroom_node.problems import sampler
 from strongroom_node.problems.declared import nodes
 from strongroom_node.problems.monitor import ProblemMonitor
 
@@ -28,3 +32,16 @@ def test_failed_check_is_unknown_hides_no_other_and_reveals_no_message():
     unknown, other = monitor.evaluate()
     assert (unknown.severity, unknown.summary) == ("unknown", "Could not check the disks: ValueError")
     assert other.code == "disk_full"
+
+
+async def test_hung_measurement_is_stalled_and_starts_no_second_thread(monkeypatch):
+    monkeypatch.setattr(sampler, "SAMPLE_TIMEOUT_SECONDS", 0)
+    monkeypatch.setattr(sampler, "STALL_SECONDS", -1)
+    gate = threading.Event()
+    thread_sampler = sampler.ThreadSampler(lambda target: gate.wait() and target)
+    for target in (1, 2):
+        await thread_sampler.sample({"a": target})
+    assert (thread_sampler.is_stalled, thread_sampler.results) == (True, {})
+    gate.set()
+    await wait_until(lambda: not thread_sampler.is_stalled)
+    assert thread_sampler.results == {"a": 1}

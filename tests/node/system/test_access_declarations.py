@@ -16,6 +16,7 @@ UNAUTHENTICATED = """
     replication/dr/secondary/generate-operation-token/update:update replication/dr/status:read replication/status:read
     storage/raft/bootstrap/answer:update storage/raft/bootstrap/challenge:update wrapping/lookup:read,update
     seal-backend-status:read wrapping/pubkey:read mfa/webauthn/challenge:update mfa/webauthn/enroll:update
+    problems/public:read
 """
 ANY_TOKEN = """
     control-group/deny:update control-group/pending:read

@@ -2,7 +2,8 @@
 
 import pytest
 
-from strongroom_node.runtime.problems import disks, records
+from strongroom_node.problems import sampler
+from strongroom_node.runtime.problems import records
 from strongroom_node.runtime.problems.report import list_problems
 
 MACHINE_CODES = frozenset({"loop_stalls", "slow_requests"})
@@ -13,8 +14,9 @@ async def read_problems(core, *codes):
     """Return the entries of `sys/problems` after a new scan, or only those with one of `codes`."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(records, "PAUSE_FACTOR", 0)
-        for module in (disks, records):
+        for module in (sampler, records):
             patch.setattr(module, "SAMPLE_TIMEOUT_SECONDS", 120)
+        patch.setattr(sampler, "STALL_SECONDS", 120)
         await list_problems(core)  # completes a scan that started before the test's last change
         entries = [problem.describe() for problem in await list_problems(core)]
     return [entry for entry in entries if (entry["code"] in codes if codes else entry["code"] not in MACHINE_CODES)]

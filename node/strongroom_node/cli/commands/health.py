@@ -3,11 +3,12 @@
 import shutil
 import textwrap
 import time
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from strongroom_client.errors import APIError, ClientError
-from strongroom_client.sync_client import SyncClient
+from strongroom_client.sync_client import DryRun, SyncClient
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK
@@ -20,8 +21,8 @@ from strongroom_node.problems.problem import make_printable
 EXIT_WARNING: Final = 3
 EXIT_CRITICAL: Final = 4
 WATCH_INTERVAL_SECONDS: Final = 2.0
-REQUEST_TIMEOUT_SECONDS: Final = 10.0
-"""A node that hangs must not keep the command from reporting it."""
+REQUEST_TIMEOUT_SECONDS: Final = 7.0
+"""Within this time, the supplied load balancer stops using a node that hangs. The command then tries once more."""
 
 _NO_TOKEN_CHECK: Final = frozenset(
     each.code
@@ -45,17 +46,16 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
     """Return the cluster's problems, or else the public ones of the node that responds, and why there are no more."""
     public: list[Entry] = []
     try:
-        try:
+        with suppress(APIError, DryRun):  # an earlier version lacks this path, and no policy needs it
             public = client.call("GET", "sys/problems/public").data().get("problems", [])
-        except APIError:  # an earlier version, or a proxy that requires a token; the next response tells
-            public = []
+        reason = "this node cannot check a token"
         if _NO_TOKEN_CHECK.isdisjoint(entry["code"] for entry in public):
             details = client.call("GET", "sys/problems").data().get("problems")
             if isinstance(details, list):
                 return details
-            reason = "the response has no list, as for a request that needs an approval"
-        else:
-            reason = "this node cannot check a token"
+            reason = "the response has no list"
+    except DryRun:
+        raise
     except APIError as error:
         if error.status >= 500 and not public:
             return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
@@ -113,8 +113,12 @@ def _fetch_once(context: Context) -> list[Entry]:
     client = context.create_client()
     timeout_seconds = min(client.settings.timeout_seconds, REQUEST_TIMEOUT_SECONDS)
     client = client.with_settings(timeout_seconds=timeout_seconds, retries_max=0, overload_retries_max=0, wrap_ttl="")
-    with client.keep_alive():  # both requests must reach the same node
-        return fetch_problems(client)
+    for _ in range(2):
+        with client.keep_alive():  # both requests must reach the same node
+            entries = fetch_problems(client)
+        if all(entry["code"] != nodes.NO_RESPONSE.code for entry in entries):
+            break
+    return entries
 
 
 def _run_health(context: Context) -> int:

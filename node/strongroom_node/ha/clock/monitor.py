@@ -84,6 +84,7 @@ class ClockMonitor:
         self._verdict: ClockVerdict | None = None
         self._peers: Mapping[str, ForwardFunction] = {}
         self._readings: dict[str, tuple[ClockReading, float]] = {}  # each with its time on the steady clock
+        self._responders: set[str] = set()  # the peers that have responded since the unseal
         self._trusted_from = self._wrong_from = float("inf")
         self._checked.clear()
         self._trusted.clear()
@@ -109,6 +110,10 @@ class ClockMonitor:
             reading.is_healthy and do_clocks_agree(reading.system_offset, offset)
             for reading, _ in self._readings.values()
         )
+
+    def list_silent_peers(self) -> set[str]:
+        """Return the peers that have stopped responding. The connections to a frozen process stay open."""
+        return self._responders - self._readings.keys()
 
     def measure_skew_seconds(self, node_id: str | None = None) -> float | None:
         """Return how far a peer's system clock, or by default this node's, is ahead of the cluster's time."""
@@ -226,6 +231,7 @@ class ClockMonitor:
         confirmed_offset = None if report.confirmed_time is None else report.confirmed_time - read_at
         reading = ClockReading(report.system_time - read_at, confirmed_offset, report.is_healthy)
         self._readings[node_id] = (reading, received_at)
+        self._responders.add(node_id)
         if not self.is_checked:  # do not let requests wait for an unreachable peer
             await self._apply_readings(has_quorum=False)
 

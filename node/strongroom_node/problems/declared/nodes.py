@@ -278,7 +278,7 @@ CONNECTIONS_REJECTED: Final = ProblemType(
         "rate(vault_raft_connections_refused[10m]) > 0.1",
         duration="10m",
     ),
-    delay_seconds=10,
+    delay_seconds=60,  # a join or a restart causes a few rejections
     causes=("duplicate_node",),
 )
 

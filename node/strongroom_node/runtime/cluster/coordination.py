@@ -140,5 +140,5 @@ class Coordination(Protocol):
     def find_replicated_index(self, node_id: str) -> int:
         """Return the last index that a node has acknowledged to this active node, or 0 if only its echo tells."""
 
-    def describe_quorum(self) -> dict[str, Any]:
-        """Return this storage's additional fields of `sys/leader`."""
+    def describe_quorum(self, silent_peers: Collection[str]) -> dict[str, Any]:
+        """Return this storage's additional fields of `sys/leader`. A silent peer does not count as reachable."""

@@ -242,6 +242,6 @@ class DatabaseCoordination:
         """Return 0: standbys acknowledge nothing."""
         return 0
 
-    def describe_quorum(self) -> dict[str, Any]:
+    def describe_quorum(self, silent_peers: Collection[str]) -> dict[str, Any]:  # noqa: ARG002
         """Return no fields."""
         return {}

@@ -79,6 +79,7 @@ class CoreHooks:
     events: ClusterEvents
     now: Callable[[], float]
     is_time_trusted: Callable[[], bool]
+    list_silent_peers: Callable[[], set[str]]
     problems: ProblemMonitor
 
 
@@ -99,6 +100,7 @@ class ClusterMember:
         self.own_record = own_record
         self._now = hooks.now
         self._events = hooks.events
+        self._list_silent_peers = hooks.list_silent_peers
         self._problems = hooks.problems
         self._echo_requested = asyncio.Event()
         self._own_record_lock = asyncio.Lock()
@@ -427,7 +429,8 @@ class ClusterMember:
     def get_leader_status(self, active_since: str) -> dict[str, Any]:
         """Return the body of `sys/leader`."""
         record = self.node_records.find(self.log.leader) if self.log.leader else NodeRecord()
-        return format_leader(record, active_since, is_self=self.log.is_active) | self.coordination.describe_quorum()
+        quorum_fields = self.coordination.describe_quorum(self._list_silent_peers())
+        return format_leader(record, active_since, is_self=self.log.is_active) | quorum_fields
 
     def list_nodes(self) -> list[dict[str, Any]]:
         """Return all nodes for `sys/ha-status`. Call this on the active node, which receives the echoes."""

@@ -257,7 +257,7 @@ class RaftCoordination:
         peers = (peer for peer in self._log.list_peers() if peer.node_id == node_id and not peer.is_leader)
         return next((peer.last_index for peer in peers), 0)
 
-    def describe_quorum(self) -> dict[str, Any]:
+    def describe_quorum(self, silent_peers: Collection[str]) -> dict[str, Any]:
         """Return the log's position. A member that cannot serve requests adds how many voters it can reach.
 
         `sys/leader` needs no token, and none can be verified without a quorum, so only the log names the voters.
@@ -267,6 +267,8 @@ class RaftCoordination:
         voters = log.members.voters
         is_member = voters and not self.is_removed and not self.conflict
         if is_member and not (log.leader and log.conditions.read().can_read):
-            reachable_count = len(self.list_connected_voters()) + (self.member.node_id in voters)
+            reachable_count = len(set(self.list_connected_voters()).difference(silent_peers)) + (
+                self.member.node_id in voters
+            )
             fields |= {"raft_voters": len(voters), "raft_reachable_voters": reachable_count}
         return fields

@@ -1,6 +1,8 @@
-"""The problems of snapshot schedules, log archives and recovery drills, on the active node."""
+"""The problems of snapshot schedules, log archives and recovery drills."""
 
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from strongroom_node.backup.health.monitor import CHECK_INTERVAL_SECONDS
@@ -11,8 +13,10 @@ from strongroom_node.backup.snapshots.verdict import BAD, NOT_VERIFIED
 from strongroom_node.problems.declared import backups
 from strongroom_node.problems.declared.nodes import NOT_CHECKED
 from strongroom_node.problems.problem import Problem, format_period
+from strongroom_node.problems.sampler import ThreadSampler
 from strongroom_node.problems.trends import HOUR_SECONDS
 from strongroom_node.runtime.core import Core
+from strongroom_storage.errors import StorageError
 
 FAILING_ARCHIVE_SECONDS: Final = 15.0
 """The lag from which an archive with an error is reported. A single failed upload is retried sooner."""
@@ -34,7 +38,7 @@ def check_backups(core: Core, services: SnapshotServices) -> Iterator[Problem]:
             yield backups.BACKUP_FAILING.report(status.error, subject=name)
         yield from _check_verification(name, status, now)
         yield from _check_listing(services, name, status, now)
-        if reason := _explain_unknown(services, name, schedules[name], core.active_since, now):
+        if reason := _explain_unknown(core, services, name, schedules[name]):
             yield NOT_CHECKED.report(reason, subject=f'the backups of the schedule "{name}"')
     for name, archive, lag_seconds in services.log_archives.iter_lags():
         if lag_seconds > (FAILING_ARCHIVE_SECONDS if archive.error else backups.ARCHIVE_BEHIND.threshold):
@@ -70,23 +74,27 @@ def _check_listing(services: SnapshotServices, name: str, status: ScheduleStatus
         yield backups.BACKUP_DEFECT.report(check.gaps[0], subject=name)
 
 
-def _explain_unknown(
-    services: SnapshotServices, name: str, schedule: SnapshotSchedule, active_since: float, now: float
-) -> str:
+def _explain_unknown(core: Core, services: SnapshotServices, name: str, schedule: SnapshotSchedule) -> str:
     """Return why the active node cannot tell whether a schedule's backups are intact, or ""."""
     status = services.auto_snapshots.get_status(name)
     check = services.backup_monitor.get_check(name)
-    pending_limit = now - PENDING_CHECK_SECONDS_MAX
+    pending_limit = core.now() - PENDING_CHECK_SECONDS_MAX
     if not status.url or check.error:  # there is nothing to check, or another problem has the reason
         return ""
     is_inconclusive = check.result == NOT_VERIFIED and check.url == status.url
     is_first_verification = not status.verified_result and not status.passed_url
     obstacles = (
         (services.auto_snapshots.destinations.is_paused(schedule), "the cluster is on hold"),
-        (not check.checked_at and max(active_since, status.finished_at) < pending_limit, "no listing has finished yet"),
+        (
+            not check.checked_at and max(core.active_since, status.finished_at) < pending_limit,
+            "no listing has finished yet",
+        ),
         (0 < services.backup_monitor.get_listing_start(name) < pending_limit, "their listing has not finished"),
         (is_inconclusive and schedule.has_series, "the log archive waits for a snapshot"),
-        (is_inconclusive, f"the latest snapshot is on the node that saved it, {status.node_id or 'a former leader'}"),
+        (
+            is_inconclusive and status.node_id not in core.cluster.list_peers(),  # a member checks its own file
+            f"the latest snapshot is on the node that saved it, {status.node_id or 'a former leader'}",
+        ),
         (is_first_verification and status.finished_at < pending_limit, "no snapshot has been verified yet"),
     )
     return next((reason for applies, reason in obstacles if applies), "")
@@ -105,3 +113,39 @@ def _check_recovery_drills(store: RecoveryDrillStore, services: SnapshotServices
             yield backups.RECOVERY_DRILL_FAILED.report(result.problems[0], subject=name, since=result.end_time)
         if now > (due_at := result.end_time + overdue.threshold):
             yield overdue.report(subject=name, since=due_at)
+
+
+class LocalSnapshotCheck:
+    """Checks on a standby that it still has the latest local snapshots, if it saved them while it was active."""
+
+    def __init__(self, core: Core, services: SnapshotServices) -> None:
+        self._core = core
+        self._schedules = services.auto_snapshots
+        self._sampler = ThreadSampler(_find_file_defect)
+
+    async def sample(self) -> None:
+        """Measure the files."""
+        statuses = {}
+        with suppress(StorageError):  # the active node reports a record that it cannot read
+            for name, schedule in () if self._core.is_active else self._schedules.iter_schedules():
+                status = self._schedules.get_status(name)
+                if status.url and status.node_id == self._schedules.node_id and not schedule.has_series:
+                    statuses[name] = status
+        await self._sampler.sample(statuses)
+
+    def check(self) -> Iterator[Problem]:
+        """Report the files that are missing or have another size."""
+        if self._sampler.is_stalled:
+            yield NOT_CHECKED.report("a directory does not respond", subject="the local snapshots")
+        for name, defect in self._sampler.results.items():
+            if defect:
+                yield backups.BACKUP_DEFECT.report(defect, subject=name)
+
+
+def _find_file_defect(status: ScheduleStatus) -> str:
+    file = Path(status.url.removeprefix("file://"))
+    try:
+        size_bytes = file.stat().st_size
+    except OSError as error:
+        return f"{file}: {(error.strerror or '').lower()}"
+    return "" if status.size_bytes in {0, size_bytes} else f"{file} has changed its size"

@@ -1,13 +1,10 @@
 """Measure the free space of the storage and audit directories, and the period that the audit files cover."""
 
-import asyncio
 import math
 import os
 import stat
-import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -19,17 +16,14 @@ from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.audit.files.names import parse_rotation_time, select_device_names, strip_compression_suffix
 from strongroom_node.audit.files.rotation import RotationPolicy
 from strongroom_node.problems.declared import nodes, security
-from strongroom_node.problems.monitor import SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem, format_period, format_size
+from strongroom_node.problems.sampler import ThreadSampler
 from strongroom_node.problems.trends import DAY_SECONDS, FreeSpaceTrend, count_recent_files, forecast_retention_seconds
 from strongroom_node.runtime.core import Core
 from strongroom_node.telemetry.metrics import MetricReading
 
 RETENTION_FRACTION_MIN: Final = 0.25
 """Audit files that cover less than this part of `max_duration` times `max_files` are reported."""
-
-STALE_SAMPLE_SECONDS: Final = 5.0
-"""A directory that has not responded for this long is reported. A busy machine can miss one sampler's timeout."""
 
 _STORAGE: Final = ""  # no audit device has this path
 
@@ -85,46 +79,32 @@ def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
 
 
 class DiskChecks:
-    """Samples the directories on a thread, because a network file system may hang."""
+    """Samples the storage directory, and that of each audit file."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._samples: dict[str, _DirectorySample] = {}
+        self._sampler = ThreadSampler(_measure_directory)
         self._trends: dict[int, FreeSpaceTrend] = {}
-        self._measurement: asyncio.Future[dict[str, _DirectorySample]] | None = None
-        self._started_at = 0.0
 
     async def sample(self) -> None:
-        """Measure all directories, unless the previous measurement still runs."""
-        if self._measurement is None:
-            storage = self._core.config.data_directory
-            targets = {} if storage is None else {_STORAGE: _Target(storage)}
-            for delivery in self._core.audit_manager.deliveries:
-                if delivery.log_file is not None:
-                    targets[delivery.path] = _Target(
-                        delivery.log_file.parent, delivery.log_file.name, delivery.rotation
-                    )
-            if not targets:
-                self._samples = {}
-                return
-            self._started_at = time.monotonic()
-            self._measurement = _start_measurement(targets)
-        measurement = self._measurement
-        await asyncio.wait([measurement], timeout=SAMPLE_TIMEOUT_SECONDS)
-        if measurement.done() and measurement is self._measurement:
-            self._measurement = None
-            self._samples = measurement.result()
+        """Measure all directories."""
+        storage = self._core.config.data_directory
+        targets = {} if storage is None else {_STORAGE: _Target(storage)}
+        for delivery in self._core.audit_manager.deliveries:
+            if (file := delivery.log_file) is not None:
+                targets[delivery.path] = _Target(file.parent, file.name, delivery.rotation)
+        await self._sampler.sample(targets)
 
     def find_file_error(self, delivery: DeviceDelivery) -> str:
         """Return why a device's next record will fail, or "". An idle node would not notice that by itself."""
-        sample = self._samples.get(delivery.path)
+        sample = self._sampler.results.get(delivery.path)
         return "" if sample is None else sample.error
 
     def check(self) -> Iterator[Problem]:
         """Report the disks that will run out, and the audit files that rotate too fast."""
-        if self._measurement is not None and time.monotonic() - self._started_at > STALE_SAMPLE_SECONDS:
+        if self._sampler.is_stalled:
             yield nodes.NOT_CHECKED.report("a storage or audit directory does not respond", subject="the disks")
-        if (storage := self._samples.get(_STORAGE)) is not None and storage.error:
+        if (storage := self._sampler.results.get(_STORAGE)) is not None and storage.error:
             yield nodes.NOT_CHECKED.report(storage.error, subject="the storage directory")
         yield from self._check_free_space()
         yield from self._check_audit_history()
@@ -133,7 +113,7 @@ class DiskChecks:
         backend = self._core.store.shared_backend
         has_condition = bool(self._core.store.conditions.read() & {Condition.DISK_LOW, Condition.DISK_FULL})
         previous_trends, self._trends = self._trends, {}
-        for name, sample in self._samples.items():
+        for name, sample in self._sampler.results.items():
             if not sample.total_bytes or sample.file_system in self._trends:
                 continue
             trend = self._trends[sample.file_system] = previous_trends.get(sample.file_system) or FreeSpaceTrend()
@@ -153,7 +133,7 @@ class DiskChecks:
 
     def _check_audit_history(self) -> Iterator[Problem]:
         for delivery in self._core.audit_manager.deliveries:
-            sample = self._samples.get(delivery.path)
+            sample = self._sampler.results.get(delivery.path)
             if sample is None or (rotation := delivery.rotation) is None:
                 continue
             intended_seconds = rotation.seconds_max * rotation.files_max or DAY_SECONDS
@@ -166,7 +146,7 @@ class DiskChecks:
 
     def collect_readings(self) -> Iterator[MetricReading]:
         """Yield the latest samples."""
-        for name, sample in self._samples.items():
+        for name, sample in self._sampler.results.items():
             if sample.error:
                 continue
             if name == _STORAGE:
@@ -178,15 +158,3 @@ class DiskChecks:
                 yield MetricReading(
                     "audit.device.retained_seconds", int(time.time() - sample.oldest_rotation_time), labels
                 )
-
-
-def _start_measurement(targets: dict[str, _Target]) -> asyncio.Future[dict[str, _DirectorySample]]:
-    """Start a daemon thread. Unlike an executor's, it cannot keep the process from exiting."""
-    result: Future[dict[str, _DirectorySample]] = Future()
-
-    def measure() -> None:
-        result.set_result({name: _measure_directory(target) for name, target in targets.items()})
-
-    future = asyncio.wrap_future(result)
-    threading.Thread(target=measure, name="disk space", daemon=True).start()
-    return future

@@ -3,6 +3,7 @@
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Final
 
 from strongroom_node.expiration.owners import Owner
@@ -10,11 +11,15 @@ from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.request import Operation
 from strongroom_node.usage.totals import truncate_path
 from strongroom_storage.errors import StorageError
 
 FLOOD_RATE_MIN: Final = 100
-"""Requests a second from one caller. A client that reads in a loop sends several times as many."""
+"""Requests a second from one caller to one node."""
+
+LOOP_RATE_MIN: Final = 25
+"""The same for reads of a single path, which a caller could cache. Even a loop that reconnects sends more."""
 
 _WINDOW_SECONDS_MIN: Final = 2.0
 
@@ -42,24 +47,24 @@ class FloodCheck:
         rate = (count - self._request_count) / (now - self._sampled_at)
         self._sampled_at = now
         self._request_count = count
-        if rate < FLOOD_RATE_MIN:
+        if rate < LOOP_RATE_MIN:
             self._problems = []
             return
-        paths_by_caller: defaultdict[tuple[str, Owner], Counter[str]] = defaultdict(Counter)
-        async for namespace_id, caller, path, requests in iter_time_sliced(self._core.usage.list_unflushed(), 0.1):
-            paths_by_caller[namespace_id, caller.owner][path] += requests
-        total = sum(paths.total() for paths in paths_by_caller.values())
-        if total < FLOOD_RATE_MIN:  # the counters were flushed a moment ago, so the previous result stands
+        counts_by_caller: defaultdict[tuple[str, Owner], Counter[tuple[str, str]]] = defaultdict(Counter)
+        unflushed = self._core.usage.list_unflushed()
+        async for namespace_id, caller, operation, path, requests in iter_time_sliced(unflushed, 0.1):
+            counts_by_caller[namespace_id, caller.owner][operation, path] += requests
+        total = sum(counts.total() for counts in counts_by_caller.values())
+        if total < LOOP_RATE_MIN:  # the counters were flushed a moment ago, so the previous result stands
             return
-        (namespace_id, owner), paths = max(paths_by_caller.items(), key=lambda item: item[1].total())
-        share = paths.total() / total
-        try:
-            is_flood = share > 1 / 2 and share * rate >= FLOOD_RATE_MIN
-            self._problems = (
-                self._report(namespace_id, owner, paths.most_common(1)[0][0], share, rate) if is_flood else []
-            )
-        except StorageError:  # the node was sealed meanwhile
-            self._problems = []
+        (namespace_id, owner), counts = max(counts_by_caller.items(), key=lambda item: item[1].total())
+        (operation, path), requests = counts.most_common(1)[0]
+        share = counts.total() / total
+        is_loop = operation == Operation.READ and rate * requests / total >= LOOP_RATE_MIN
+        self._problems = []
+        if share > 1 / 2 and (is_loop or share * rate >= FLOOD_RATE_MIN):
+            with suppress(StorageError):  # the node was sealed meanwhile
+                self._problems = self._report(namespace_id, owner, path, share, rate)
 
     def _report(self, namespace_id: str, owner: Owner, path: str, share: float, rate: float) -> list[Problem]:
         components = self._core.components

@@ -48,6 +48,9 @@ def register_checks(core: Core) -> None:
         cluster.samplers.append(members.sample)
         cluster.checks["the members"] = members.check
         cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)
+        local_snapshots = backups.LocalSnapshotCheck(core, core.cluster.snapshot_services)
+        core.node_problems.samplers.append(local_snapshots.sample)
+        core.node_problems.checks["the local snapshots"] = local_snapshots.check
     core.host.metrics.collectors += [partial(_collect_readings, core), disks.collect_readings, scan.collect_readings]
 
 

@@ -1,0 +1,299 @@
+"""A scenario of `test_new_cluster.py`, which runs in its own namespaces: `incidents.py all|STEP,... DIRECTORY`.
+
+A generated cluster runs behind its HAProxy. For each incident, the first line of `operator health` must name the cause,
+and the commands of the runbook that it names must end the incident.
+"""
+
+import datetime as dt
+import http.client
+import json
+import os
+import re
+import shutil
+import signal
+import ssl
+import sys
+import threading
+import time
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from new_cluster import Shell
+from support.harness.manual import PROJECT
+from support.harness.polling import wait_for
+from support.harness.problems import MACHINE_CODES
+from support.servers.hosts.namespaces import install_program, start_loopback
+from support.servers.server import BINARY
+
+HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
+DETECTION_SECONDS_MAX = 30
+RUNBOOKS = PROJECT / "deploy/runbooks"
+SYSTEMCTL = """cd "$(dirname "$0")/../cluster/$NODE"
+[ "$1" != reload ] || exec kill -HUP "$(cat pid)"
+[ ! -e pid ] || { kill "$(cat pid)" 2>/dev/null; flock lock true; }
+sh -c 'exec 9> lock; flock 9; echo $$ > pid; exec strongroom server -config=server.hcl' >> "../../$NODE.log" 2>&1 &
+"""
+
+
+class Site:
+    """The cluster, with a shell for the administrator and one for the operator on call."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        install_program(directory, "systemctl", SYSTEMCTL)
+        variables = {
+            "PATH": f"{directory}/bin:{BINARY.parent}:{os.environ['PATH']}",
+            "VAULT_ADDR": "https://127.0.0.1:8200",
+            "VAULT_CACERT": f"{directory}/cluster/ca.pem",
+        }
+        self.admin = admin = Shell(directory, **variables)
+        (directory / "seal.hcl").write_text(
+            f'seal "static" {{\n  current_key_id = "1"\n  current_key = "{os.urandom(32).hex()}"\n}}\n'
+        )
+        admin.run(
+            f"strongroom operator new-cluster -local -initialize -seal-config=seal.hcl -out=cluster {' '.join(HOSTS)}"
+        )
+        for host in HOSTS:
+            admin.run(f"mkdir -p cluster/{host}/data; mount -t tmpfs -o size=4G,mode=700 tmpfs cluster/{host}/data")
+            admin.run(f"NODE={host} systemctl restart strongroom")
+        admin.run("haproxy -D -f cluster/haproxy.cfg")
+        admin.wait("strongroom login -no-print -method=userpass username=admin password=@cluster/admin-password")
+        admin.wait_for_voters(3)
+        (directory / "on-call.hcl").write_text(
+            re.search(r"(?s)```hcl\n(.*?)```", (RUNBOOKS / "README.md").read_text())[1]
+        )
+        admin.run("strongroom policy write on-call on-call.hcl")
+        token = admin.run("strongroom token create -field=token -policy=on-call")
+        (directory / "on-call").mkdir()
+        self.on_call = Shell(directory / "on-call", VAULT_TOKEN=token, **variables)
+
+    def read_entries(self):
+        """Return the lines that `operator health` prints for each problem, without those of a busy machine."""
+        code, output = self.on_call.try_run("strongroom operator health")
+        entries = re.findall(r"(?m)^(?:CRITICAL|WARNING|UNKNOWN).*\n(?: .*\n)+", output)
+        assert code == (4 if "CRITICAL" in output else 3 if entries else 0), output
+        return [entry for entry in entries if entry.split()[1] not in MACHINE_CODES]
+
+    def wait_until_healthy(self):
+        wait_for(lambda: not self.read_entries(), self.read_entries)
+
+    def detect(self, code, pattern):
+        """Wait until the first line has a code and matches a pattern. Return the runbook that the entry names."""
+        started_at = time.monotonic()
+        entries = []
+
+        def is_named():
+            entries[:] = self.read_entries()
+            print(f"{time.monotonic() - started_at:.0f} s:", [entry.split()[1] for entry in entries], flush=True)
+            return entries and re.match(rf"\w+ +{code} .*{pattern}", entries[0])
+
+        wait_for(is_named, lambda: entries, DETECTION_SECONDS_MAX)
+        print(f"=== {code} after {time.monotonic() - started_at:.0f} s\n{''.join(entries)}", flush=True)
+        return Path(re.search(r"Runbook: (.+)", entries[0])[1]).read_text()
+
+    def follow(self, runbook, command, node="", **names):
+        """Run one of a runbook's commands as the operator on call, with its placeholders replaced."""
+        assert re.search(rf"(?m)(^|`){re.escape(command)}( +#|`|$)", runbook), command
+        for name, value in names.items():
+            command = command.replace(name, value)
+        return self.on_call.run(f"NODE={node} {command}")
+
+    def list_standbys(self):
+        nodes = json.loads(self.admin.try_run("strongroom operator members -format=json")[1])["nodes"]
+        return [node["node_id"] for node in nodes if not node["active_node"]]
+
+    def send_signal(self, host, number):
+        os.kill(int((self.directory / "cluster" / host / "pid").read_text()), number)
+
+    def edit_configuration(self, host, old, new):
+        file = self.directory / "cluster" / host / "server.hcl"
+        assert old in file.read_text()
+        file.write_text(file.read_text().replace(old, new))
+
+    @contextmanager
+    def read_in_a_loop(self, token):
+        def run():
+            context = ssl.create_default_context(cafile=self.directory / "cluster/ca.pem")
+            connection = http.client.HTTPSConnection("127.0.0.1", 8200, context=context)
+            while not is_over.is_set():
+                connection.request("GET", "/v1/kv/a", headers={"X-Vault-Token": token})
+                connection.getresponse().read()
+
+        is_over = threading.Event()
+        thread = threading.Thread(target=run)
+        thread.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+            thread.join()
+
+
+def finish_setup(site):
+    site.detect("no_recovery_keys", "no root token")
+    site.admin.run(
+        "strongroom write sys/rotate/recovery/init secret_shares=1 secret_threshold=1\n"
+        "strongroom write sys/storage/raft/snapshot-auto/config/daily interval=24h retain=2 storage_type=local"
+        " local_max_space=1000000000 path_prefix=daily\n"
+        "strongroom secrets enable kv; strongroom kv put kv/a value=1"
+    )
+
+
+def kill_a_node(site):
+    host = site.list_standbys()[0]
+    site.send_signal(host, signal.SIGKILL)
+    site.follow(site.detect("node_unreachable", f"{host} .*refuses connections"), "systemctl restart strongroom", host)
+
+
+def lose_the_quorum(site):
+    hosts = site.list_standbys()
+    for host in hosts:
+        site.send_signal(host, signal.SIGKILL)
+    runbook = site.detect("quorum_lost", "1 of 3 voters reachable")
+    for host in hosts:
+        site.follow(runbook, "systemctl restart strongroom", host)
+
+
+def replace_an_audit_file(site):
+    host = site.list_standbys()[0]
+    site.admin.run(f"rm -f cluster/{host}/logs/audit.log; mkdir cluster/{host}/logs/audit.log")
+    runbook = site.detect("audit_device_failing", f'{host} .*"main" cannot write')
+    site.edit_configuration(host, "logs/audit.log", "logs/second.log")
+    site.follow(runbook, "systemctl reload strongroom", host)
+
+
+def flood(site):
+    site.admin.run(
+        'echo \'path "kv/*" { capabilities = ["read"] }\' | strongroom policy write read -; strongroom auth enable approle'
+    )
+    flooder, bystander = (
+        site.admin.run(
+            f"strongroom write auth/approle/role/{role} role_id={role} bind_secret_id=false token_policies=read"
+            " token_bound_cidrs=127.0.0.0/8 >/dev/null\n"
+            f"strongroom write -field=token auth/approle/login role_id={role}"
+        )
+        for role in ("loop", "other")
+    )
+    with site.read_in_a_loop(flooder):
+        runbook = site.detect("caller_flood", 'kv/ .*The role "loop"')
+        assert "loop" in site.follow(runbook, "strongroom usage callers -since=15m")
+        command = "strongroom write sys/quotas/rate-limit/NAME path=MOUNT rate=20 group_by=entity_then_ip"
+        site.follow(runbook, command, NAME="flood", MOUNT="kv/")
+        site.wait_until_healthy()
+        site.admin.run(f"for _ in 1 2 3 4 5; do VAULT_MAX_RETRIES=0 VAULT_TOKEN={bystander} strongroom read kv/a; done")
+    site.follow(runbook, "strongroom delete sys/quotas/rate-limit/NAME", NAME="flood")
+
+
+def seal_a_node(site):
+    host = site.list_standbys()[0]
+    site.admin.run(f"strongroom operator seal -address=https://{host}:8200")
+    site.follow(site.detect("node_sealed", host), "systemctl restart strongroom", host)
+
+
+def lose_a_machine(site):
+    host = site.list_standbys()[0]
+    site.send_signal(host, signal.SIGSTOP)
+    runbook = site.detect("node_unreachable", f"{host} .*sends no echo")
+    site.send_signal(host, signal.SIGKILL)
+    site.follow(runbook, "strongroom operator raft remove-peer NODE", NODE=host)
+    site.detect("no_failure_tolerance", "2 of 2 voters healthy")
+    site.admin.run(f"rm -r cluster/{host}/data/*; NODE={host} systemctl restart strongroom")
+
+
+def fill_a_disk(site):
+    host = site.list_standbys()[0]
+    data = site.directory / "cluster" / host / "data"
+    for free_mib, code in ((110, "disk_filling"), (50, "disk_low")):
+        site.admin.run(f"mount -o remount,size={shutil.disk_usage(data).used + (free_mib << 20)} {data}")
+        runbook = site.detect(code, f"{host} .*{data}")
+    assert "enlarge the disk" in runbook
+    site.admin.run(f"mount -o remount,size=4G {data}")
+
+
+def let_a_certificate_expire(site):
+    host = site.list_standbys()[0]
+    cluster = site.directory / "cluster"
+    old = x509.load_pem_x509_certificate((cluster / host / "tls.pem").read_bytes())
+    now = dt.datetime.now(dt.UTC)
+    validity = now - dt.timedelta(days=360), now + dt.timedelta(days=5)
+    builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, *validity, list(old.extensions))
+    key = serialization.load_pem_private_key((cluster / "ca.key").read_bytes(), None)
+    (cluster / host / "tls.pem").write_bytes(
+        builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    )
+    site.send_signal(host, signal.SIGHUP)
+    runbook = site.detect("certificate_expiring", f"{host} .*expires in 5 days")
+    (cluster / host / "tls.pem").write_bytes(old.public_bytes(serialization.Encoding.PEM))
+    site.follow(runbook, "systemctl reload strongroom", host)
+
+
+def let_an_issuer_expire(site):
+    site.admin.run(
+        "strongroom secrets enable -max-lease-ttl=87600h -path=root pki\n"
+        "strongroom write root/root/generate/internal common_name=a issuer_name=first key_type=ec ttl=240h\n"
+        "strongroom write root/roles/web allow_any_name=true ttl=720h"
+    )
+    assert "expiring-ca.md" in site.detect("issuer_expiring", 'root/ .*"first" expires in 10 days')
+    page = (PROJECT / "docs/troubleshooting/expiring-ca.md").read_text().partition("## Renew the root CA")[2]
+    site.admin.run("".join(re.findall(r"(?s)```sh\n(.*?)```", page)))  # only an administrator may change an engine
+
+
+def rotate_audit_files_too_fast(site):
+    host = site.list_standbys()[0]
+    site.edit_configuration(host, '"268435456"', '"2000"')
+    site.send_signal(host, signal.SIGHUP)
+    site.admin.run(f"for _ in 1 2 3 4 5 6 7 8; do strongroom read -address=https://{host}:8200 kv/a; done")
+    runbook = site.detect("audit_history_short", f"{host} .*instead of 30 days")
+    site.edit_configuration(host, '"2000"', '"268435456"')
+    site.follow(runbook, "systemctl reload strongroom", host)
+
+
+def lose_an_audit_receiver(site):
+    site.admin.run("strongroom audit enable socket address=127.0.0.1:9 skip_test=true; strongroom read kv/a")
+    runbook = site.detect("audit_device_failing", '"socket" cannot write')
+    site.follow(runbook, "strongroom audit disable PATH", PATH="socket")
+
+
+def lose_a_webhook_receiver(site):
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(204)
+            self.end_headers()
+
+    site.admin.run(
+        "strongroom write sys/events/webhooks/chat url=http://127.0.0.1:9000 event_types='*'; sleep 2\n"
+        "strongroom kv put kv/a value=2"
+    )
+    runbook = site.detect("webhook_failing", '"chat"')
+    assert "refused" in site.follow(runbook, "strongroom read sys/events/webhooks/NAME/status", NAME="chat")
+    threading.Thread(target=HTTPServer(("127.0.0.1", 9000), Receiver).serve_forever, daemon=True).start()
+
+
+def restart_rotate_and_drill(site):
+    for host in HOSTS:
+        site.admin.run(f"NODE={host} systemctl restart strongroom")
+        site.admin.wait(f"strongroom status -address=https://{host}:8200")
+        site.wait_until_healthy()
+    site.admin.run("strongroom operator rotate; strongroom write -f sys/storage/raft/authority")
+    site.wait_until_healthy()
+    site.admin.wait('[ "$(strongroom read -field=ready sys/drill)" = true ]')
+    site.admin.run("strongroom operator drill silence -yes")
+
+
+STEPS = (
+    finish_setup, kill_a_node, lose_the_quorum, replace_an_audit_file, flood, seal_a_node, lose_a_machine, fill_a_disk,
+    let_a_certificate_expire, let_an_issuer_expire, rotate_audit_files_too_fast, lose_an_audit_receiver,
+    lose_a_webhook_receiver, restart_rotate_and_drill,
+)  # fmt: skip
+
+if __name__ == "__main__":
+    start_loopback()
+    running_site = Site(Path(sys.argv[2]))
+    for step in STEPS:
+        if step is finish_setup or {step.__name__, "all"} & set(sys.argv[1].split(",")):
+            step(running_site)
+            running_site.wait_until_healthy()
