@@ -140,6 +140,9 @@ def finish_setup(site):
         " local_max_space=1000000000 path_prefix=daily\n"
         "strongroom secrets enable kv; strongroom kv put kv/a value=1"
     )
+    site.admin.wait(
+        '[ "$(strongroom read -field=verified_result sys/storage/raft/snapshot-auto/status/daily)" = good ]'
+    )
 
 
 def kill_a_node(site):
@@ -271,6 +274,8 @@ def lose_a_webhook_receiver(site):
     runbook = site.detect("webhook_failing", '"chat"')
     assert "refused" in site.follow(runbook, "strongroom read sys/events/webhooks/NAME/status", NAME="chat")
     threading.Thread(target=HTTPServer(("127.0.0.1", 9000), Receiver).serve_forever, daemon=True).start()
+    site.wait_until_healthy()
+    site.admin.run("strongroom delete sys/events/webhooks/chat")
 
 
 def restart_rotate_and_drill(site):

@@ -31,7 +31,9 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
     try:
         nodes.bootstrap()
         prometheus = Prometheus(nodes, tmp_path)
-        see("StrongroomBackupMissing", "StrongroomCertificateEnds")
+        see("StrongroomBackupMissing", "StrongroomCertificateEnds", "StrongroomNoAuditDevice")
+        device = {"type": "file", "options": {"file_path": "discard"}}
+        assert nodes.leader().request("PUT", "sys/audit/main", device).status == 204
 
         schedule = {
             "interval": "24h",
@@ -99,8 +101,8 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
                 if not prometheus.has(target["expr"].replace("$__rate_interval", "1m"))
             }
 
-        # This cluster has no audit device, no reachable database and no primary to follow.
-        unused = {"Audit device lag", "Reachable external systems", "Secondary site lag"}
+        # This cluster has no reachable database and no primary to follow.
+        unused = {"Reachable external systems", "Secondary site lag"}
         nodes.eventually(lambda: empty() <= unused, "every panel has lines")
     finally:
         if prometheus is not None:

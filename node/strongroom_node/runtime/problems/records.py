@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from strongroom_node.engines.pki.issuer_expiry import IssuerExpiry
 
 PAUSE_FACTOR: Final = 100
-"""The pause after a scan, as a multiple of its duration, so that scans take at most 1 % of the time."""
+"""The pause after a scan, as a multiple of the event loop's CPU time during it, so that scans take at most 1 %."""
 
 PAUSE_SECONDS_MAX: Final = 300.0
 
@@ -71,10 +71,11 @@ class RecordScan:
         try:
             while True:
                 await self._requested.wait()
-                started_at = time.monotonic()
-                await self._scan(is_full=started_at >= self._full_scan_at)
+                is_first = self._results is None  # it also waits for imports
+                cpu_seconds_before = time.thread_time()
+                await self._scan(is_full=time.monotonic() >= self._full_scan_at)
                 self._finished_at = time.monotonic()
-                self._duration_seconds = self._finished_at - started_at
+                self._duration_seconds = 0.0 if is_first else time.thread_time() - cpu_seconds_before
                 self._requested.clear()
                 self._finished.set()
         finally:
