@@ -16,8 +16,8 @@ from playwright.sync_api import Browser, Route
 from support.fakes.sync_clouds import running_stores_for_servers
 from support.harness.clients.browser import API, Tab, running_chromium
 from support.harness.clusters.cluster import running_cluster
-from support.samples.ui_problems import build_incident
-from support.samples.ui_showcase import build_takeover, create_showcase, fill_series
+from support.samples.ui.problems import build_incident
+from support.samples.ui.showcase import build_takeover, create_showcase, fill_series
 
 DOCS = Path(__file__).parent
 OUTPUT = DOCS.parent / "build" / "screenshots"

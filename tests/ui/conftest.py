@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Browser
 from support.fakes import notes_engine
 from support.harness.clients.browser import API, CHROMIUM, Tab, running_chromium
-from support.samples.ui import create_sample
+from support.samples.ui.examples import create_sample
 from support.servers.server import Server, running_dev
 
 # Dismiss what a test left open, and return the token. A new session after every test would take much longer.

@@ -5,7 +5,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from support.harness.clients.browser import Tab, limit_cases
 from support.harness.namespaces import EVERYTHING
-from support.samples.ui import LONG_NAME, MARKED_SECRET, build_long_nodes, create_long_names
+from support.samples.ui.examples import LONG_NAME, MARKED_SECRET, build_long_nodes, create_long_names
 
 LIST_ROUTES = """async () => {
   const { PAGES, isAvailable } = await import("/ui/pages/registry.js");

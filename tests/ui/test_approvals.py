@@ -3,8 +3,8 @@
 import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import API
-from support.samples.ui import MARKED_SECRET
-from support.samples.ui_people import HOSTILE, create_control_group
+from support.samples.ui.examples import MARKED_SECRET
+from support.samples.ui.people import HOSTILE, create_control_group
 
 PENDING = "sys/control-group/pending"
 

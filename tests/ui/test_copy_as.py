@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from support.harness.clients.browser import limit_cases, unique
 from support.harness.clients.ui_commands import copy_as, run_command
-from support.samples.ui import MARKED_SECRET
+from support.samples.ui.examples import MARKED_SECRET
 
 # A route, and a text that both the page and the commands must show.
 READS = {

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from support.fakes.rabbitmq import running_rabbitmq
 from support.harness.clients.browser import limit_cases, unique
-from support.samples.ui_items import ITEMS
+from support.samples.ui.items import ITEMS
 from support.servers.managed_directory import create_managed_tree
 
 from strongroom_node.auth import registry as auth_registry

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
 from support.harness.clients.browser import API, unique
 from support.harness.clients.ui_commands import run_command
-from support.samples.ui_people import create_person
+from support.samples.ui.people import create_person
 
 TOTP = "identity/mfa/method/totp"
 

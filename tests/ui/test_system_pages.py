@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from support.fakes.plugin import install_fake_plugin
 from support.harness.clients.browser import API
 from support.harness.clusters.cluster import running_cluster
-from support.samples.ui_showcase import build_takeover
+from support.samples.ui.showcase import build_takeover
 from support.servers.webhook_receiver import CREDENTIAL, is_signed_with
 
 HOSTILE_PATH = "=cmd|<img src=x>/"

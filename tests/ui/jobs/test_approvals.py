@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from playwright.sync_api import expect
-from support.samples.ui import MARKED_SECRET
-from support.samples.ui_people import HOSTILE, create_control_group, create_person
+from support.samples.ui.examples import MARKED_SECRET
+from support.samples.ui.people import HOSTILE, create_control_group, create_person
 
 
 def test_request_is_approved_in_three_clicks_from_home_and_the_requesters_page_then_loads_the_secret(

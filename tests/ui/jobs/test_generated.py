@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import is_full_run, limit_cases, unique
-from support.samples.ui_items import ITEMS
+from support.samples.ui.items import ITEMS
 
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry

@@ -6,7 +6,7 @@ import time
 from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
 from support.harness.clients.browser import is_full_run
-from support.samples.ui_people import HOSTILE
+from support.samples.ui.people import HOSTILE
 
 POOR_LABEL = re.compile(r"[{_]|^Submit$|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

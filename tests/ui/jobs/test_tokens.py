@@ -4,7 +4,7 @@ import uuid
 
 from playwright.sync_api import expect
 from support.harness.clients.browser import API, unique
-from support.samples.ui_people import create_person
+from support.samples.ui.people import create_person
 
 
 def test_token_is_created_found_looked_up_and_revoked(open_tab, api):

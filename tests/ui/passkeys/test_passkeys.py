@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
 from support.harness.clients.browser import API
 from support.harness.clients.passkey_user import ACCOUNT, WEBAUTHN, PasskeyUser, create_method, enforce
-from support.samples.ui_people import HOSTILE, create_person
+from support.samples.ui.people import HOSTILE, create_person
 
 TOTP = "identity/mfa/method/totp"
 LOGIN = ("login", "-method=userpass", "username=ann", "password=pw")

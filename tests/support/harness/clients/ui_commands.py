@@ -2,7 +2,7 @@
 
 import subprocess
 
-from support.samples.ui import MARKED_SECRET
+from support.samples.ui.examples import MARKED_SECRET
 from support.servers.server import BINARY, clean_environment
 
 

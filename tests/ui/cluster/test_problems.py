@@ -4,7 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import expect
-from support.samples.ui_problems import HOSTILE_NAME, build_incident, describe_problems
+from support.samples.ui.problems import HOSTILE_NAME, build_incident, describe_problems
 
 from strongroom_node.problems.declared import nodes, security
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from support.harness.clients.browser import API, unique
-from support.samples.ui import MARKED_SECRET
+from support.samples.ui.examples import MARKED_SECRET
 
 HOSTILE = "<img src=x onerror=alert(1)>"
 

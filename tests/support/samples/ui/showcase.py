@@ -6,7 +6,7 @@ from typing import Any
 
 from support.fakes.plugin import install_fake_plugin
 from support.harness.clients.browser import API
-from support.samples.ui import MARKED_SECRET, create_sample
+from support.samples.ui.examples import MARKED_SECRET, create_sample
 
 from strongroom_node.takeover.report import Report, SourceInfo
 

@@ -1,7 +1,7 @@
 """The data behind the `examples` of the web UI's page registry, and behind its screenshot."""
 
 from support.harness.clients.browser import API
-from support.samples.ui_engines import create_database, create_external_key
+from support.samples.ui.engines import create_database, create_external_key
 
 MARKED_SECRET = "marked-s3cret-value"
 """Part of every secret value, so that tests can search for leaks."""
