@@ -8,7 +8,7 @@
 //   hasData    Resolves to whether the sidebar shows the entry. It runs once for each token and namespace, if the token has `needs`.
 //   widget     Imports a module whose default export is `(page) => view`, drawn in the top bar if the token has `needs`.
 //   secretTab  `{title, query(path)}` of a tab on every key/value secret that links to the page.
-//   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui.py creates their data.
+//   examples   Routes that the tests of the whole UI visit besides `path`. tests/support/samples/ui creates their data.
 
 import { PREVIEW, read } from "../api.js";
 import { catalog, findMount, hasEndpoint } from "../catalog.js";
