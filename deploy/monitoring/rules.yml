@@ -44,7 +44,7 @@ groups:
         expr: vault_problems{code=~"descriptors_exhausted|reads_failing|site_unconfirmed|node_lagging"} > 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} is out of service: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
+        annotations: {summary: "the node {{ $labels.node }} is out of service: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
       - alert: StrongroomNoFailureTolerance
         expr: max by (job) (vault_autopilot_failure_tolerance) == 0
         for: 5m
@@ -77,7 +77,7 @@ groups:
         expr: vault_problems{code=~"caller_flood"} > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "one caller sends most of the requests of {{ $labels.instance }}, without a rate limit", runbook: runbooks/StrongroomCallerFlood.md}
+        annotations: {summary: "one caller sends most of the requests of {{ $labels.instance }}", runbook: runbooks/StrongroomCallerFlood.md}
       - alert: StrongroomOverloaded
         expr: sum without (reason) (rate(vault_overload_rejected[2m])) > 0.1
         for: 5m
@@ -119,9 +119,9 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomCertificateEnds.md}
       - alert: StrongroomIssuerExpiring
-        expr: vault_problems{code=~"issuer_expiring|issuer_expired"} > 0
+        expr: vault_problems{code=~"issuer_expiring|issuer_expired|issuer_unusable"} > 0
         labels: {severity: warning}
-        annotations: {summary: "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring", runbook: runbooks/StrongroomIssuerExpiring.md}
+        annotations: {summary: "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring or unusable", runbook: runbooks/StrongroomIssuerExpiring.md}
       - alert: StrongroomSealAway
         expr: vault_seal_unreachable_time > 3600000
         labels: {severity: warning}

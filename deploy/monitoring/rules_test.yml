@@ -422,13 +422,13 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_lagging", severity="warning"}', values: '1x70'}
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_lagging", node="two", severity="warning"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m
         alertname: StrongroomNodeUnhealthy
         exp_alerts:
-          - exp_labels: {job: strongroom, instance: "one:8200", code: "node_lagging", severity: warning}
-            exp_annotations: {summary: "one:8200 is out of service: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "node_lagging", node: "two", severity: warning}
+            exp_annotations: {summary: "the node two is out of service: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="disk_filling", subject="/data", severity="warning"}', values: '1x70'}
@@ -455,7 +455,7 @@ tests:
         alertname: StrongroomCallerFlood
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", code: "caller_flood", mount: "kv/", severity: warning}
-            exp_annotations: {summary: "one caller sends most of the requests of one:8200, without a rate limit", runbook: runbooks/StrongroomCallerFlood.md}
+            exp_annotations: {summary: "one caller sends most of the requests of one:8200", runbook: runbooks/StrongroomCallerFlood.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="audit_history_short", subject="main", severity="warning"}', values: '1x70'}
@@ -473,7 +473,7 @@ tests:
         alertname: StrongroomIssuerExpiring
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", code: "issuer_expiring", mount: "pki/", subject: "root", severity: warning}
-            exp_annotations: {summary: "the PKI issuer root of pki/ is expiring", runbook: runbooks/StrongroomIssuerExpiring.md}
+            exp_annotations: {summary: "the PKI issuer root of pki/ is expiring or unusable", runbook: runbooks/StrongroomIssuerExpiring.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="no_audit_device", severity="warning"}', values: '1x70'}

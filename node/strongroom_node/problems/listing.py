@@ -18,18 +18,18 @@ _decode_problems: Final = msgpack.Decoder(list[Problem]).decode
 
 
 def order_problems(problems: Iterable[Problem]) -> list[Problem]:
-    """Sort by severity and by the order of the declarations, but put each cause before its effects."""
-    by_code: defaultdict[str, list[Problem]] = defaultdict(list)
+    """Sort by severity, with tenants' mounts last, and in the declared order. But put each cause before its effects."""
+    groups: defaultdict[str, list[Problem]] = defaultdict(list)
     for problem in sorted(problems, key=_build_sort_key):
-        by_code[problem.code].append(problem)
-    by_code = defaultdict(list, {code: _truncate(group) for code, group in by_code.items()})
+        groups[problem.code].append(problem)
+    by_code = {code: _truncate(group) for code, group in groups.items()}
     ordered: dict[Problem, None] = {}
 
     def add(effect: Problem) -> None:
         if effect in ordered:
             return
         for code in TYPES_BY_CODE[effect.code].causes if effect.code in TYPES_BY_CODE else ():
-            for cause in by_code[code]:
+            for cause in by_code.get(code, ()):
                 if not (cause.node and effect.node) or cause.node == effect.node:
                     add(cause)
         ordered[effect] = None
@@ -39,9 +39,10 @@ def order_problems(problems: Iterable[Problem]) -> list[Problem]:
     return list(ordered)
 
 
-def _build_sort_key(problem: Problem) -> tuple[int, int, str, float, str, str]:
+def _build_sort_key(problem: Problem) -> tuple[int, bool, int, str, float, str, str]:
     position = _POSITIONS.get(problem.code, 0)  # a later version may know more codes
-    return SEVERITIES.index(problem.severity), position, problem.node, problem.since, problem.mount, problem.subject
+    rank = SEVERITIES.index(problem.severity), problem.is_tenant and not problem.node, position
+    return *rank, problem.node, problem.since, problem.mount, problem.subject
 
 
 def _truncate(group: list[Problem]) -> list[Problem]:

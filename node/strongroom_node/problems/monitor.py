@@ -33,7 +33,7 @@ class ProblemMonitor:
     A check reads only memory and the store. Slow input comes from a sampler, which runs before the checks.
     """
 
-    def __init__(self, now: Callable[[], float], get_node_id: Callable[[], str] = str) -> None:
+    def __init__(self, now: Callable[[], float], get_node_id: Callable[[], str] = lambda: "") -> None:
         self.checks: dict[str, Check] = {}
         """By the noun that names what a failed check has left unknown."""
         self.samplers: list[Callable[[], Awaitable[None]]] = []
@@ -44,11 +44,13 @@ class ProblemMonitor:
         self._get_node_id = get_node_id
         self._first_seen: dict[tuple[str, str, str, str], float] = {}
         self._failed_checks: set[str] = set()
+        self._sampler_error = ""
+        self._is_evaluated = False
 
     @property
-    def has_findings(self) -> bool:
-        """Return whether the latest evaluation found a problem, even one that is not listed yet."""
-        return bool(self._first_seen)
+    def is_known_healthy(self) -> bool:
+        """Return whether the checks have run, and found no problem, not even one that is not listed yet."""
+        return self._is_evaluated and not self._first_seen
 
     async def run(self) -> None:
         """Refresh the problems periodically, until cancelled."""
@@ -63,11 +65,16 @@ class ProblemMonitor:
         finally:
             self.problems = []
             self._first_seen = {}
+            self._is_evaluated = False
 
     async def refresh(self) -> list[Problem]:
         """Run the samplers and the checks, and return the problems."""
+        self._sampler_error = ""
         for sample in self.samplers:
-            await sample()
+            try:
+                await sample()
+            except Exception as error:  # noqa: BLE001 -- a supervisor: the checks must still run
+                self._sampler_error = type(error).__name__
         return self.evaluate()
 
     def evaluate(self) -> list[Problem]:
@@ -75,14 +82,19 @@ class ProblemMonitor:
         now = self._now()
         first_seen = {}
         self.problems = []
-        for name, check in self.checks.items():
+        for name, check in (self.checks | {"the samples": self._check_samplers}).items():
             for problem in self._run_check(name, check):
                 key = problem.code, problem.node, problem.mount, problem.subject
                 since = first_seen[key] = min(problem.since or self._first_seen.get(key, now), now)
                 if now - since >= TYPES_BY_CODE[problem.code].delay_seconds:
                     self.problems.append(replace(problem, since=since, node=problem.node or self._get_node_id()))
         self._first_seen = first_seen
+        self._is_evaluated = True
         return self.problems
+
+    def _check_samplers(self) -> list[Problem]:
+        subject = "disks, ports or callers"
+        return [NOT_CHECKED.report(self._sampler_error, subject=subject)] if self._sampler_error else []
 
     def _run_check(self, name: str, check: Check) -> list[Problem]:
         try:

@@ -29,6 +29,8 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     mount: _Text = ""
     subject: _Text = ""
     since: Annotated[float, Meta(ge=0, le=1e11)] = 0.0
+    is_tenant: bool = False
+    """Whether a namespace other than root has caused it, and has chosen its names."""
 
     def describe(self) -> dict[str, Any]:
         """Return the entry of `sys/problems`. `since` is None for a problem that no monitor tracks."""
@@ -77,14 +79,25 @@ class ProblemType:
     causes: tuple[str, ...] = ()
 
     def report(
-        self, detail: str = "", *, node: str = "", mount: str = "", subject: str = "", since: float = 0.0, **values: Any
+        self,
+        detail: str = "",
+        *,
+        node: str = "",
+        mount: str = "",
+        subject: str = "",
+        since: float = 0.0,
+        is_tenant: bool = False,
+        **values: Any,
     ) -> Problem:
-        """Return an occurrence. `detail` follows the summary. Without `since`, it starts when it is first seen."""
+        """Return an occurrence. `detail` follows the summary. Without `since`, it starts when it is first seen.
+
+        A tenant cannot make the cluster critical.
+        """
         fields = {name: _clean_text(str(value)) for name, value in (values | {"subject": subject}).items()}
         summary = self.summary.format_map(fields)
         return Problem(
             code=self.code,
-            severity=self.severity,
+            severity="warning" if is_tenant and self.severity == "critical" else self.severity,
             summary=f"{summary}: {_clean_text(detail)}" if detail else summary,
             remedy=self.remedy,
             alert=self.alert.name,
@@ -92,6 +105,7 @@ class ProblemType:
             mount=_clean_text(mount),
             subject=fields["subject"],
             since=max(since, 0.0),
+            is_tenant=is_tenant,
         )
 
 

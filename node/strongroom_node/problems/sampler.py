@@ -37,11 +37,11 @@ class ThreadSampler(Generic[Target, Result]):
             return
         if self._running is None:
             result: Future[dict[str, Result]] = Future()
+            # Unlike an executor's thread, a daemon cannot keep the process from exiting.
+            threading.Thread(target=self._measure_all, args=(targets, result), name="sampler", daemon=True).start()
             self._running = asyncio.wrap_future(result)
             self._running.add_done_callback(self._store_results)
             self._started_at = time.monotonic()
-            # Unlike an executor's thread, a daemon cannot keep the process from exiting.
-            threading.Thread(target=self._measure_all, args=(targets, result), name="sampler", daemon=True).start()
         await asyncio.wait([self._running], timeout=SAMPLE_TIMEOUT_SECONDS)
 
     def _measure_all(self, targets: Mapping[str, Target], result: Future[dict[str, Result]]) -> None:

@@ -82,4 +82,7 @@ def compute_warning_seconds(lifetime_seconds: float) -> float:
     A CA that lasts at most a week is rotated by a program, which does so before the last quarter.
     """
     quarter = lifetime_seconds / 4
-    return quarter if lifetime_seconds <= 7 * DAY_SECONDS else min(max(quarter, 30 * DAY_SECONDS), 90 * DAY_SECONDS)
+    if lifetime_seconds <= 7 * DAY_SECONDS:
+        return quarter
+    shortest = min(max(lifetime_seconds / 2, 14 * DAY_SECONDS), 30 * DAY_SECONDS)
+    return min(max(quarter, shortest), 90 * DAY_SECONDS)

@@ -19,6 +19,7 @@ _BUCKET_LAYOUT: Final = Struct("=Qddd")
 
 TABLE_BYTES: Final = BUCKET_COUNT * _BUCKET_LAYOUT.size
 
+SHARED_GROUP: Final = "all"
 ENTITY_GROUPINGS: Final = ("entity_then_ip", "entity_then_none")
 GROUPINGS: Final = ("ip", "none", *ENTITY_GROUPINGS)
 """The values of `group_by`, as in Vault Enterprise."""
@@ -48,7 +49,7 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the name and the rate of the group in which a request is counted."""
         if entity_id and self.group_by in ENTITY_GROUPINGS:
             return f"entity/{entity_id}", self.rate
-        return "all" if self.group_by.endswith("none") else f"ip/{address}", self.secondary_rate or self.rate
+        return SHARED_GROUP if self.group_by.endswith("none") else f"ip/{address}", self.secondary_rate or self.rate
 
     def applies_in(self, namespace_path: str) -> bool:
         """Return whether a quota that matches a path also applies in that path's namespace."""

@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from strongroom_node.quotas.bucket import ENTITY_GROUPINGS, RateLimit, RateLimitBuckets, RateLimits
+from strongroom_node.quotas.bucket import ENTITY_GROUPINGS, SHARED_GROUP, RateLimit, RateLimitBuckets, RateLimits
 from strongroom_node.sdk.engine import Engine, EngineType
 from strongroom_node.sdk.errors import BadRequest, TooManyRequests
 from strongroom_node.sdk.fields import coerce_fields
@@ -17,6 +17,9 @@ from strongroom_storage.view import DecodedRecord
 
 EXEMPT_PATHS = ("sys/generate-recovery-token/", "sys/generate-root/", "sys/health", "sys/seal-status", "sys/unseal")
 """The paths that are exempt by default, because operators need them in an emergency."""
+
+_REMEDY_PATHS: Final = ("sys/problems", "sys/quotas/")
+"""Any caller can exhaust a group that all share. The operator must still be able to see that, and change the quota."""
 
 _RULES_PREFIX: Final = "rate-limit/"
 _CHANGES_KEY: Final = "changes"
@@ -218,7 +221,7 @@ class QuotaStore:
         new_changes = QuotaChanges(count=old_changes.count + 1, names=(*old_changes.names, name)[-_CHANGED_NAMES_MAX:])
         tx.put(_CHANGES_KEY, msgspec.msgpack.encode(new_changes))
 
-    def has_decided(self, namespace_path: str, path: str) -> bool:
+    def has_quota_or_exemption(self, namespace_path: str, path: str) -> bool:
         """Return whether the operator has set a quota for a path, or has exempted it."""
         config = self.get_config()
         full_path = namespace_path + path
@@ -233,8 +236,12 @@ class QuotaStore:
         self._load()
         if not self._rules or not _get_entity_id(request):
             return False
-        namespace_path = request.resolved_namespace.path
-        rule = self._limits.find_most_specific(namespace_path + request.path, "", namespace_path)
+        return self.is_grouped_by_entity(request.resolved_namespace.path, request.path)
+
+    def is_grouped_by_entity(self, namespace_path: str, path: str) -> bool:
+        """Return whether the quota that matches a path counts each entity alone."""
+        self._load()
+        rule = self._limits.find_most_specific(namespace_path + path, "", namespace_path)
         return rule is not None and rule.group_by in ENTITY_GROUPINGS
 
     def check(self, request: Request, route: QuotaRoute | None = None) -> None:
@@ -256,7 +263,7 @@ class QuotaStore:
         decision = self._buckets.count_request(
             rule, f"{self._rules[rule.name].modify_index}/{group}", self._now(), rate
         )
-        if decision.allowed:
+        if decision.allowed or (group == SHARED_GROUP and full_path.startswith(_REMEDY_PATHS)):
             return
         headers = {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))}
         if self._config.enable_rate_limit_response_headers:

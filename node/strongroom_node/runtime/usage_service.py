@@ -4,7 +4,7 @@ Nothing here runs unless a request was counted, so an idle cluster writes nothin
 """
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from itertools import islice
 from typing import TYPE_CHECKING, Final
@@ -20,9 +20,9 @@ from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.usage.counting import COUNTERS_MAX, CountingCoverage
 from strongroom_node.usage.totals import (
     CHUNK_COUNTERS_MAX,
-    Caller,
     ChunkInvalid,
     Counter,
+    CounterKey,
     CounterTable,
     decode_chunk,
     encode_chunk,
@@ -64,6 +64,7 @@ class UsageService:
         self._view = core.store.barrier.view("core/")
         self._pending_tables: dict[str, CounterTable] = {}
         self._pending_size = 0
+        self.flush_count = 0
         self._flush_lock = asyncio.Lock()
         self._flush_requested = asyncio.Event()
         self._written_namespaces: dict[str, None] = {}
@@ -85,6 +86,7 @@ class UsageService:
     async def flush(self) -> bool:
         """Deliver all counters, and return whether that succeeded. Rejected counters wait for the next flush."""
         async with self._flush_lock:
+            self.flush_count += 1
             drained_counters = self._process_counters.drain()
             while batch := list(islice(drained_counters, CHUNK_COUNTERS_MAX)):
                 for namespace_id, counter in batch:
@@ -113,13 +115,12 @@ class UsageService:
         if self._pending_size >= COUNTERS_MAX // 2:
             self._flush_requested.set()
 
-    def list_unflushed(self) -> list[tuple[str, Caller, str, str, int]]:
-        """Return the counts of all processes since the last flush, as `ProcessCounters.list_counts` does."""
-        return self._process_counters.list_counts() + [
-            (namespace_id, key.caller, key.operation, key.path, total.requests)
-            for namespace_id, table in self._pending_tables.items()
-            for key, total in table.totals.items()
-        ]
+    def iter_unflushed(self) -> Iterator[tuple[str, CounterKey, int]]:
+        """Yield the namespace ID, key and requests of the counters of all processes since the last flush."""
+        yield from self._process_counters.iter_counts()
+        for namespace_id, table in list(self._pending_tables.items()):
+            for key, total in list(table.totals.items()):
+                yield namespace_id, key, total.requests
 
     async def handle_flush_request(self) -> ForwardedResponse:
         """Flush for the active node, which is about to query the counters."""

@@ -250,7 +250,7 @@ DECLARED: Final = (
         "problems",
         "gauge",
         "Current problems of this node, and on the active node also those of the cluster",
-        ("code", "mount", "severity", "subject"),
+        ("code", "mount", "node", "severity", "subject"),
     ),
     MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
     MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),

@@ -138,6 +138,11 @@ class Metrics:
         """Return the number of requests handled so far, excluding logins."""
         return self._requests.count
 
+    @property
+    def handled_login_count(self) -> int:
+        """Return the number of logins handled so far."""
+        return self._logins.count
+
     def record_token_created(self, method: str, mount_path: str, ttl_seconds: float, token_type: str) -> None:
         """Count a new token."""
         self.counter(

@@ -106,13 +106,13 @@ class ProcessCounters:
             for listener in self._half_full_listeners:
                 listener()
 
-    def list_counts(self) -> list[tuple[str, Caller, str, str, int]]:
-        """Return the namespace ID, caller, operation, path and requests of each counter, and keep counting."""
-        return [
-            (namespace_id, caller, key[1], key[0], cell[0])
-            for (namespace_id, caller), counts in self._by_caller.items()
-            for key, cell in counts.items()
-        ]
+    def iter_counts(self) -> Iterator[tuple[str, CounterKey, int]]:
+        """Return the namespace ID, key and requests of each counter. Counting may continue meanwhile."""
+        return (
+            (namespace_id, CounterKey(caller, str(operation), path, kind, bool(allowed)), count)
+            for (namespace_id, caller), counts in list(self._by_caller.items())
+            for (path, operation, allowed, kind), (count,) in list(counts.items())
+        )
 
     def drain(self) -> Iterator[tuple[str, Counter]]:
         """Reset the counts immediately, and return them with their namespace IDs.

@@ -2,6 +2,7 @@
 
 import os
 import time
+from contextlib import suppress
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -113,7 +114,8 @@ async def test_issuer_is_reported_before_it_limits_a_role_and_until_it_is_rotate
     assert (entry["code"], entry["severity"], entry["mount"]) == ("issuer_expiring", "warning", f"{prefix}pki/")
     assert entry["summary"] == 'The issuer "root" expires in 119 days: it limits the TTL of the role "web" in 89 days'
     node.time = START + 366 * DAY
-    assert [entry["severity"] for entry in await read_problems(node.core, "issuer_expired")] == ["critical"]
+    (entry,) = await read_problems(node.core, "issuer_expired")
+    assert entry["severity"] == ("warning" if prefix else "critical")
     await create_issuer(node, f"{prefix}pki", "next", 365)
     await node.request("update", f"{prefix}pki/config/issuers", default="next")
     assert await read_problems(node.core) == []
@@ -121,6 +123,14 @@ async def test_issuer_is_reported_before_it_limits_a_role_and_until_it_is_rotate
     assert await read_summaries(node.core) == ['The issuer "root" has expired']
     await node.request("delete", f"{prefix}sys/mounts/pki")
     assert await read_problems(node.core) == []
+
+
+async def test_revoked_issuer_is_reported_once_a_role_uses_it(node):
+    await mount_pki(node)
+    await node.request("update", "pki/issuer/root/revoke")
+    assert await read_problems(node.core) == []
+    await node.request("update", "pki/roles/web", allow_any_name=True, ttl="1h")
+    assert [entry["code"] for entry in await read_problems(node.core)] == ["issuer_unusable"]
 
 
 async def test_scan_opens_no_namespace_and_metrics_omit_the_names_of_tenants(node):
@@ -135,8 +145,8 @@ async def test_scan_opens_no_namespace_and_metrics_omit_the_names_of_tenants(nod
     ]
     assert sorted(line.rpartition(" ")[0] for line in lines) == [
         'vault_pki_issuer_not_after{issuer="root",mount="pki/"}',
-        'vault_problems{code="issuer_expiring",mount="pki/",severity="warning",subject="root"}',
-        'vault_problems{code="issuer_expiring",mount="sys/namespaces/",severity="warning",subject=""}',
+        'vault_problems{code="issuer_expiring",mount="pki/",node="",severity="warning",subject="root"}',
+        'vault_problems{code="issuer_expiring",mount="sys/namespaces/",node="",severity="warning",subject=""}',
     ]
 
 
@@ -369,3 +379,63 @@ async def test_flooding_caller_is_named_unless_a_quota_limits_it(node, clock, pr
     node.core.host.metrics.record_overload_rejection("requests", "full", 3)
     await read_problems(node.core)
     assert len(await send(70)) == 1
+
+
+@pytest.fixture
+async def applications(node, clock):
+    """Return a function that sends each AppRole's number of requests within two seconds, and lists the floods."""
+    await node.request("update", "sys/auth/approle", type="approle")
+    tokens = {}
+
+    async def log_in(role):
+        return (await node.request("update", "auth/approle/login", "", role_id=role)).auth.client_token
+
+    async def send(path="auth/token/lookup-self", **counts):
+        for role, count in counts.items():
+            for _ in range(count):
+                with suppress(RequestError):
+                    await (log_in(role) if path == "login" else node.request("read", path, tokens.get(role, "")))
+        clock.now += 2
+        return await read_summaries(node.core, "caller_flood")
+
+    for role in ("loop", "b", "c"):
+        fields = {"role_id": role, "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1/32"}
+        await node.request("update", f"auth/approle/role/{role}", **fields)
+        tokens[role] = await log_in(role)
+    await send()
+    return send
+
+
+async def test_flood_ends_with_its_requests_while_others_continue(applications):
+    assert len(await applications(loop=200)) == 1
+    assert await applications(b=30, c=30) == []
+
+
+@pytest.mark.parametrize(("group_by", "count"), [("ip", 1), ("none", 1), ("entity_then_ip", 0)])
+async def test_flood_is_reported_if_its_quota_also_rejects_others(node, applications, group_by, count):
+    await node.request("update", "sys/quotas/rate-limit/q", path="auth/token/", rate=5, group_by=group_by)
+    assert await applications(loop=100) == []
+    summaries = await applications(loop=100, b=10)
+    assert [text.endswith("other callers that a quota rejects: 1") for text in summaries] == [True] * count
+
+
+async def test_denied_flood_is_reported_despite_a_quota(node, applications):
+    await node.request("update", "sys/quotas/rate-limit/q", rate=1000)
+    assert ["denied" in text for text in await applications("sys/mounts", loop=70)] == [True]
+
+
+async def test_login_flood_names_its_role(applications):
+    assert [text.startswith('The role "loop"') for text in await applications("login", loop=70)] == [True]
+
+
+async def test_callers_without_a_token_are_no_loop(applications):
+    assert await applications("sys/internal/ui/mounts", nobody=100) == []
+
+
+@pytest.mark.parametrize("group_by", ["none", "entity_then_none"])
+async def test_operator_can_see_and_delete_a_shared_quota_that_others_have_exhausted(node, group_by):
+    await node.request("update", "sys/quotas/rate-limit/q", rate=1, group_by=group_by)
+    await node.request("read", "sys/mounts")
+    assert "rate limit" in str(await node.expect_error("read", "sys/mounts"))
+    await node.request("read", "sys/problems")
+    await node.request("delete", "sys/quotas/rate-limit/q")

@@ -78,3 +78,9 @@ def test_echo_can_report_only_its_own_node_and_may_have_a_later_code():
 def test_invalid_echo_is_rejected(change):
     fields = msgspec.to_builtins(report("disk_full")) | change
     assert decode_problems("n1", msgspec.msgpack.encode([fields])) is None
+
+
+def test_tenants_cannot_push_a_problem_of_the_root_namespace_out_of_the_list():
+    tenants = [security.ISSUER_EXPIRING.report(mount=f"a/{n}/", period="", is_tenant=True, since=1) for n in range(60)]
+    own = security.ISSUER_EXPIRING.report(mount="pki/", period="", since=2)
+    assert order_problems([*tenants, own])[0] == own

@@ -14,11 +14,11 @@ def test_problem_is_listed_after_its_delay_and_dated_from_its_start():
     state = SimpleNamespace(now=100.0, problems=[nodes.NODE_LAGGING.report()])
     monitor = ProblemMonitor(lambda: state.now, lambda: "n1")
     monitor.checks["x"] = lambda: state.problems
-    assert (monitor.evaluate(), monitor.has_findings) == ([], True)
+    assert (monitor.evaluate(), monitor.is_known_healthy) == ([], False)
     state.now += nodes.NODE_LAGGING.delay_seconds
     assert [(each.node, each.since) for each in monitor.evaluate()] == [("n1", 100.0)]
     state.problems = []
-    assert (monitor.evaluate(), monitor.has_findings) == ([], False)
+    assert (monitor.evaluate(), monitor.is_known_healthy) == ([], True)
     state.problems = [nodes.NODE_LAGGING.report()]
     assert monitor.evaluate() == []
 
@@ -45,3 +45,18 @@ async def test_hung_measurement_is_stalled_and_starts_no_second_thread(monkeypat
     gate.set()
     await wait_until(lambda: not thread_sampler.is_stalled)
     assert thread_sampler.results == {"a": 1}
+
+
+async def test_thread_that_cannot_start_is_unknown_and_is_retried(monkeypatch):
+    def fail(_thread):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(sampler, "SAMPLE_TIMEOUT_SECONDS", 120)
+    thread_sampler = sampler.ThreadSampler(str)
+    monitor = ProblemMonitor(lambda: 1.0)
+    monitor.samplers.append(lambda: thread_sampler.sample({"a": 1}))
+    assert not monitor.is_known_healthy
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", fail)
+        assert [each.code for each in await monitor.refresh()] == ["not_checked"]
+    assert (await monitor.refresh(), thread_sampler.results) == ([], {"a": "1"})

@@ -53,7 +53,7 @@ def test_retention_is_the_capacity_at_the_recent_rate(capacity_bytes, recent_byt
     assert forecast_retention_seconds(capacity_bytes, recent_bytes, recent_seconds) == expected
 
 
-@pytest.mark.parametrize(("lifetime_days", "days"), [(1, 0.25), (10, 30), (200, 50), (3650, 90)])
+@pytest.mark.parametrize(("lifetime_days", "days"), [(1, 0.25), (10, 14), (30, 15), (100, 30), (200, 50), (3650, 90)])
 def test_warning_period_of_an_issuer(lifetime_days, days):
     assert compute_warning_seconds(lifetime_days * DAY_SECONDS) == days * DAY_SECONDS
 

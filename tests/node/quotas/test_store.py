@@ -40,14 +40,14 @@ async def test_rewriting_a_quota_resets_its_counters():
 
 async def test_path_is_decided_if_a_quota_applies_to_it_or_it_is_exempt(stores):
     writer, reader = stores
-    assert not reader.has_decided("", "secret/a")
+    assert not reader.has_quota_or_exemption("", "secret/a")
     await writer.put(create_rule("a"))
     await writer.put(RateLimit(name="team", rate=1.0, path="team/"))
     await writer.put(RateLimit(name="role", rate=1.0, path="auth/approle/", role="web"))
     await writer.configure(QuotaConfig(rate_limit_exempt_paths=("kv/",), absolute_rate_limit_exempt_paths=("b/pki/",)))
     decided = [("", "secret/a"), ("team/", "pki/a"), ("b/", "kv/a"), ("b/", "pki/a")]
     undecided = [("", "secret/ab"), ("b/", "secret/a"), ("team/c/", "pki/a"), ("", "pki/a"), ("", "auth/approle/login")]
-    assert [target for target in decided + undecided if reader.has_decided(*target)] == decided
+    assert [target for target in decided + undecided if reader.has_quota_or_exemption(*target)] == decided
 
 
 def create_rule(name):

@@ -60,7 +60,7 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
         if error.status >= 500 and not public:
             return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
         reason = {
-            403: 'the token needs "read" on sys/problems in the root namespace',
+            403: 'log in with a token that has "read" on sys/problems in the root namespace',
             404: "the server's version or this namespace has no sys/problems",
         }.get(error.status, " ".join(error.errors))
     except ClientError as error:

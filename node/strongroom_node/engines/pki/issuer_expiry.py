@@ -3,7 +3,13 @@
 from typing import NamedTuple
 
 from strongroom_node.engines.pki import records
-from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, ISSUER_PREFIX, ROLES, LoadedIssuer
+from strongroom_node.engines.pki.engine import (
+    ISSUER_DIRECTORY,
+    ISSUER_PREFIX,
+    ISSUING_CERTIFICATES,
+    ROLES,
+    LoadedIssuer,
+)
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_storage.view import StorageView
 
@@ -16,6 +22,8 @@ class IssuerExpiry(NamedTuple):
     not_after: int
     role: str
     role_ttl_seconds: float
+    is_blocked: bool
+    """Whether a role uses it, although it is revoked or its `usage` forbids issuing."""
 
 
 async def list_issuers_in_use(view: StorageView, default_ttl: float, max_ttl: float) -> list[IssuerExpiry]:
@@ -36,8 +44,11 @@ async def list_issuers_in_use(view: StorageView, default_ttl: float, max_ttl: fl
         if packed is None or not (issuer := LoadedIssuer(packed)).stored.key:
             continue
         limited_role = ("", 0.0) if issuer.stored.leaf_not_after_behavior == "permit" else (name, ttl)
+        is_blocked = bool(name) and ISSUING_CERTIFICATES not in issuer.stored.usage
         not_before = int(issuer.certificate.not_valid_before_utc.timestamp())
         issuers.append(
-            IssuerExpiry(directory.names[issuer_id] or issuer_id, not_before, issuer.not_after, *limited_role)
+            IssuerExpiry(
+                directory.names[issuer_id] or issuer_id, not_before, issuer.not_after, *limited_role, is_blocked
+            )
         )
     return issuers

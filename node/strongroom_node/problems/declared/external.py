@@ -7,8 +7,9 @@ from strongroom_node.problems.problem import Alert, ProblemType
 CONNECTION_DOWN: Final = ProblemType(
     "connection_down",
     "warning",
-    'The external system "{subject}" is unreachable or rejects calls',
-    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration.",
+    'The external system "{subject}" was unreachable or rejected its latest call',
+    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration."
+    " The next successful call ends this.",
     Alert(
         "StrongroomConnectionDown",
         "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials",

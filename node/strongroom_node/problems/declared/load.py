@@ -12,7 +12,7 @@ CALLER_FLOOD: Final = ProblemType(
     " rate above it.",
     Alert(
         "StrongroomCallerFlood",
-        "one caller sends most of the requests of {{ $labels.instance }}, without a rate limit",
+        "one caller sends most of the requests of {{ $labels.instance }}",
         duration="10m",
     ),
 )

@@ -172,7 +172,7 @@ DESCRIPTORS_EXHAUSTED: Final = ProblemType(
     "Raise its limit on open files, or find the client that holds too many connections.",
     Alert(
         "StrongroomNodeUnhealthy",
-        "{{ $labels.instance }} is out of service: {{ $labels.code }}",
+        "the node {{ $labels.node }} is out of service: {{ $labels.code }}",
         duration="2m",
     ),
 )

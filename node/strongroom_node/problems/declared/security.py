@@ -89,7 +89,7 @@ ISSUER_EXPIRING: Final = ProblemType(
     "Have an administrator rotate the issuer.",
     Alert(
         "StrongroomIssuerExpiring",
-        "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring",
+        "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring or unusable",
     ),
 )
 
@@ -98,6 +98,14 @@ ISSUER_EXPIRED: Final = ProblemType(
     "critical",
     'The issuer "{subject}" has expired',
     "Clients reject its certificates. Have an administrator rotate the issuer, or disable the mount.",
+    ISSUER_EXPIRING.alert,
+)
+
+ISSUER_UNUSABLE: Final = ProblemType(
+    "issuer_unusable",
+    "warning",
+    'A role uses the issuer "{subject}", which is revoked or may not issue certificates',
+    "Have an administrator choose another default issuer, or change the role's issuer_ref.",
     ISSUER_EXPIRING.alert,
 )
 

@@ -266,7 +266,7 @@ class ClusterMember:
     def _build_echo_status(self) -> NodeStatus:
         """Add this node's problems to its status. A sick node checks them for each echo, so that they end at once."""
         status = self._read_status()
-        if status.conditions or self._problems.has_findings:
+        if status.conditions or not self._problems.is_known_healthy:
             self._problems.evaluate()
         downloaded_at = self.snapshot_services.downloads.noted_at or None
         return replace(status, problems=encode_problems(self._problems.problems), snapshot_downloaded_at=downloaded_at)

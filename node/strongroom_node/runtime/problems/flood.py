@@ -3,8 +3,7 @@
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.problems.declared.load import CALLER_FLOOD
@@ -12,26 +11,42 @@ from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.request import Operation
-from strongroom_node.usage.totals import truncate_path
-from strongroom_storage.errors import StorageError
+from strongroom_node.usage.totals import LOGIN, OVER_QUOTA, truncate_path
 
 FLOOD_RATE_MIN: Final = 100
 """Requests a second from one caller to one node."""
 
 LOOP_RATE_MIN: Final = 25
-"""The same for reads of a single path, which a caller could cache. Even a loop that reconnects sends more."""
+"""The same for logins, or reads of a single path, which a caller could cache. Any loop sends more."""
 
 _WINDOW_SECONDS_MIN: Final = 2.0
+_COUNTER_COST: Final = 0.2  # relative to reading a record
+
+
+class _Sender(NamedTuple):
+    namespace_id: str
+    owner: Owner
+
+
+class _Target(NamedTuple):
+    operation: str
+    path: str
+    is_allowed: bool
+
+
+_Counts = defaultdict[_Sender, Counter[_Target]]
 
 
 class FloodCheck:
-    """A caller that a quota limits is taken as intended, unless the node is overloaded."""
+    """A rate that a quota permits is taken as intended, unless the node is overloaded or others get rejected."""
 
     def __init__(self, core: Core, *, is_overloaded: Callable[[], bool]) -> None:
         self._core = core
         self._is_overloaded = is_overloaded
         self._sampled_at = time.monotonic()
         self._request_count = 0
+        self._flush_count = 0
+        self._previous_counts: _Counts = defaultdict(Counter)
         self._problems: list[Problem] = []
 
     def check(self) -> Iterator[Problem]:
@@ -39,47 +54,68 @@ class FloodCheck:
         yield from self._problems
 
     async def sample(self) -> None:
-        """Measure the request rate. Only if it is high, read the usage counters since the last flush."""
+        """Measure the request rate. Only if it is high, read how the usage counters have grown."""
         now = time.monotonic()
         if now - self._sampled_at < _WINDOW_SECONDS_MIN:
             return
-        count = self._core.host.metrics.handled_request_count
-        rate = (count - self._request_count) / (now - self._sampled_at)
+        metrics = self._core.host.metrics
+        request_count = metrics.handled_request_count + metrics.handled_login_count
+        rate = (request_count - self._request_count) / (now - self._sampled_at)
         self._sampled_at = now
-        self._request_count = count
+        self._request_count = request_count
         if rate < LOOP_RATE_MIN:
+            self._previous_counts.clear()
             self._problems = []
             return
-        counts_by_caller: defaultdict[tuple[str, Owner], Counter[tuple[str, str]]] = defaultdict(Counter)
-        unflushed = self._core.usage.list_unflushed()
-        async for namespace_id, caller, operation, path, requests in iter_time_sliced(unflushed, 0.1):
-            counts_by_caller[namespace_id, caller.owner][operation, path] += requests
-        total = sum(counts.total() for counts in counts_by_caller.values())
-        if total < LOOP_RATE_MIN:  # the counters were flushed a moment ago, so the previous result stands
-            return
-        (namespace_id, owner), counts = max(counts_by_caller.items(), key=lambda item: item[1].total())
-        (operation, path), requests = counts.most_common(1)[0]
-        share = counts.total() / total
-        is_loop = operation == Operation.READ and rate * requests / total >= LOOP_RATE_MIN
-        self._problems = []
-        if share > 1 / 2 and (is_loop or share * rate >= FLOOD_RATE_MIN):
-            with suppress(StorageError):  # the node was sealed meanwhile
-                self._problems = self._report(namespace_id, owner, path, share, rate)
+        growth = await self._measure_growth()
+        total = sum(counts.total() for counts in growth.values())
+        if total >= LOOP_RATE_MIN:  # otherwise the counters were flushed a moment ago, and the previous result stands
+            self._problems = list(self._assess(growth, total, total / rate))
 
-    def _report(self, namespace_id: str, owner: Owner, path: str, share: float, rate: float) -> list[Problem]:
-        components = self._core.components
-        lineage = self._core.namespaces.store.find_by_id(namespace_id)
-        if lineage is None:
-            return []
+    async def _measure_growth(self) -> dict[_Sender, Counter[_Target]]:
+        """Return the requests since the previous sample, or since a later flush."""
+        usage = self._core.usage
+        if self._flush_count != usage.flush_count:
+            self._previous_counts.clear()
+        self._flush_count = usage.flush_count
+        counts: _Counts = defaultdict(Counter)
+        async for namespace_id, key, requests in iter_time_sliced(usage.iter_unflushed(), _COUNTER_COST):
+            owner = key.caller.owner
+            if any(owner) or not key.path.startswith("auth/"):  # a login is counted again, for its new token
+                counts[_Sender(namespace_id, owner)][_Target(key.operation, key.path, key.is_allowed)] += requests
+        previous, self._previous_counts = self._previous_counts, counts
+        return {sender: targets - previous[sender] async for sender, targets in iter_time_sliced(list(counts.items()))}
+
+    def _assess(self, growth: dict[_Sender, Counter[_Target]], total: int, seconds: float) -> Iterator[Problem]:
+        sender, counts = max(growth.items(), key=lambda item: item[1].total())
+        lineage = self._core.namespaces.store.find_by_id(sender.namespace_id)
+        if lineage is None or counts.total() <= total / 2:
+            return
+        quotas = self._core.components.quotas
         namespace_path = lineage.namespace.path
-        is_limited = bool(lineage.rate_limited) or components.quotas.has_decided(namespace_path, path)
-        if is_limited and not self._is_overloaded():
-            return []
-        route = None if namespace_path else components.router.find(path)
-        mount = namespace_path + (truncate_path(path) if route is None else route.mount.path)
-        return [
-            CALLER_FLOOD.report(mount=mount, subject=_name_owner(owner), rate=round(share * rate), share=f"{share:.0%}")
-        ]
+        target, requests = counts.most_common(1)[0]
+        if target.operation == OVER_QUOTA:
+            others = [each for other, each in growth.items() if other != sender]
+            rejected_count = sum(any(key.operation == OVER_QUOTA for key in each) for each in others)
+            is_alone = sender.owner.entity_id and quotas.is_grouped_by_entity(namespace_path, target.path)
+            is_flood = bool(rejected_count) and not is_alone
+            detail = f"other callers that a quota rejects: {rejected_count}" if is_flood else ""
+        else:
+            is_loop = target.operation in {Operation.READ, LOGIN} and any(sender.owner)
+            is_fast = counts.total() / seconds >= FLOOD_RATE_MIN or (is_loop and requests / seconds >= LOOP_RATE_MIN)
+            is_limited = bool(lineage.rate_limited) or quotas.has_quota_or_exemption(namespace_path, target.path)
+            is_flood = is_fast and not (is_limited and target.is_allowed)
+            detail = "" if target.is_allowed else "they are denied, so no quota can limit them"
+        if is_flood or (self._is_overloaded() and counts.total() / seconds >= LOOP_RATE_MIN):
+            route = None if namespace_path else self._core.components.router.find(target.path)
+            yield CALLER_FLOOD.report(
+                detail,
+                mount=namespace_path + (truncate_path(target.path) if route is None else route.mount.path),
+                subject=_name_owner(sender.owner),
+                is_tenant=bool(namespace_path),
+                rate=round(counts.total() / seconds),
+                share=f"{counts.total() / total:.0%}",
+            )
 
 
 def _name_owner(owner: Owner) -> str:
@@ -87,4 +123,4 @@ def _name_owner(owner: Owner) -> str:
         return f'The role "{owner.role}" of {owner.auth_mount}'
     if owner.entity_id:
         return f"The entity {owner.entity_id} of {owner.auth_mount}"
-    return f'The token "{owner.label}"' if owner.label else "A caller without a token"
+    return f'The token "{owner.label}"' if owner.label else "The group of callers without a valid token"

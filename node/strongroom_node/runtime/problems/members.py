@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
-from strongroom_node.ha.failure_tolerance import compute_failure_tolerance
+from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import nodes
 from strongroom_node.problems.listing import decode_problems
@@ -114,7 +114,9 @@ class MemberChecks:
                 yield nodes.STORE_CORRUPT.report("it differs from that of another node", node=node_id)
         healthy = member.health.list_healthy_nodes(responsive)
         if statuses and compute_failure_tolerance(healthy, member.coordination.quorum) <= 0:
-            yield nodes.NO_FAILURE_TOLERANCE.report(f"{len(healthy)} of {len(voters)} voters healthy")
+            yield nodes.NO_FAILURE_TOLERANCE.report(
+                f"{len(find_connected_group(healthy))} of {len(voters)} voters healthy and connected"
+            )
 
     def _report_silence(self, node_id: str) -> Problem:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)

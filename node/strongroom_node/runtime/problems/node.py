@@ -128,8 +128,6 @@ def _list_public_problems(core: Core) -> list[Problem]:
     reachable = status.get("raft_reachable_voters", 0)
     if voters and reachable <= voters // 2:
         problems.append(nodes.QUORUM_LOST.report(voters=voters, reachable=reachable, quorum=voters // 2 + 1))
-    elif voters:
-        problems.append(nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable"))
-    elif not conditions.can_read:
-        problems.append(nodes.NO_ACTIVE_NODE.report())
+    elif (voters or not conditions.can_read) and Condition.QUARANTINED not in conditions:
+        problems.append(nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable" if voters else ""))
     return order_problems(problems)

@@ -10,9 +10,10 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import msgpack
+from msgspec.structs import replace
 
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.engines.identity.scim.status import iter_client_problems
@@ -45,9 +46,10 @@ _decode_association: Final = msgpack.Decoder(Association).decode
 
 @dataclass(slots=True)
 class _NamespaceResult:
-    """`write_count` is the namespace's count of writes when its scan started."""
+    """`write_count` is the namespace's count of writes when its scan started, or None if the scan failed."""
 
-    write_count: int
+    write_count: int | None
+    is_tenant: bool
     issuers: list[tuple[str, "IssuerExpiry"]] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
 
@@ -60,7 +62,7 @@ class RecordScan:
         self._requested = asyncio.Event()
         self._finished = asyncio.Event()
         self._results: dict[str, _NamespaceResult] | None = None
-        self._notable: list[_NamespaceResult] = []
+        self._nonempty_results: list[_NamespaceResult] = []
         self._scanned_index = -1
         self._finished_at = -math.inf
         self._duration_seconds = 0.0
@@ -80,7 +82,7 @@ class RecordScan:
                 self._finished.set()
         finally:
             self._results = None
-            self._notable = []
+            self._nonempty_results = []
             self._full_scan_at = -math.inf
             self._duration_seconds = 0.0
 
@@ -102,13 +104,10 @@ class RecordScan:
         if self._results is None:
             yield nodes.NOT_CHECKED.report("the first scan is still running", subject="the mounts")
         now = self._core.now()
-        for result in self._notable:
+        for result in self._nonempty_results:
             yield from result.problems
             for mount, issuer in result.issuers:
-                lifetime_seconds = issuer.not_after - issuer.not_before
-                warned_at = issuer.not_after - issuer.role_ttl_seconds - compute_warning_seconds(lifetime_seconds)
-                if now > warned_at:
-                    yield _report_issuer(mount, issuer, now, since=max(warned_at, issuer.not_before))
+                yield from _check_issuer(mount, issuer, now, is_tenant=result.is_tenant)
 
     def collect_readings(self) -> Iterator[MetricReading]:
         """Yield the expiry of the root namespace's issuers, the earliest first if there are too many."""
@@ -130,12 +129,12 @@ class RecordScan:
                 elif (record := tree.store.get(namespace_id)) is not None and not record.tainted:
                     results[namespace_id] = await self._scan_namespace(namespace_id, record.path, write_count)
         self._results = results
-        self._notable = [result for result in results.values() if result.issuers or result.problems]
+        self._nonempty_results = [result for result in results.values() if result.issuers or result.problems]
         if is_full:
             self._full_scan_at = time.monotonic() + HOUR_SECONDS
 
     async def _scan_namespace(self, namespace_id: str, path: str, write_count: int) -> _NamespaceResult:
-        result = _NamespaceResult(write_count)
+        result = _NamespaceResult(write_count, is_tenant=bool(path))
         try:
             scope = self._core.namespaces.store.create_scope(namespace_id)
             await self._add_issuers(scope, path, result)
@@ -145,8 +144,9 @@ class RecordScan:
                 result.problems += [problem async for problem in _check_sync(scope, path)]
                 result.problems += [problem async for problem in self._check_scim(scope, namespace_id, path)]
         except Exception as error:  # noqa: BLE001 -- a supervisor: one namespace must not hide the others
-            result.write_count = -1
+            result.write_count = None
             result.problems.append(nodes.NOT_CHECKED.report(type(error).__name__, mount=path, subject="the mounts"))
+        result.problems = [replace(problem, is_tenant=result.is_tenant) for problem in result.problems]
         return result
 
     async def _add_issuers(self, scope: Scope, path: str, result: _NamespaceResult) -> None:
@@ -175,15 +175,22 @@ class RecordScan:
                 yield external.SCIM_FAILING.report(" ".join(problems.values()), mount=f"{path}identity/", subject=name)
 
 
-def _report_issuer(mount: str, issuer: "IssuerExpiry", now: float, *, since: float) -> Problem:
+def _check_issuer(mount: str, issuer: "IssuerExpiry", now: float, *, is_tenant: bool) -> Iterator[Problem]:
     remaining_seconds = issuer.not_after - now
-    if remaining_seconds < 0:
-        return security.ISSUER_EXPIRED.report(mount=mount, subject=issuer.name, since=issuer.not_after)
     margin_seconds = remaining_seconds - issuer.role_ttl_seconds
-    when = f"in {format_period(margin_seconds)}" if margin_seconds > 0 else "already"
-    detail = f'it limits the TTL of the role "{issuer.role}" {when}' if issuer.role else ""
-    period = format_period(remaining_seconds)
-    return security.ISSUER_EXPIRING.report(detail, mount=mount, subject=issuer.name, since=since, period=period)
+    warning_seconds = compute_warning_seconds(issuer.not_after - issuer.not_before)
+    if margin_seconds >= warning_seconds and not issuer.is_blocked:
+        return
+    fields: dict[str, Any] = {"mount": mount, "subject": issuer.name, "is_tenant": is_tenant}
+    if remaining_seconds < 0:
+        yield security.ISSUER_EXPIRED.report(since=issuer.not_after, **fields)
+    elif issuer.is_blocked:
+        yield security.ISSUER_UNUSABLE.report(**fields)
+    else:
+        when = f"in {format_period(margin_seconds)}" if margin_seconds > 0 else "already"
+        detail = f'it limits the TTL of the role "{issuer.role}" {when}' if issuer.role else ""
+        since = max(now + margin_seconds - warning_seconds, issuer.not_before)
+        yield security.ISSUER_EXPIRING.report(detail, since=since, period=format_period(remaining_seconds), **fields)
 
 
 async def _check_sync(scope: Scope, path: str) -> AsyncIterator[Problem]:

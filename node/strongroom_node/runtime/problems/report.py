@@ -3,7 +3,9 @@
 from collections import Counter
 from collections.abc import Iterator
 from functools import partial
+from itertools import islice
 
+from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.cluster.member import ClusterMember
@@ -15,6 +17,7 @@ from strongroom_node.runtime.problems.members import MemberChecks, list_standby_
 from strongroom_node.runtime.problems.rates import RateChecks
 from strongroom_node.runtime.problems.records import RecordScan
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, MetricReading
+from strongroom_node.telemetry.series import Labels
 
 
 def register_checks(core: Core) -> None:
@@ -67,13 +70,15 @@ def _collect_readings(core: Core) -> Iterator[MetricReading]:
 
     Names that tenants or callers choose must not create series, or reach a listener that needs no token.
     """
-    mounts = {} if core.components.barrier.is_sealed else core.components.mounts.all()
-    counts: Counter[tuple[str, str, str, str]] = Counter()
+    counts: Counter[Labels] = Counter()
     for problem in (*core.node_problems.problems, *(core.cluster_problems.problems if core.is_active else ())):
-        is_tenant = bool(problem.mount) and problem.mount not in mounts
-        subject = "" if is_tenant or problem.code == "caller_flood" else problem.subject
-        counts[problem.code, TENANT_MOUNT_LABEL if is_tenant else problem.mount, problem.severity, subject] += 1
-    for values, count in list(counts.items())[: core.host.metrics.settings.series_max]:
-        yield MetricReading(
-            "problems", count, tuple(zip(("code", "mount", "severity", "subject"), values, strict=True))
-        )
+        labels = {
+            "code": problem.code,
+            "mount": TENANT_MOUNT_LABEL if problem.is_tenant else problem.mount,
+            "node": problem.node,
+            "severity": problem.severity,
+            "subject": "" if problem.is_tenant or problem.code == CALLER_FLOOD.code else problem.subject,
+        }
+        counts[tuple(labels.items())] += 1
+    for series, count in islice(counts.items(), core.host.metrics.settings.series_max):
+        yield MetricReading("problems", count, series)
