@@ -1,7 +1,7 @@
 """Measure what `sys/problems` costs with many PKI mounts, and what its checks add to an idle node.
 
 One Raft node with an audit file and without workers. Each mount has an issuer and a role. The idle node is compared
-with the previous release, which runs at the same time.
+with an earlier commit, which runs at the same time.
 """
 
 import argparse
@@ -21,7 +21,6 @@ from benchmarks.figures import Figure, report_figures
 REQUESTS = 100
 REQUEST_INTERVAL_SECONDS = 0.1
 SETTLE_SECONDS = 15.0
-BASELINE = released.RELEASE_COMMITS["0.6.0"]
 
 
 def measure_idle(clusters: Sequence[Cluster], seconds: float) -> list[float]:
@@ -55,6 +54,7 @@ def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks problems", description=__doc__)
     parser.add_argument("--mounts", type=int, default=1000, help="the number of PKI mounts")
     parser.add_argument("--idle-seconds", type=float, default=60.0, help="the length of the idle period")
+    parser.add_argument("--baseline", default=released.PREVIOUS, help="the commit to compare with")
     parser.add_argument("--no-write", action="store_true", help="print only")
     options = parser.parse_args(arguments)
     machine = results.describe_machine()
@@ -62,17 +62,17 @@ def main(arguments: Sequence[str]) -> int:
         folder = Path(name)
         (folder / "release").mkdir()
         clusters = []
-        for label, binary in (("current", BINARY), ("baseline", released.unpack(folder / "release", BASELINE))):
+        for label, binary in (("current", BINARY), ("baseline", released.unpack(folder / "release", options.baseline))):
             extra = f'workers = 0\naudit_file_dirs = ["{folder}"]'
             cluster = stack.enter_context(
-                running_cluster(folder / label, 1, binary=binary, extra=extra, environment=PATIENT)
+                running_cluster(folder / label, 1, binary=binary, extra=extra, environment=PATIENT, autopilot="2s")
             )
             device = {"type": "file", "options": {"file_path": str(folder / f"{label}.log")}}
             cluster.root(cluster.leader(), "PUT", "sys/audit/file", device)
             clusters.append(cluster)
         current, baseline = measure_idle(clusters, options.idle_seconds)
         figures: list[Figure] = [
-            ("Idle node of 0.6.0, ms of CPU per second", baseline, 0.0),
+            ("Idle node of the baseline, ms of CPU per second", baseline, 0.0),
             ("Idle node, ms of CPU per second", current, 1.1 * baseline),
             ("One request, ms of CPU", measure_request(clusters[0], options.mounts), 20.0),
         ]

@@ -197,7 +197,10 @@ def seal_a_node(site):
 
 
 def lose_a_machine(site):
-    host = site.list_standbys()[0]
+    # Losing the local snapshot would be a second incident.
+    host = next(
+        each for each in site.list_standbys() if not list(site.directory.glob(f"cluster/{each}/data/snapshots/*/*"))
+    )
     site.send_signal(host, signal.SIGSTOP)
     runbook = site.detect("node_unreachable", f"{host} .*sends no echo")
     site.send_signal(host, signal.SIGKILL)

@@ -1,6 +1,6 @@
 """Compute how many nodes a cluster can lose, for autopilot, `safe_to_stop` and the drill (ADR 0125)."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_cluster.replicas.decision import ReplicaState
@@ -41,7 +41,13 @@ def compute_failure_tolerance(connections: Connections, quorum: int, *, without:
 class ClusterHealth:
     """The health of all nodes, as the active node knows it from their echoes."""
 
-    def __init__(self, statuses: StatusTracker, replica_checks: NodeReplicaChecks) -> None:
+    def __init__(
+        self,
+        statuses: StatusTracker,
+        replica_checks: NodeReplicaChecks,
+        read_own_conditions: Callable[[], NodeConditions],
+    ) -> None:
+        self._read_own_conditions = read_own_conditions
         self._statuses = statuses
         self._replica_checks = replica_checks
 
@@ -50,10 +56,12 @@ class ClusterHealth:
 
         A tolerable condition does not count if the active node has it too, because then no node is free of it.
         """
-        status = self._statuses.find_status(node_id)
-        if status is None:
-            return None
-        faults = status.get_conditions().without(self._statuses.read_status().get_conditions().tolerable)
+        conditions = own_conditions = self._read_own_conditions()
+        if node_id != self._statuses.node_id:
+            if (status := self._statuses.find_recent_status(node_id)) is None:
+                return None
+            conditions = status.get_conditions()
+        faults = conditions.without(own_conditions.tolerable)
         is_corrupt = self._replica_checks.describe_node(node_id)["replica_state"] == ReplicaState.CORRUPT
         return NodeConditions({*faults, Condition.QUARANTINED}) if is_corrupt else faults
 

@@ -109,7 +109,7 @@ class StatusTracker:
 
     def __init__(self, node_id: str, read_status: Callable[[], NodeStatus], monotonic: Callable[[], float]) -> None:
         self.read_status = read_status
-        self._node_id = node_id
+        self.node_id = node_id
         self._monotonic = monotonic
         self._reports: dict[str, _Report] = {}
         self._samples: deque[tuple[int, float]] = deque(maxlen=SAMPLES_MAX)
@@ -136,7 +136,7 @@ class StatusTracker:
 
     def find_status(self, node_id: str) -> NodeStatus | None:
         """Return this node's status, or another node's recent one."""
-        return self.read_status() if node_id == self._node_id else self.find_recent_status(node_id)
+        return self.read_status() if node_id == self.node_id else self.find_recent_status(node_id)
 
     def is_lagging(self, node_id: str, seconds_max: float) -> bool:
         """Return whether a node's latest echo lacked an entry that this node had applied over `seconds_max` before."""
@@ -147,7 +147,7 @@ class StatusTracker:
         return {
             node_id: NodeReport(status.get_conditions(), status.disk_latency_seconds, self._monotonic() - reported_at)
             for node_id, (status, reported_at, _) in self._reports.items()
-            if node_id != self._node_id
+            if node_id != self.node_id
         }
 
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
@@ -159,7 +159,7 @@ class StatusTracker:
         """
         own_status, now = self.read_status(), self._monotonic()
         own_report = _Report(own_status, now, own_status.applied_index or 0)
-        report = own_report if node_id == self._node_id else self._reports.get(node_id, _Report(NodeStatus(), now, 0))
+        report = own_report if node_id == self.node_id else self._reports.get(node_id, _Report(NodeStatus(), now, 0))
         is_fresh = now - report.time <= STATUS_AGE_SECONDS_MAX
         status = report.status if is_fresh else NodeStatus()
         index = replicated_index or report.status.applied_index

@@ -475,6 +475,12 @@ class Core:
         return not self.store.conditions.read().can_read
 
     @property
+    def has_no_restriction(self) -> bool:
+        """Return whether nothing could fail the health check. Idle listeners poll this, so it must stay cheap."""
+        is_excluded = self.store.barrier.is_sealed or self.cluster.is_removed or self.replication.gate.is_restricted
+        return not is_excluded and not self.store.conditions.read()
+
+    @property
     def is_tracking_leadership(self) -> bool:
         """Return whether this node starts and stops its duties as leadership changes."""
         return self.active_duties.is_tracking

@@ -65,7 +65,7 @@ def test_standby_counts_only_without_faults(own, status, replica_state, is_healt
     if status is not None:
         statuses.record_echo("b", encode_echo(NodeRecord(), status))
     checks = SimpleNamespace(describe_node=lambda _node_id: {"replica_state": replica_state})
-    assert bool(ClusterHealth(statuses, checks).list_healthy_nodes("b")) is is_healthy
+    assert bool(ClusterHealth(statuses, checks, own.get_conditions).list_healthy_nodes("b")) is is_healthy
 
 
 def test_previous_release_does_not_count_a_standby_whose_audit_fails():

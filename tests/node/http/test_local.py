@@ -77,5 +77,6 @@ def test_metrics_and_in_flight_requests_bypass_the_pipeline_only_if_configured()
     assert set(CoreResponder(FakeCore(), ListenerSettings()).local_handlers) == {
         "sys/health",
         "sys/leader",
+        "sys/problems/public",
         "sys/seal-backend-status",
     }

@@ -261,7 +261,7 @@ class CoreResponder(Responder):
     def is_healthy(self) -> bool:
         """Return whether the node passes its health check."""
         try:
-            return local.is_healthy(self.core)
+            return self.core.has_no_restriction or local.is_healthy(self.core)
         except Exception:  # noqa: BLE001 -- the HTTP edge: `sys/health` responds with an error too
             return False
 

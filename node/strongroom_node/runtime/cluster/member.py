@@ -116,7 +116,7 @@ class ClusterMember:
             lambda: self.coordination.list_replica_addresses(),  # noqa: PLW0108 -- assigned later
             hooks.now,
         )
-        self.health = ClusterHealth(self.statuses, self.replica_checks)
+        self.health = ClusterHealth(self.statuses, self.replica_checks, store.conditions.read)
         self._readiness = ReadinessProbe(store.log)
         self._disk_probe = DiskProbe(store.disk_watch, store.directory)
         self._register_listeners()
