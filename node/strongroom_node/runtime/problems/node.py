@@ -119,7 +119,7 @@ def _list_public_problems(core: Core) -> list[Problem]:
         return [nodes.NODE_REMOVED.report()]
     if not core.seal_manager.is_initialized:
         return [nodes.NODE_NOT_INITIALIZED.report()]
-    if core.seal_manager.is_sealed:  # critical for whoever is sent to this node, whatever the state of the others
+    if core.seal_manager.is_sealed:  # critical for the clients of this node, whatever the state of the others
         return order_problems([*problems, replace(nodes.NODE_SEALED.report(), severity="critical")])
     if core.cluster.forwarder is None or core.cluster.conflict:
         return order_problems(problems)
