@@ -20,10 +20,10 @@ _EXTERNAL_SYSTEM_LABELS: Final = "connection", "mount"
 
 DECLARED: Final = (
     MetricDeclaration(
-        "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE_LABEL,)
+        "audit.device.free_bytes", "gauge", "Free space in the directory of an audit file", (_DEVICE_LABEL,)
     ),
     MetricDeclaration(
-        "audit.device.free_bytes", "gauge", "Free space in the directory of an audit file", (_DEVICE_LABEL,)
+        "audit.device.lag", "gauge", "Seconds for which an audit device has had undelivered records", (_DEVICE_LABEL,)
     ),
     MetricDeclaration(
         "audit.device.retained_seconds",

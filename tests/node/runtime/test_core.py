@@ -3,7 +3,11 @@
 import asyncio
 
 import pytest
+from support.harness.node import running_node
 from support.harness.raft_node import running_raft_node
+
+from strongroom_cluster.health.conditions import Condition
+from strongroom_node.http.local import is_healthy
 
 pytestmark = pytest.mark.integration
 
@@ -29,3 +33,19 @@ async def test_active_time_is_set_before_the_active_duties_start_and_is_unchange
 
         for status in (statuses[0], node.core.build_leader_status()):
             assert (status["is_self"], status["active_time"]) == (True, "2023-11-14T22:15:00Z")
+
+
+@pytest.mark.parametrize("restriction", [*Condition, "sealed", "removed", "secondary"])
+async def test_listeners_skip_the_health_check_only_without_any_restriction(restriction):
+    async with running_node() as node:
+        core = node.core
+        assert (core.has_no_restriction, is_healthy(core)) == (True, True)
+        if restriction == "sealed":
+            await core.seal_manager.seal()
+        elif restriction == "removed":
+            core.cluster.is_removed = True
+        elif restriction == "secondary":
+            core.replication.gate.is_restricted = True
+        else:
+            core.store.conditions.add_detector(restriction, lambda: True)
+        assert not core.has_no_restriction

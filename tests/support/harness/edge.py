@@ -39,7 +39,7 @@ class FakeCore:
     build_leader_status = Core.build_leader_status
     cluster = StandaloneBackend(None)
     active_since = 0.0
-    are_reads_failing = False
+    are_reads_failing = has_no_restriction = False
     namespaces = SimpleNamespace(router=SimpleNamespace(find_route=lambda request: (None, request.path)))
     replication = SimpleNamespace(store=SimpleNamespace(state=SiteState()))
     audit_manager = SimpleNamespace(writer=SimpleNamespace(is_failing=False))
