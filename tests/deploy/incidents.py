@@ -287,6 +287,7 @@ def restart_rotate_and_drill(site):
         site.admin.wait(f"strongroom status -address=https://{host}:8200")
         site.wait_until_healthy()
     site.admin.run("strongroom operator rotate; strongroom write -f sys/storage/raft/authority")
+    site.admin.wait('[ "$(strongroom read -format=json sys/storage/raft/authority | grep -c signs)" = 1 ]')
     site.wait_until_healthy()
     site.admin.wait('[ "$(strongroom read -field=ready sys/drill)" = true ]')
     site.admin.run("strongroom operator drill silence -yes")
