@@ -139,7 +139,7 @@ ROWS = (
         None,
         "users token-roles ssh-roles cert-roles secret-ids",
         "sdk/records:prefix sdk/records:self auth/approle/secret_ids:prefix auth/cert/engine:ROLES "
-        "engines/ssh/issuers:ROLES engines/ssh/otp:ROLES engines/ssh/roles:ROLES",
+        "engines/ssh/issuers:ROLES engines/ssh/otp:ROLES engines/ssh/roles:ROLES engines/pki/issuer_expiry:ROLES",
     ),
     Row("CRLs of a cert auth method", None, "crls", "auth/cert/engine:CRLS auth/cert/login:prefix"),
     Row(
@@ -170,7 +170,8 @@ OTHER_SITES = {
         "ha/catch_up/ledger:_LEASES ha/catch_up/ledger:_WRITES backup/log_archive/service:_progress_view "
         "backup/snapshots/restore_keys:share_backups engines/pki/revocation:CRL_PREFIX "
         "backup/snapshots/opener:statuses backup/snapshots/restorer:schedules backup/snapshots/restorer:view "
-        "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external"
+        "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external "
+        "backup/log_archive/drill:results_tx"
     ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "

@@ -54,7 +54,7 @@ class _NamespaceResult:
     problems: list[Problem] = field(default_factory=list)
 
 
-class RecordScan:
+class NamespaceScan:
     """Holds the result of the latest scan."""
 
     def __init__(self, core: Core) -> None:
@@ -194,7 +194,7 @@ def _check_issuer(mount: str, issuer: "IssuerExpiry", now: float, *, is_tenant: 
 
 
 async def _check_sync(scope: Scope, path: str) -> AsyncIterator[Problem]:
-    view = scope.view(f"{sync_store.PREFIX}associations/")
+    view = scope.view(sync_store.PREFIX).sub_view("associations/")
     counts: Counter[str] = Counter()
     errors: dict[str, str] = {}
     async for page in iter_key_pages(view, "", 0):

@@ -15,7 +15,7 @@ from strongroom_node.runtime.problems.disks import DiskChecks
 from strongroom_node.runtime.problems.flood import FloodCheck
 from strongroom_node.runtime.problems.members import MemberChecks, list_standby_problems
 from strongroom_node.runtime.problems.rates import RateChecks
-from strongroom_node.runtime.problems.records import RecordScan
+from strongroom_node.runtime.problems.records import NamespaceScan
 from strongroom_node.telemetry.metrics import TENANT_MOUNT_LABEL, MetricReading
 from strongroom_node.telemetry.series import Labels
 
@@ -35,7 +35,7 @@ def register_checks(core: Core) -> None:
         "the node's counters": rates.check,
         "the callers": flood.check,
     }
-    scan = RecordScan(core)
+    scan = NamespaceScan(core)
     cluster = core.cluster_problems
     cluster.samplers.append(scan.sample)
     cluster.loops.append(scan.run)
