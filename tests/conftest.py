@@ -29,6 +29,7 @@ from support.servers.server import Server, running_dev
 from support.servers.slapd import Directory, running_slapd
 
 from strongroom_node.auth.userpass import passwords
+from strongroom_node.problems import monitor
 from strongroom_node.sdk.internal import entry_points
 
 pytest.register_assert_rewrite(*(f"support.suites.{name}_suite" for name in ("client", "import", "object_store")))
@@ -188,6 +189,14 @@ def _cheap_hashes() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(passwords, "COST", 4)
         patch.setattr(passwords, "DUMMY_HASH", bcrypt.hashpw(b"nobody", bcrypt.gensalt(4)))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _check_problems_on_request() -> Iterator[None]:
+    """Stop the periodic checks of in-process nodes, which would read storage in whichever test a machine delays."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(monitor, "START_DELAY_SECONDS", 86_400)
         yield
 
 

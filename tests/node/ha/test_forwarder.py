@@ -1,6 +1,8 @@
 """The forwarder chooses the node for a request, and runs the request at most once across leadership changes."""
 
 import asyncio
+import itertools
+from types import SimpleNamespace
 
 import pytest
 from multidict import CIMultiDict, CIMultiDictProxy
@@ -117,6 +119,8 @@ def build_raising_handler(error: Exception):
 
 @pytest.fixture(autouse=True)
 def _shorten_leader_timeout(monkeypatch):
+    """Let the timeout expire after 50 readings of the clock, however long they take."""
+    monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=itertools.count(step=0.001).__next__))
     monkeypatch.setattr(module, "LEADER_TIMEOUT_SECONDS", 0.05)
 
 
