@@ -76,7 +76,7 @@ def test_alerts_fire_on_their_causes_and_resolve_with_their_runbooks(tmp_path, d
         with small_disk(second) as disk:
             see()
             disk.fill()
-            see("StrongroomDiskFull")
+            see("StrongroomDiskFull", "StrongroomNoFailureTolerance")
             disk.empty()
             see()
 
