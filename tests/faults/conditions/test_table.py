@@ -10,6 +10,7 @@ from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.workers import write_patched_command
 
+from strongroom_cluster.database.log import STEP_DOWN_WAIT_SECONDS
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.health.handover import SETTLE_SECONDS
 from strongroom_node.runtime.problems.node import TYPES_BY_CONDITION
@@ -101,6 +102,8 @@ def test_one_node_with_a_condition_leaves_the_service_to_the_others(cluster, con
         state = cluster.root(others[0], "GET", "sys/storage/raft/autopilot/state").data
         assert (state["failure_tolerance"], state["servers"][sick.name]["healthy"]) == (0, False)
     if role == "standby" and hands_over:
+        if cluster.storage != "raft":
+            time.sleep(STEP_DOWN_WAIT_SECONDS)  # a node that handed over in the previous test does not campaign yet
         cluster.root(leader, "PUT", "sys/step-down")
         cluster.wait(lambda: is_active(next(node for node in others if node is not leader)), "the healthy one leads")
     for node in others:
