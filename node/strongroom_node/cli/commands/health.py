@@ -15,6 +15,7 @@ from strongroom_node.cli.errors import OK
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.problem_lookup import limit_to_one_attempt
 from strongroom_node.problems.declared import nodes
 from strongroom_node.problems.problem import make_printable
 
@@ -110,9 +111,7 @@ def _print_problems(context: Context, entries: list[Entry]) -> None:
 
 def _fetch_once(context: Context) -> list[Entry]:
     """Use a new connection each time, so that a load balancer can choose a working node."""
-    client = context.create_client()
-    timeout_seconds = min(client.settings.timeout_seconds, REQUEST_TIMEOUT_SECONDS)
-    client = client.with_settings(timeout_seconds=timeout_seconds, retries_max=0, overload_retries_max=0, wrap_ttl="")
+    client = limit_to_one_attempt(context.create_client(), REQUEST_TIMEOUT_SECONDS)
     for _ in range(2):
         with client.keep_alive():  # both requests must reach the same node
             entries = fetch_problems(client)
