@@ -73,10 +73,14 @@ def prepare(drill: Drill, workers: int = 0) -> None:
         node.environment["VAULT_WORKERS"] = str(workers)
 
 
+def count_server_processes(drill: Drill) -> int:
+    return sum(1 + int(node.environment["VAULT_WORKERS"]) for node in drill.cluster)
+
+
 def start_balancer(drill: Drill) -> HAProxy:
     """Start HAProxy. Where one instance may open too few files for the nodes' connections, several share the port."""
-    process_count = sum(1 + int(node.environment["VAULT_WORKERS"]) for node in drill.cluster)
-    instances = math.ceil(process_count * BALANCER_FILES_PER_PROCESS / resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    file_count = count_server_processes(drill) * BALANCER_FILES_PER_PROCESS
+    instances = math.ceil(file_count / resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     endpoints = [f"{node.host}:{node.tls[0]}" for node in drill.cluster]
     return drill.closing.enter_context(
         running_haproxy(drill.cluster.folder, endpoints, instances=instances, prefix=CLIENT_PREFIX)
@@ -148,7 +152,7 @@ async def overload_loop(drill: Drill) -> None:
     for path, fields in SETUP:
         cluster.root(leader, "POST", path, fields)
     token = cluster.root(leader, "POST", "auth/token/create", {"policies": ["app"]}).body["auth"]["client_token"]
-    drill.closing.enter_context(slow_down_servers())
+    drill.closing.enter_context(slow_down_servers(count_server_processes(drill)))
     OpenLoop(program, port, token, "kv/a").measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
     for number in drill.rounds():

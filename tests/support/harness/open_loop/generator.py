@@ -15,6 +15,9 @@ from pathlib import Path
 import pytest
 
 CAPACITY_SECONDS = 5
+PROGRAMS_PER_CPU_MAX = 7
+"""With eight, a probe's login takes half of its timeout even before a burst, and its handshake up to a second."""
+
 _CPUS = sorted(os.sched_getaffinity(0))
 # The servers get one CPU and the clients the others, so that a busy generator does not lower the capacity.
 SERVER_PREFIX = ("taskset", "-c", str(_CPUS[0]))
@@ -30,14 +33,14 @@ def build_generator(directory: Path) -> Path:
 
 
 @contextmanager
-def slow_down_servers() -> Iterator[None]:
-    """Run two busy programs on the servers' CPU.
+def slow_down_servers(process_count: int = 1) -> Iterator[None]:
+    """Run up to two busy programs on the CPU of `process_count` server processes.
 
     A dial costs Go's client about as much as a read costs a node. Against a whole CPU, the generator would saturate.
     """
     command = [*SERVER_PREFIX, sys.executable, "-c", f"import os\nwhile os.getppid() == {os.getpid()}: pass"]
     with ExitStack() as stack:
-        for _ in range(2):
+        for _ in range(min(2, PROGRAMS_PER_CPU_MAX - process_count)):
             stack.callback(stack.enter_context(subprocess.Popen(command, start_new_session=True)).kill)
         yield
 
