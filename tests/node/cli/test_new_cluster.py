@@ -1,11 +1,14 @@
 """`operator new-cluster` writes valid files, and never damages those that exist."""
 
+import io
 import itertools
 import json
 import os
 import shlex
 import socket
 import ssl
+import subprocess
+import tarfile
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
@@ -18,6 +21,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from support.harness.manual import PROJECT
+from support.servers import released
 
 from strongroom_cluster.network.join import _NODE_ID
 from strongroom_node.cli.errors import UsageFailed
@@ -54,6 +58,18 @@ def read_tree(root=OUT):
 def list_changes(files):
     current = read_tree()
     return {name for name in files if current[name] != files[name]} - {"cluster.json"}
+
+
+def interrupt_after(monkeypatch, writes):
+    counter = itertools.count()
+    replace = os.replace
+
+    def fail_once(*paths):
+        if next(counter) == writes:
+            raise OSError("No space left on device")
+        replace(*paths)
+
+    monkeypatch.setattr(os, "replace", fail_once)
 
 
 def load_node(host, root=OUT):
@@ -157,6 +173,11 @@ def test_invalid_host_is_rejected_and_nothing_is_written(generate, host):
         ("fd00::1 [FD00:0::1]", "listed twice"),
         ("10.0.0.1 ::ffff:10.0.0.1", "listed twice"),
         ("-out= a", "-out"),
+        ("-package= a", "is empty"),
+        ("-package=/dev/null -local a", "cannot be combined"),
+        ("-rotate-ca= a", "is empty"),
+        ("-rotate-ca=yes a", "must be one of"),
+        ("-rotate-ca=trust a", "no CA to replace"),
         ("-balancer=A a", "both a node and"),
         ("-balancer=b/c a", "invalid host"),
         ("-balancer-source=lb a", "invalid -balancer-source"),
@@ -298,15 +319,7 @@ def test_concurrent_run_does_not_replace_the_keys_of_the_first(generate):
 
 @pytest.mark.parametrize("writes", range(15))
 def test_interrupted_run_is_completed_by_the_next(generate, strongroom, monkeypatch, writes):
-    counter = itertools.count()
-    replace = os.replace
-
-    def fail_once(*paths):
-        if next(counter) == writes:
-            raise OSError("No space left on device")
-        replace(*paths)
-
-    monkeypatch.setattr(os, "replace", fail_once)
+    interrupt_after(monkeypatch, writes)
     assert strongroom("operator", "new-cluster", "-out=out", "a").code == 1
     files = read_tree()
     outcome = generate("a", "b")
@@ -339,3 +352,229 @@ def test_intermediate_ca_issues_a_chain_within_its_lifetime_and_its_key_is_not_c
 )
 def test_ca_whose_certificates_clients_would_reject_is_an_error(generate, extensions, options, message):
     generate(*write_intermediate(*extensions, **options), "10.0.0.1", error=message)
+
+
+def copy_trusted_roots(name):
+    Path(name).write_bytes((OUT / "ca.pem").read_bytes())
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("generated", "supplied"), ("lost", "generated"), ("corrupt", "generated"), ("supplied", "supplied")],
+)
+def test_root_ca_changes_twice_and_no_step_breaks_the_clients_of_the_previous_one(generate, old, new):
+    generate(*(write_intermediate(days=13) if old == "supplied" else ()), "-local", "a")
+    if old == "lost":
+        (OUT / "ca.key").unlink()
+    elif old == "corrupt":
+        (OUT / "ca.key").write_text("corrupt")
+    for _ in range(2):
+        flags = write_intermediate(days=900) if new == "supplied" else ()
+        copy_trusted_roots("old.pem")
+        old_chain = (OUT / "a/tls.pem").read_bytes()
+        keys = {path.read_bytes() for path in OUT.glob("*.key")}
+        assert "-rotate-ca=use" in generate("-rotate-ca=trust", *flags[:1]).out
+        copy_trusted_roots("both.pem")
+        assert (OUT / "a/tls.pem").read_bytes() == old_chain
+        handshake("a", ca_file="both.pem")
+        assert "-rotate-ca=retire" in generate("-rotate-ca=use", *flags[1:]).out
+        assert (OUT / "a/ca.pem").read_bytes() == Path("both.pem").read_bytes()
+        handshake("a", ca_file="both.pem")
+        generate("-rotate-ca=retire")
+        assert Path("old.pem").read_bytes() + (OUT / "a/ca.pem").read_bytes() == Path("both.pem").read_bytes()
+        assert keys <= {path.read_bytes() for path in OUT.glob("*.key")}
+        generate("-renew", *flags[1:])
+        handshake("a")
+        with pytest.raises(ssl.SSLCertVerificationError):
+            handshake("a", ca_file="old.pem")
+
+
+@pytest.mark.slow
+def test_directory_of_the_previous_release_changes_its_root_and_stays_usable_by_it(generate, tmp_path_factory):
+    source = tmp_path_factory.mktemp("previous")
+    command = [released.unpack(source, released.PREVIOUS), "operator", "new-cluster", "-out=out"]
+    templates = subprocess.check_output(["git", "archive", released.PREVIOUS, ":!tests"], cwd=PROJECT)
+    subprocess.run(["tar", "-xC", source], input=templates, check=True)
+    subprocess.run([*command, *write_intermediate(days=13), *HOSTS], check=True)
+    generate("-renew", "-ca-key=bundle.pem", error="gains no time")
+    for step in ("trust", "use", "retire"):
+        assert "edited" not in generate(f"-rotate-ca={step}").err
+    subprocess.run([*command, "-renew"], check=True)
+    handshake(HOSTS[0])
+
+
+def test_rotation_steps_can_be_repeated_and_undone_but_not_skipped(generate):
+    generate("a")
+    files = read_tree()
+    generate("-rotate-ca=use", error="start one with")
+    generate("-rotate-ca=trust", "-ca-cert=out/ca.pem", error="current root")
+    generate("-rotate-ca=trust", *write_intermediate(days=-1), error="expired")
+    generate("-rotate-ca=trust")
+    assert "Nothing was changed" in generate("-rotate-ca=trust").out
+    generate("-rotate-ca=retire", error="first run -rotate-ca=use")
+    generate("-rotate-ca=trust", *write_intermediate(), error="third root")
+    generate("-rotate-ca=use", "-ca-key=bundle.pem", error="neither")
+    generate("-rotate-ca=use")
+    assert "Nothing was changed" in generate("-rotate-ca=use").out
+    generate("-rotate-ca=trust", error="already in use")
+    generate("-rotate-ca=undo")
+    generate("-rotate-ca=undo")
+    assert (list_changes(files), (OUT / "ca-next.key").exists()) == ({"a/tls.pem"}, False)
+    handshake("a")
+
+
+def test_host_added_during_a_rotation_gets_the_ca_that_is_in_use(generate):
+    generate("a")
+    copy_trusted_roots("old.pem")
+    certificate_flag, key_flag = write_intermediate()
+    generate("-rotate-ca=trust", certificate_flag)
+    generate("b")
+    handshake("b", ca_file="old.pem")
+    generate("-rotate-ca=use", error="the key of 'CN=issuer'")
+    generate("-rotate-ca=use", key_flag)
+    generate(key_flag, "c")
+    for host in "abc":
+        handshake(host, ca_file="root.pem")
+
+
+@pytest.mark.parametrize("name", ["ca.pem", "a/ca.pem", "a/tls.pem"])
+def test_rotation_stops_at_an_edited_certificate_file(generate, name):
+    generate("a")
+    generate("-rotate-ca=trust")
+    (OUT / name).write_text((OUT / name).read_text() + "# edited\n")
+    generate("-rotate-ca=use", error=f"{name} was edited")
+    (OUT / name).unlink()
+    generate("-rotate-ca=use")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("writes", range(6))
+def test_interrupted_rotation_step_is_completed_by_the_same_command(generate, strongroom, monkeypatch, writes):
+    generate("-local", "a")
+    for step in ("trust", "use", "retire"):
+        with monkeypatch.context() as patch:
+            interrupt_after(patch, writes)
+            strongroom("operator", "new-cluster", "-out=out", f"-rotate-ca={step}")
+        generate(f"-rotate-ca={step}")
+    generate("-renew")
+    handshake("a")
+    assert len(list(OUT.glob("*.key"))) == 2
+
+
+def test_renewal_that_gains_no_time_fails_and_no_new_certificate_counts_as_short_lived(generate):
+    flags = write_intermediate(days=13)
+    assert "The CA expires on" in generate(*flags, "a").err
+    generate(*flags, "-renew", error="gains no time")
+    generate(*flags, "-renew", "-balancer=lb")
+    certificate = x509.load_pem_x509_certificate((OUT / "a/tls.pem").read_bytes())
+    assert certificate.not_valid_after_utc <= datetime.now(UTC) + timedelta(13)
+    assert (certificate.not_valid_after_utc - certificate.not_valid_before_utc).days == 365
+    handshake("a", "lb")
+
+
+def write_plain_root():
+    pem = certificates.generate_key()
+    key = certificates.parse_key(pem, "key")
+    name = x509.Name.from_rfc4514_string("CN=root")
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1).not_valid_before(datetime.now(UTC))
+    builder = builder.not_valid_after(datetime.now(UTC) + timedelta(900))
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=False)
+    Path("bundle.pem").write_bytes(pem + builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM))
+    return "-ca-cert=bundle.pem", "-ca-key=bundle.pem"
+
+
+def test_ca_without_the_extensions_of_strict_verification_is_reported(generate):
+    warnings = generate(*write_plain_root(), "a").err
+    assert "no key usage and no critical basic constraints and no subject key identifier" in warnings
+    with pytest.raises(ssl.SSLCertVerificationError):
+        handshake("a")
+    generate("-rotate-ca=trust", *write_plain_root(), error="rename the new root")
+    assert "strictly" not in generate("-rotate-ca=trust").err
+
+
+@pytest.mark.parametrize(
+    ("encoding", "line_end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-32", "\n")]
+)
+def test_every_input_is_read_as_editors_save_it(generate, encoding, line_end):
+    def convert(path):
+        path.write_bytes((path.read_text().replace("\n", line_end) + "\n").encode(encoding))
+
+    flags = write_intermediate()
+    Path("seal").write_text(f"# The seal\n{SEAL}")
+    convert(Path("seal"))
+    convert(Path("bundle.pem"))
+    generate(*flags, "-seal-config=seal", "a")
+    convert(OUT / "cluster.json")
+    generate(*flags, "b")
+    assert [load_node(host).seals[0].type for host in "ab"] == ["static", "static"]
+    handshake("b")
+
+
+def test_unreadable_input_is_rejected_with_its_cause(generate):
+    generate("a", "b")
+    Path("ca.der").write_bytes(ssl.PEM_cert_to_DER_cert((OUT / "ca.pem").read_text()))
+    generate("-ca-cert=ca.der", error="it is DER")
+    generate("-ca-key=out/ca.pem", error="it holds CERTIFICATE")
+    (OUT / "cluster.json").write_text('{\n"hosts": ["a",]}')
+    generate(error="at line 2")
+
+
+def test_single_host_has_no_retry_join_until_a_second_is_added(generate):
+    generate("a")
+    assert not load_node("a").storage.raft.retry_join
+    generate("b")
+    assert len(load_node("a").storage.raft.retry_join) == 2
+
+
+def test_removing_a_host_restores_the_files_from_before_it_was_added(generate):
+    generate("a", "b")
+    files = read_tree()
+    generate("c")
+    generate("-remove=d", error="not a host")
+    generate("-remove=../c", error="invalid host")
+    generate("-remove=c", "c", error="both listed and removed")
+    generate("-remove=a", "-remove=b", "-remove=c", "d", error="must leave one")
+    assert "remove-peer c" in generate("-remove=C.").out
+    assert read_tree() == files
+
+
+def test_removed_host_keeps_its_data_and_edited_files(generate):
+    generate("-local", "a", "b")
+    for name in ("data/store", "tls.pem"):
+        (OUT / "b" / name).write_text("mine")
+    assert "b remains" in generate("-remove=b").err
+    assert read_tree(OUT / "b").keys() == {"data", "data/store", "logs", "tls.pem", "tls.key"}
+
+
+DEB = b"!<arch>\n" + b"".join(
+    b"%-48s%-10d`\n2.0\n" % (name, size)
+    for name, size in ((b"debian-binary", 4), (b"control.tar", 3), (b"data.tar", 4))
+)
+
+
+def build_tarball(member="strongroom-1/install"):
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
+        archive.addfile(tarfile.TarInfo(member))
+    return buffer.getvalue()
+
+
+def test_package_is_copied_to_current_and_later_hosts_and_replaces_the_other_kind(generate):
+    for content, name in ((DEB, "strongroom.deb"), (build_tarball(), "strongroom.tar.gz")):
+        Path("download").write_bytes(content)
+        assert "needs SSH and systemd" in generate("-package=download", "a").out
+        Path("download").unlink()
+        generate("b")
+        packages = {path: data for path, data in read_tree().items() if path.endswith((".deb", ".gz"))}
+        assert packages == dict.fromkeys((name, f"a/{name}", f"b/{name}"), content)
+    (OUT / "a/strongroom.deb").write_bytes(DEB)
+    generate(error="second package")
+    (OUT / "strongroom.tar.gz").unlink()
+    generate()
+    assert not list(OUT.rglob("*.gz"))
+
+
+def test_truncated_or_unrelated_package_is_rejected(generate):
+    for content in (b"", b"<html>", DEB[:-1], DEB[:-70], build_tarball()[:-1], build_tarball("source/Makefile")):
+        Path("download").write_bytes(content)
+        generate("-package=download", "a", error="download is truncated, or is not")

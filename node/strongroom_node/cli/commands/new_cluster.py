@@ -9,30 +9,48 @@ from strongroom_node.cli.command import UNLIMITED, Command
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import Flag, Flags
-from strongroom_node.cli.new_cluster.directory import OutputDirectory
+from strongroom_node.cli.new_cluster.directory import InputFile, OutputDirectory
 from strongroom_node.cli.new_cluster.hosts import normalize_hosts
 from strongroom_node.cli.new_cluster.next_steps import NextSteps
-from strongroom_node.cli.new_cluster.settings import SEAL_FILE, ClusterSettings, merge_settings
+from strongroom_node.cli.new_cluster.settings import SEAL_FILE, ClusterSettings, merge_settings, remove_hosts
 
 if TYPE_CHECKING:
     from strongroom_node.cli.new_cluster.generator import ClusterGenerator
 
 _INPUT_BYTES_MAX: Final = 1 << 20  # hundreds of certificates
+_PACKAGE_BYTES_MAX: Final = 512 << 20  # about five times a release
+_ROTATION_STEPS: Final = ("trust", "use", "retire", "undo")
 _EXPIRY_WARNING: Final = timedelta(days=30)
 
 
-def _read_input(path: str) -> bytes:
+def _read_input(flags: Flags, name: str, bytes_max: int = _INPUT_BYTES_MAX) -> InputFile | None:
+    path = flags.get_string(name)
+    if not path:
+        return None
     with Path(path).expanduser().open("rb") as file:
-        content = file.read(_INPUT_BYTES_MAX + 1)
-    if len(content) > _INPUT_BYTES_MAX:
-        raise UsageFailed(f"{path} is larger than 1 MiB")
-    return content
+        content = file.read(bytes_max + 1)
+    if len(content) > bytes_max:
+        raise UsageFailed(f"{path} is larger than {bytes_max >> 20} MiB")
+    return InputFile(path, content)
+
+
+def _stage_removals(flags: Flags, hosts: list[str], directory: OutputDirectory) -> list[str]:
+    removed_hosts = normalize_hosts(flags.get_list("remove"))
+    for host in removed_hosts:
+        if host in hosts:
+            raise UsageFailed(f"{host} is both listed and removed")
+        if host not in directory.stored_settings.hosts + directory.completed_hosts:
+            raise UsageFailed(f"cannot remove {host}, which is not a host in {directory.path}")
+        directory.stage_host_removal(host)
+    return removed_hosts
 
 
 def _read_settings(flags: Flags, hosts: list[str], stored: ClusterSettings) -> ClusterSettings:
-    for name in ("seal-config", "ca-cert", "ca-key", "balancer"):
+    for name in ("seal-config", "ca-cert", "ca-key", "balancer", "package", "rotate-ca"):
         if flags.is_provided(name) and not flags.is_set(name):  # as from a shell variable that is not set
             raise UsageFailed(f"-{name} is empty")
+    if flags.get_string("rotate-ca") not in {"", *_ROTATION_STEPS}:
+        raise UsageFailed(f"-rotate-ca must be one of {', '.join(_ROTATION_STEPS)}")
     for name, was_set in (("local", stored.is_local), ("initialize", stored.initializes_itself)):
         if was_set and flags.is_provided(name) and not flags.is_set(name):
             raise UsageFailed(f"this cluster was generated with -{name}; use another -out for a new cluster")
@@ -58,6 +76,7 @@ def _iter_warnings(
     for host, expiry in generator.expiry_by_host.items():
         if expiry < datetime.now(UTC) + _EXPIRY_WARNING:
             yield f"The certificate of {host} is valid only until {expiry:%Y-%m-%d}."
+    yield from generator.iter_ca_warnings()
     if settings.is_local:
         return
     if SEAL_FILE in written_files and any(text in generator.seal.text for text in ('"file://', '"env://', '"/')):
@@ -70,31 +89,44 @@ def _iter_warnings(
 
 def _generate(context: Context) -> None:
     # The help and the completion must not load `cryptography`, which some laptops lack.
-    from strongroom_node.cli.new_cluster.generator import ClusterGenerator, InputFile
+    from strongroom_node.cli.new_cluster.generator import ClusterGenerator
+    from strongroom_node.cli.new_cluster.listener_ca import CARequest
+    from strongroom_node.cli.new_cluster.package import stage_package
 
     flags = context.flags
     if not flags.is_set("out"):
         raise UsageFailed("specify the directory with -out")
     hosts = normalize_hosts(context.arguments)
     directory = OutputDirectory(Path(flags.get_string("out")).expanduser())
-    settings = _read_settings(flags, hosts, directory.stored_settings)
-    inputs = {
-        name.replace("-", "_"): InputFile(path, _read_input(path)) if (path := flags.get_string(name)) else None
-        for name in ("seal-config", "ca-cert", "ca-key")
-    }
-    generator = ClusterGenerator(directory, settings, datetime.now(UTC), **inputs)
+    removed_hosts = _stage_removals(flags, hosts, directory)
+    settings = _read_settings(flags, hosts, remove_hosts(directory.stored_settings, removed_hosts))
+    ca_request = CARequest(_read_input(flags, "ca-cert"), _read_input(flags, "ca-key"), flags.get_string("rotate-ca"))
+    seal_config = _read_input(flags, "seal-config")
+    generator = ClusterGenerator(directory, settings, datetime.now(UTC), seal_config=seal_config, ca_request=ca_request)
     generator.stage_files((hosts or settings.hosts) if flags.get_bool("renew") else ())
+    has_package = stage_package(directory, settings, _read_input(flags, "package", _PACKAGE_BYTES_MAX))
     new_hosts = [host for host in settings.hosts if host not in directory.completed_hosts]
     written_files = directory.commit(generator.settings)
 
     for warning in _iter_warnings(directory, generator, written_files):
         context.streams.print_stderr(f"WARNING! {warning}")
+    for host in removed_hosts:
+        if (directory.path / host).exists():
+            context.streams.print_stderr(f"WARNING! {directory.path / host} remains, with data or edited files.")
     result = "Success! Wrote the cluster's files to" if written_files else "Nothing was changed in"
     context.streams.print_line(f"{result} {directory.path}\nNodes: {', '.join(settings.hosts)}")
     if expiry := min(generator.expiry_by_host.values(), default=None):
         context.streams.print_line(f"Renew the certificates with -renew before {expiry:%Y-%m-%d}.")
     steps = NextSteps(
-        context.program, directory.path, settings, written_files, new_hosts, generator.seal.is_auto_unseal
+        context.program,
+        directory.path,
+        settings,
+        written_files,
+        new_hosts,
+        removed_hosts,
+        directory.ca_rotation,
+        is_auto_unseal=generator.seal.is_auto_unseal,
+        has_package=has_package,
     )
     if text := steps.format():
         context.streams.print_line(f"\n{text}")
@@ -117,8 +149,8 @@ install script, and the files of HAProxy and Prometheus. A host is a DNS name or
 
     $ vault operator new-cluster -out=cluster one.example.com two.example.com three.example.com
 
-A later run remembers the hosts and flags. It adds hosts or renews certificates, and never
-overwrites a key or an edited file.""",
+A later run remembers the hosts and flags. It adds or removes hosts, renews certificates or
+changes the root CA, and never overwrites a key or an edited file.""",
     _run_new_cluster,
     flags=(
         Flag("balancer", "The load balancer's name or address, which every certificate includes."),
@@ -137,7 +169,15 @@ overwrites a key or an edited file.""",
         ),
         Flag("local", "Run in place: each node binds only its own address, and stores everything in DIR.", kind="bool"),
         Flag("out", "The directory to write to. Required.", completion="files"),
+        Flag("package", "A release's .deb or .tar.gz, which each host's script installs.", completion="files"),
+        Flag("remove", "Forget a host, and delete its generated files and key. May be repeated.", kind="strings"),
         Flag("renew", "Issue new certificates for the listed hosts, or for all. Keys stay.", kind="bool"),
+        Flag(
+            "rotate-ca",
+            'A step in changing the root CA: "trust" adds -ca-cert or a generated root, "use" issues certificates from '
+            'it, and "retire" removes the old root. "undo" reverts "use", and then "trust".',
+            choices=_ROTATION_STEPS,
+        ),
         Flag("seal-config", "An HCL file with seal stanzas. The default is the Shamir seal.", completion="files"),
     ),
     arguments_max=UNLIMITED,

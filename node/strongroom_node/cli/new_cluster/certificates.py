@@ -1,6 +1,6 @@
 """Create or load the CA of the API listeners, and issue the nodes' certificates. Values are passed as PEM."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from typing import Final, TypeVar
 
@@ -10,11 +10,15 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from strongroom_client.common.pem_files import CERTIFICATE, KEY, diagnose_pem
+from strongroom_client.decoding import detect_bom
 from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.new_cluster.directory import decode_text
 from strongroom_node.cli.new_cluster.hosts import Host
 
 CA_LIFETIME: Final = timedelta(days=3650)
 NODE_LIFETIME: Final = timedelta(days=365)
+CA_REPLACEMENT_ADVICE: Final = "pass a renewed chain as -ca-cert, or change the root with -rotate-ca=trust"
 _CLOCK_SKEW: Final = timedelta(hours=1)
 _COMMON_NAME_LENGTH_MAX: Final = 64  # RFC 5280
 
@@ -31,12 +35,13 @@ def generate_key() -> bytes:
 
 def parse_key(pem: bytes, name: str) -> PrivateKey:
     """Parse a private key. Raises UsageFailed, with `name` in the message."""
+    pem = _normalize_pem(pem, name)
     try:
         key = serialization.load_pem_private_key(pem, None)
     except TypeError:
         raise UsageFailed(f"{name} is encrypted; pass a CA's key as -ca-key=<(openssl pkey -in FILE)") from None
     except (ValueError, UnsupportedAlgorithm):
-        raise UsageFailed(f"{name} has no private key in PEM") from None
+        raise UsageFailed(diagnose_pem(pem, name, KEY) or f"{name} has no valid private key in PEM") from None
     if not isinstance(key, PrivateKey):
         raise UsageFailed(f"{name} must be an ECDSA, RSA or Ed25519 key")
     return key
@@ -44,10 +49,16 @@ def parse_key(pem: bytes, name: str) -> PrivateKey:
 
 def parse_certificates(pem: bytes, name: str) -> list[x509.Certificate]:
     """Parse the certificates in a file, and ignore its other blocks. Raises UsageFailed."""
+    pem = _normalize_pem(pem, name)
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
-        raise UsageFailed(f"{name} has no certificate in PEM") from None
+        raise UsageFailed(diagnose_pem(pem, name, CERTIFICATE) or f"{name} has no valid certificate in PEM") from None
+
+
+def _normalize_pem(pem: bytes, name: str) -> bytes:
+    """Decode a file that has a byte-order mark. Without one, the text between its blocks may have any encoding."""
+    return decode_text(pem, name).encode() if detect_bom(pem) else b"\n".join(pem.splitlines())
 
 
 def has_names(certificate: x509.Certificate, hosts: Sequence[Host]) -> bool:
@@ -69,6 +80,8 @@ class CAChain:
     def __init__(self, pem: bytes, name: str) -> None:
         self._chain = parse_certificates(pem, name)
         self.root = self._chain[-1]
+        self.name = self._chain[0].subject.rfc4514_string()
+        self.expiry = min(ca.not_valid_after_utc for ca in self._chain)
         self.pem = _encode(self._chain)
         """The certificates alone, even if their file also holds the CA's key."""
         for depth, (certificate, issuer) in enumerate(zip(self._chain, [*self._chain[1:], self.root], strict=True)):
@@ -78,28 +91,66 @@ class CAChain:
             if not _is_issued_by(certificate, issuer):
                 raise UsageFailed(f"{name} must have the issuing CA first, then each of its issuers up to the root")
 
-    def check_key(self, key: PrivateKey) -> None:
-        """Raise UsageFailed unless this is the issuing CA's key."""
-        if key.public_key() != self._chain[0].public_key():
-            raise UsageFailed("the CA's key does not match the first certificate of its chain")
+    def has_key(self, key: PrivateKey) -> bool:
+        """Check that this is the issuing CA's key."""
+        return key.public_key() == self._chain[0].public_key()
 
-    def issue_certificate(self, ca_key: PrivateKey, key: PrivateKey, hosts: Sequence[Host], now: datetime) -> bytes:
-        """Return a server certificate, followed by the intermediate CAs. Raises UsageFailed."""
+    def has_same_root(self, other: "CAChain") -> bool:
+        """Check that both roots have the same key."""
+        return self.root.public_key() == other.root.public_key()
+
+    def has_issued_any(self, certificates: Sequence[x509.Certificate]) -> bool:
+        """Check whether a node's chain leads to one of these CAs."""
+        return any(_is_issued_by(certificate, ca) for certificate in certificates for ca in self._chain)
+
+    def is_root_of(self, certificates: Sequence[x509.Certificate]) -> bool:
+        """Check whether a client that has only this root can verify a node's chain."""
+        return any(_is_issued_by(certificate, self.root) for certificate in certificates)
+
+    def check_successor_of(self, old: "CAChain") -> None:
+        """Raise UsageFailed unless this is another root, which clients can trust beside the old one."""
+        if self.has_same_root(old):
+            raise UsageFailed("-ca-cert has the key of the current root CA; use it with -renew instead of -rotate-ca")
+        has_key_ids = all(_find_extension(chain.root, x509.SubjectKeyIdentifier) for chain in (self, old))
+        if self.root.subject == old.root.subject and not has_key_ids:
+            raise UsageFailed("without key identifiers, clients confuse two roots of one name; rename the new root")
+
+    def iter_strictness_defects(self) -> Iterator[str]:
+        """Describe what these CAs lack for OpenSSL's strict verification of RFC 5280."""
+        for ca in self._chain:
+            requirements = {
+                "key usage": _find_extension(ca, x509.KeyUsage),
+                "critical basic constraints": ca.extensions.get_extension_for_class(x509.BasicConstraints).critical,
+                "subject key identifier": _find_extension(ca, x509.SubjectKeyIdentifier),
+                "authority key identifier": ca is self.root or _find_extension(ca, x509.AuthorityKeyIdentifier),
+            }
+            if missing := [name for name, value in requirements.items() if not value]:
+                yield f"The CA {ca.subject.rfc4514_string()!a} has no {' and no '.join(missing)}"
+
+    def check_can_issue(self, hosts: Sequence[Host], now: datetime) -> None:
+        """Raise UsageFailed unless clients would accept a certificate for these hosts."""
         for ca in self._chain:
             subject = ca.subject.rfc4514_string()
             if not ca.not_valid_before_utc <= now < ca.not_valid_after_utc:
-                raise UsageFailed(f"the CA {subject!a} has expired, or is not valid yet")
+                raise UsageFailed(f"the CA {subject!a} has expired, or is not valid yet; {CA_REPLACEMENT_ADVICE}")
             for host in hosts:
                 if not _is_permitted(ca, host):
                     raise UsageFailed(f"the name constraints of the CA {subject!a} do not permit {host.name}")
+
+    def issue_certificate(self, ca_key: PrivateKey, key: PrivateKey, hosts: Sequence[Host], now: datetime) -> bytes:
+        """Return a server certificate, followed by the intermediate CAs. Raises UsageFailed."""
+        self.check_can_issue(hosts, now)
         issuer = self._chain[0]
+        # A certificate that its CA cuts short is backdated. With a short lifetime, it would count as one that is
+        # renewed automatically, and the expiry alert would wait for its last quarter.
+        start = min(now, self.expiry - NODE_LIFETIME)
         # OpenSSL applies DNS name constraints to a common name that looks like a host; the space prevents that.
         common_name = f"Strongroom {hosts[0].name}"[:_COMMON_NAME_LENGTH_MAX]
         builder = (
-            _start_certificate(key, now, is_ca=False)
+            _start_certificate(key, start, is_ca=False)
             .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]))
             .issuer_name(issuer.subject)
-            .not_valid_after(min(now + NODE_LIFETIME, *(ca.not_valid_after_utc for ca in self._chain)))
+            .not_valid_after(start + NODE_LIFETIME)
             .add_extension(x509.SubjectAlternativeName(map(_build_san, hosts)), critical=False)
             .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         )
@@ -109,7 +160,7 @@ class CAChain:
         return _encode([_sign(builder, ca_key), *self._chain[:-1]])
 
 
-def _start_certificate(key: PrivateKey, now: datetime, *, is_ca: bool) -> x509.CertificateBuilder:
+def _start_certificate(key: PrivateKey, start: datetime, *, is_ca: bool) -> x509.CertificateBuilder:
     usage = x509.KeyUsage(
         digital_signature=not is_ca, key_cert_sign=is_ca, crl_sign=is_ca, content_commitment=False,
         key_encipherment=False, data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False,
@@ -118,7 +169,7 @@ def _start_certificate(key: PrivateKey, now: datetime, *, is_ca: bool) -> x509.C
         x509.CertificateBuilder()
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_before(start - _CLOCK_SKEW)
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)

@@ -1,8 +1,8 @@
 """Decide which files a run creates, updates or leaves alone, and stage them."""
 
 import secrets
-from collections.abc import Collection
-from dataclasses import dataclass, field, replace
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 from datetime import datetime
 from importlib import import_module
 from pathlib import Path
@@ -11,11 +11,18 @@ from typing import Final
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.cli.new_cluster import certificates, templates
-from strongroom_node.cli.new_cluster.certificates import CAChain, PrivateKey
-from strongroom_node.cli.new_cluster.directory import EXECUTABLE, PRIVATE, PUBLIC, OutputDirectory
-from strongroom_node.cli.new_cluster.hosts import Host, parse_host
-from strongroom_node.cli.new_cluster.seal_config import SealStanzas, parse_seal_config
-from strongroom_node.cli.new_cluster.settings import CA_FILE, CA_KEY_FILE, PASSWORD_FILE, SEAL_FILE, ClusterSettings
+from strongroom_node.cli.new_cluster.directory import (
+    EXECUTABLE,
+    PRIVATE,
+    PUBLIC,
+    InputFile,
+    OutputDirectory,
+    decode_text,
+)
+from strongroom_node.cli.new_cluster.hosts import Host
+from strongroom_node.cli.new_cluster.listener_ca import CARequest, stage_ca
+from strongroom_node.cli.new_cluster.seal_config import SealStanzas, join_stanzas, parse_seal_config
+from strongroom_node.cli.new_cluster.settings import PASSWORD_FILE, SEAL_FILE, ClusterSettings
 
 _SYSTEMD_FILES: Final = {
     "strongroom.service": PUBLIC,
@@ -24,14 +31,6 @@ _SYSTEMD_FILES: Final = {
     "install.sh": EXECUTABLE,
     "strongroom-diagnose": EXECUTABLE,
 }
-
-
-@dataclass(frozen=True, slots=True)
-class InputFile:
-    """A file that a flag names."""
-
-    name: str
-    content: bytes = field(repr=False)
 
 
 def _read_template(name: str) -> str:
@@ -48,15 +47,14 @@ class ClusterGenerator:
         now: datetime,
         *,
         seal_config: InputFile | None,
-        ca_cert: InputFile | None,
-        ca_key: InputFile | None,
+        ca_request: CARequest,
     ) -> None:
         self._directory = directory
         self._now = now
         self.settings = settings
         self.seal = self._load_seal(seal_config)
         self.expiry_by_host: dict[str, datetime] = {}
-        self._ca, self._ca_key = self._load_ca(ca_cert, ca_key)
+        self._ca = stage_ca(directory, settings, ca_request, now)
 
     def stage_files(self, renewed_hosts: Collection[str]) -> None:
         """Stage every file that is missing or out of date."""
@@ -73,48 +71,29 @@ class ClusterGenerator:
         }.items():
             self._directory.stage_file(name, text.encode())
 
-    def _read_stored_file(self, name: str, *, is_key: bool = False) -> InputFile | None:
-        content = self._directory.read_key(name) if is_key else self._directory.read(name)
-        return None if content is None else InputFile(str(self._directory.path / name), content)
+    def iter_ca_warnings(self) -> Iterator[str]:
+        """Describe the defects of the CA that will issue future certificates."""
+        ca = self._ca.trusted[-1]
+        for defect in ca.iter_strictness_defects():
+            yield f"{defect}. Clients that verify strictly, such as Python 3.13 and later, will reject the nodes."
+        if ca.expiry < self._now + certificates.NODE_LIFETIME:
+            yield f"The CA expires on {ca.expiry:%Y-%m-%d}. Before then, {certificates.CA_REPLACEMENT_ADVICE}."
 
     def _load_seal(self, requested: InputFile | None) -> SealStanzas:
         if not self.settings.has_seal_config:
             return SealStanzas()
-        stored = self._read_stored_file(SEAL_FILE)
+        stored = self._directory.read_input(SEAL_FILE)
         file = requested or stored
         if file is None:
             raise UsageFailed(f"{self._directory.path / SEAL_FILE} is missing; specify -seal-config again")
         if stored is None:
             self._directory.stage_secret(SEAL_FILE, file.content)
-        elif stored.content != file.content:
+        elif decode_text(stored.content, stored.name) != decode_text(file.content, file.name):
             raise UsageFailed(
                 f"{file.name} differs from {stored.name}. Nodes cannot unseal with another seal; "
                 "for new credentials or a seal migration, edit the second file and omit -seal-config"
             )
         return parse_seal_config(file.content, file.name, _read_template("systemd/server.hcl"))
-
-    def _load_ca(self, requested: InputFile | None, key_file: InputFile | None) -> tuple[CAChain, PrivateKey | None]:
-        stored = self._read_stored_file(CA_FILE)
-        # Without its own file, the CA is still known from a node's copy, and must not be replaced by a new one.
-        for name in self.settings.hosts:
-            stored = stored or self._read_stored_file(f"{name}/{CA_FILE}")
-        file = requested or stored
-        if file is None:
-            if key_file is not None:
-                raise UsageFailed("-ca-key needs -ca-cert")
-            key_file = InputFile(CA_KEY_FILE, self._directory.stage_secret(CA_KEY_FILE, certificates.generate_key()))
-            root_key = certificates.parse_key(key_file.content, key_file.name)
-            file = InputFile(CA_FILE, certificates.create_ca(root_key, self._now))
-        ca = CAChain(file.content, file.name)
-        if stored is not None and CAChain(stored.content, stored.name).root.public_key() != ca.root.public_key():
-            raise UsageFailed(f"{file.name} has another root CA than {stored.name}, which the nodes and clients trust")
-        self._directory.stage_file(CA_FILE, ca.pem)
-        key_file = key_file or self._read_stored_file(CA_KEY_FILE, is_key=True)
-        if key_file is None:
-            return ca, None
-        key = certificates.parse_key(key_file.content, key_file.name)
-        ca.check_key(key)
-        return ca, key
 
     def _build_initialize_stanza(self) -> str:
         if not self.seal.is_auto_unseal:
@@ -122,8 +101,12 @@ class ClusterGenerator:
         if not self.settings.password_hash:
             passwords = import_module("strongroom_node.auth.userpass.passwords")
             password = self._directory.stage_secret(PASSWORD_FILE, secrets.token_hex(16).encode())
-            if not 0 < len(password) <= passwords.PASSWORD_BYTES_MAX or not password.decode().isprintable():
-                raise UsageFailed(f"{self._directory.path / PASSWORD_FILE} must have 1 to 72 bytes and no line break")
+            is_printable = password.decode(errors="surrogateescape").isprintable()
+            if not 0 < len(password) <= passwords.PASSWORD_BYTES_MAX or not is_printable:
+                raise UsageFailed(
+                    f"{self._directory.path / PASSWORD_FILE} must have 1 to 72 bytes of UTF-8, "
+                    "and no line break or byte-order mark"
+                )
             self.settings = replace(self.settings, password_hash=passwords.hash_password(password.decode()).decode())
         return templates.render_initialize(_read_template("compose/config/initialize.hcl"), self.settings.password_hash)
 
@@ -132,8 +115,7 @@ class ClusterGenerator:
         template = _read_template("systemd/server.hcl")
         config = templates.render_server(template, self.settings, node, directory.path / node.name)
         directory.stage_directory(node.name)
-        directory.stage_file(f"{node.name}/server.hcl", "\n".join([config, *stanzas]).encode(), PRIVATE)
-        directory.stage_file(f"{node.name}/{CA_FILE}", self._ca.pem)
+        directory.stage_file(f"{node.name}/server.hcl", join_stanzas([config, *stanzas]).encode(), PRIVATE)
         if self.settings.is_local:
             directory.stage_directory(f"{node.name}/data")
             directory.stage_directory(f"{node.name}/logs")
@@ -143,19 +125,59 @@ class ClusterGenerator:
 
     def _stage_certificate(self, node: Host, *, is_renewal: bool) -> None:
         name = f"{node.name}/tls.pem"
+        pem = self._directory.read(name)
         if self._directory.is_edited(name):
+            if pem and self._is_superseded(pem, name):
+                raise UsageFailed(f"{name} was edited, and needs the other root CA; replace it, or move it away")
             self._directory.edited_files.append(name)
             return
         key_name = f"{node.name}/tls.key"
         key = certificates.parse_key(self._directory.stage_secret(key_name, certificates.generate_key()), key_name)
-        hosts = [node, parse_host(self.settings.balancer)] if self.settings.balancer else [node]
-        pem = self._directory.read(name)
-        if pem is None or is_renewal or certificates.parse_certificates(pem, name)[0].public_key() != key.public_key():
-            if self._ca_key is None:
-                raise UsageFailed(f"the certificate of {node.name} needs the CA's key; specify -ca-key")
-            pem = self._ca.issue_certificate(self._ca_key, key, hosts, self._now)
+        if (
+            pem is None
+            or certificates.parse_certificates(pem, name)[0].public_key() != key.public_key()
+            or self._is_superseded(pem, name)
+        ):
+            pem = self._issue_certificate(node, key)
+        elif is_renewal:
+            pem = self._renew_certificate(node, key, pem)
         certificate = certificates.parse_certificates(pem, name)[0]
-        if not certificates.has_names(certificate, hosts):
+        if not certificates.has_names(certificate, self.settings.list_names(node)):
             raise UsageFailed(f"the certificate of {node.name} lacks the balancer's name; add -renew, for all hosts")
         self._directory.stage_file(name, pem)
         self.expiry_by_host[node.name] = certificate.not_valid_after_utc
+
+    def _is_superseded(self, pem: bytes, name: str) -> bool:
+        """Check whether a certificate needs the root that this step of a rotation must not use."""
+        if self._ca.superseded is None:
+            return False
+        chain = certificates.parse_certificates(pem, name)
+        return self._ca.superseded.has_issued_any(chain) and not self._ca.issuer.is_root_of(chain)
+
+    def _issue_certificate(self, node: Host, key: certificates.PrivateKey) -> bytes:
+        if self._ca.key is None and self._ca.superseded is not None:
+            raise UsageFailed(
+                f"the certificate of {node.name} needs the key of {self._ca.issuer.name!a}; specify -ca-key"
+            )
+        if self._ca.key is None:
+            raise UsageFailed(
+                f"the certificate of {node.name} needs the CA's key; specify -ca-key. "
+                "If it is lost, change the root with -rotate-ca=trust"
+            )
+        return self._ca.issuer.issue_certificate(self._ca.key, key, self.settings.list_names(node), self._now)
+
+    def _renew_certificate(self, node: Host, key: certificates.PrivateKey, old_pem: bytes) -> bytes:
+        """Issue a certificate. Raises UsageFailed if it gains neither time, a name nor another issuer."""
+        pem = self._issue_certificate(node, key)
+        old_certificate, *old_issuers = certificates.parse_certificates(old_pem, node.name)
+        expiry = self._ca.issuer.expiry
+        if (
+            expiry <= old_certificate.not_valid_after_utc
+            and certificates.has_names(old_certificate, self.settings.list_names(node))
+            and certificates.parse_certificates(pem, node.name)[1:] == old_issuers
+        ):
+            raise UsageFailed(
+                f"renewing the certificate of {node.name} gains no time, because the CA expires on "
+                f"{expiry:%Y-%m-%d}; {certificates.CA_REPLACEMENT_ADVICE}"
+            )
+        return pem

@@ -5,8 +5,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongroom_node.cli.new_cluster.hosts import Host
-from strongroom_node.cli.new_cluster.settings import CA_FILE, CA_KEY_FILE, PASSWORD_FILE, ClusterSettings
+from strongroom_node.cli.new_cluster.hosts import Host, parse_host
+from strongroom_node.cli.new_cluster.settings import CA_FILE, CA_KEY_FILE, PASSWORD_FILE, CARotation, ClusterSettings
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +18,10 @@ class NextSteps:
     settings: ClusterSettings
     written_files: Collection[str]
     new_hosts: Collection[str]
+    removed_hosts: Collection[str]
+    ca_rotation: CARotation | None
     is_auto_unseal: bool
+    has_package: bool
 
     def format(self) -> str:
         """Return the numbered steps, each followed by its commands."""
@@ -31,6 +34,10 @@ class NextSteps:
     def _iter_steps(self) -> Iterator[list[str]]:
         is_new_cluster = len(self.new_hosts) == len(self.settings.hosts)
         new_nodes = [node for node in self.settings.nodes if node.name in self.new_hosts]
+        if self.removed_hosts:
+            node_ids = [parse_host(host).node_id for host in self.removed_hosts]
+            commands = [f"{self.program} operator raft remove-peer {node_id}" for node_id in node_ids]
+            yield ["Remove each forgotten node that is still a member, and stop it:", *commands]
         yield from self._iter_start_steps()
         address = _quote_url(self.settings.nodes[0])
         export = f"export VAULT_ADDR={address} VAULT_CACERT={self._quote(CA_FILE)}"
@@ -64,18 +71,32 @@ class NextSteps:
             yield [f"Start or reload HAProxy with {self._quote('haproxy.cfg')}."]
         if "prometheus.yml" in self.written_files or "rules.yml" in self.written_files:
             yield [f"Give Prometheus {self._quote('prometheus.yml')}, with rules.yml and ca.pem beside it."]
-        if CA_KEY_FILE in self.written_files:
-            yield [f"Store {self._quote(CA_KEY_FILE)} offline. Only new hosts and renewals need it."]
+        yield from self._iter_ca_steps(is_new_cluster=is_new_cluster)
         if is_new_cluster:
             page = f"https://{self.settings.nodes[0].format_endpoint()}/ui/manual/operations/new-cluster.html"
             yield [f"Schedule backups and run the drills: {page}"]
+
+    def _iter_ca_steps(self, *, is_new_cluster: bool) -> Iterator[list[str]]:
+        if CA_FILE in self.written_files and not is_new_cluster:
+            yield [f"Give {self._quote(CA_FILE)} to every client and to Prometheus, and make them reread it."]
+        if CA_KEY_FILE in self.written_files:
+            yield [f"Store {self._quote(CA_KEY_FILE)} offline. Only new hosts and renewals need it."]
+        if self.ca_rotation is None:
+            return
+        command = f"{self.program} operator new-cluster -out={self._quote()} -rotate-ca"
+        if self.ca_rotation.is_new_used:
+            yield ["Once every node serves its new certificate, remove the old root CA:", f"{command}=retire"]
+        else:
+            text = "Once every node and client trusts both root CAs, use the new one. Add -ca-key if you supplied it:"
+            yield [text, f"{command}=use"]
 
     def _iter_start_steps(self) -> Iterator[list[str]]:
         directories = {name.partition("/")[0] for name in self.written_files}
         hosts = [host for host in self.settings.hosts if host in directories or host in self.new_hosts]
         if hosts and not self.settings.is_local:
             commands = [f"sh {self._quote(host, 'install.sh')} root@{host}" for host in hosts]
-            yield ["Install the files on each host, which needs Strongroom in /opt/strongroom:", *commands]
+            requirement = "SSH and systemd" if self.has_package else "Strongroom installed, unless you add -package"
+            yield [f"Install the files on each host, which needs {requirement}:", *commands]
             return
         if self.new_hosts:
             commands = [f"{self.program} server -config={self._quote(host, 'server.hcl')} &" for host in self.new_hosts]

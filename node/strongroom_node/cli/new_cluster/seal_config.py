@@ -1,10 +1,13 @@
 """Check the file of `-seal-config`, whose text becomes part of each node's configuration."""
 
+from collections.abc import Sequence
+from contextlib import suppress
 from importlib import import_module
 from typing import NamedTuple
 
 from strongroom_node import hcl
 from strongroom_node.cli.errors import UsageFailed
+from strongroom_node.cli.new_cluster.directory import decode_text
 
 
 class SealStanzas(NamedTuple):
@@ -20,12 +23,10 @@ class SealStanzas(NamedTuple):
 
 def parse_seal_config(content: bytes, name: str, server_template: str) -> SealStanzas:
     """Check that a file has only valid seals. Raises UsageFailed."""
+    text = decode_text(content, name)
     try:
-        text = content.decode("utf-8-sig")
         tree = hcl.parse(text)
         types = {block.labels[0].lower() if block.labels else "" for block in hcl.blocks(tree, "seal")}
-    except UnicodeDecodeError:
-        raise UsageFailed(f"{name} is not UTF-8") from None
     except hcl.HCLError as error:
         raise UsageFailed(f"{name}: {error}") from None
     has_other_settings = any(item.name not in {"seal", "enable_multiseal"} for item in tree.items)
@@ -33,6 +34,15 @@ def parse_seal_config(content: bytes, name: str, server_template: str) -> SealSt
         raise UsageFailed(f"{name} must be HCL with one or more seal stanzas, and no setting but enable_multiseal")
     _check_like_server(name, tree, server_template)
     return SealStanzas(text.rstrip() + "\n", is_auto_unseal=types != {"shamir"})
+
+
+def join_stanzas(parts: Sequence[str]) -> str:
+    """Join the parts of a node's configuration. Raises UsageFailed if the result lacks a stanza of any part."""
+    text = "\n".join(parts)
+    with suppress(hcl.HCLError):
+        if len(hcl.parse(text).items) == sum(len(hcl.parse(part).items) for part in parts):
+            return text
+    raise UsageFailed("the seal's file cannot be appended to server.hcl; it must consist of complete HCL stanzas")
 
 
 def _check_like_server(name: str, tree: hcl.ObjectValue, server_template: str) -> None:

@@ -1,5 +1,6 @@
 """The settings of a generated cluster, which later runs inherit, and the names of its files."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -8,12 +9,26 @@ from strongroom_node.cli.new_cluster.hosts import Host, normalize_hosts, normali
 
 CA_FILE: Final = "ca.pem"
 CA_KEY_FILE: Final = "ca.key"
+NEXT_CA_KEY_FILE: Final = "ca-next.key"
+DEB_FILE: Final = "strongroom.deb"
+TARBALL_FILE: Final = "strongroom.tar.gz"
+PACKAGE_FILES: Final = (DEB_FILE, TARBALL_FILE)
 SEAL_FILE: Final = "seal.hcl"
 PASSWORD_FILE: Final = "admin-password"
 STATE_FILE: Final = "cluster.json"
 _FILE_NAMES: Final = frozenset(
     {CA_FILE, CA_KEY_FILE, SEAL_FILE, PASSWORD_FILE, STATE_FILE, "haproxy.cfg", "prometheus.yml", "rules.yml"}
+    | {NEXT_CA_KEY_FILE, *PACKAGE_FILES}
 )
+
+
+@dataclass(frozen=True, slots=True)
+class CARotation:
+    """A change of the root CA that is in progress. The field names are stored in `STATE_FILE`."""
+
+    old_pem: str
+    new_pem: str
+    is_new_used: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +47,18 @@ class ClusterSettings:
     def nodes(self) -> list[Host]:
         """Return the parsed hosts."""
         return [parse_host(name) for name in self.hosts]
+
+    def list_names(self, node: Host) -> list[Host]:
+        """Return the names that a node's certificate must have."""
+        return [node, parse_host(self.balancer)] if self.balancer else [node]
+
+
+def remove_hosts(stored: ClusterSettings, removed_hosts: Collection[str]) -> ClusterSettings:
+    """Return the settings without some hosts. Raises UsageFailed."""
+    hosts = [host for host in normalize_hosts(stored.hosts) if host not in removed_hosts]
+    if removed_hosts and not hosts:
+        raise UsageFailed("-remove must leave one of the cluster's current hosts")
+    return replace(stored, hosts=hosts)
 
 
 def merge_settings(stored: ClusterSettings, requested: ClusterSettings) -> ClusterSettings:

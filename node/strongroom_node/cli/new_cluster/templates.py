@@ -41,6 +41,8 @@ def render_server(template: str, settings: ClusterSettings, node: Host, director
         r"one\.example\.com": node.node_id,
         "/etc/strongroom": config_directory,
     }
+    if len(settings.hosts) == 1:  # a node does not initialize itself with one address, which may be a balancer's
+        replacements[r"\n  #.*\n(?:  retry_join \{[^}]*\}\n)+"] = ""
     if settings.is_local:
         replacements['":8200"'] = json.dumps(node.format_endpoint())
         replacements['":8201"'] = json.dumps(node.format_endpoint(CLUSTER_PORT))
