@@ -12,7 +12,7 @@ That record starts its write and states the length of the rest, so that recovery
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from threading import Lock
 from typing import Final, NamedTuple
@@ -289,6 +289,12 @@ class Spool:
     def _set_size(self, segment: int, size: int) -> None:
         with self._sizes_lock:
             self._segment_sizes[segment] = size
+
+    def adopt_chains(self, heads: Mapping[str, ChainHead]) -> None:
+        """Continue the chains of another spool, durably. No write may be in flight. Raises OSError."""
+        if heads:
+            self.heads = {**self.heads, **heads}
+            self._start_segment()
 
     def drop_chain(self, device: str) -> None:
         """Drop the chain of a disabled device when the next segment starts."""

@@ -12,6 +12,7 @@ from support.harness.problems import read_summaries
 from support.samples.self_init import ADMINISTRATOR, AUDIT, COMPUTED_VALUES, ENVIRONMENT, EXPECTED_VALUES, PASSWORD
 from support.servers.server import free_port
 
+from strongroom_node.audit.chain import verify_lines
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.core.ceremonies.bodies import InitBody
@@ -117,6 +118,23 @@ async def test_self_init_runs_and_audits_its_requests_and_leaves_no_root_token(t
     assert paths.index("auth/token/revoke-self") < paths.index("auth/token/accessors/")
     assert PASSWORD not in audit_log
     assert not (tmp_path / "data" / staging.STAGING_DIRECTORY).exists()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("storage", ["file", "raft"])
+@pytest.mark.parametrize("is_restarted", [False, True])
+async def test_node_continues_the_audit_chain_of_its_initialization(tmp_path, storage, is_restarted):
+    log = tmp_path / "audit.log"
+    config = write_config(tmp_path, AUDIT.replace("FILE", str(log)) + TOKEN, storage)
+    if is_restarted:  # before the node's own first record
+        async with running_node(config) as node:
+            assert node.self_init_failure is None
+    async with running_node(config) as node:
+        (chain,) = (await call(node, "list", "sys/audit-chains"))["data"]["keys"]
+        anchors = {anchor.number: anchor.hash for anchor in node.core.audit_manager.anchors.list_anchors(chain)}
+    report = verify_lines(log.read_bytes().splitlines(keepends=True), lambda _chain: anchors)
+    assert "sys/audit-chains" in log.read_text()
+    assert (list(report.ranges), report.faults, report.warnings) == ([chain], [], [])
 
 
 @pytest.mark.integration

@@ -62,7 +62,8 @@ class _IsolatedMember(ClusterMember):
 async def stage_records(node: Core, requests: Sequence[SelfInitRequest], evaluator: ValueEvaluator) -> list[Operation]:
     """Run the requests on a temporary core with the seal and settings of `node`, and return its records.
 
-    Raises ConfigInvalid, or a RequestError if the seal fails before the first request.
+    The node continues that core's audit hash chains, even if it is killed right after it commits the records.
+    Raises ConfigInvalid, OSError, or a RequestError if the seal fails before the first request.
     """
     remove_staging_directory(node)
     core = _create_temporary_core(node)
@@ -81,6 +82,7 @@ async def stage_records(node: Core, requests: Sequence[SelfInitRequest], evaluat
             f"{requests[0].location}: the initialize requests store {size} bytes, and the limit is"
             f" {TRANSACTION_BYTES_MAX}; write large data after initialization"
         )
+    node.audit_manager.spool.adopt_chains(core.audit_manager.spool.heads)
     return records
 
 
