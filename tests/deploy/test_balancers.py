@@ -3,16 +3,13 @@
 Without a quorum, the load balancer leads to a node that says so.
 """
 
-import http.client
 import io
-import itertools
-import json
 import re
-import threading
 import time
 from contextlib import closing, contextmanager
 
 import pytest
+from support.harness.clusters.balanced_clients import CLIENTS, Clients
 from support.harness.clusters.balancers import render_nginx_listener, running_haproxy, running_nginx
 from support.harness.clusters.cluster import STATIC_SEAL, Node, running_cluster
 from support.harness.clusters.database_cluster import running_storage
@@ -22,61 +19,7 @@ from support.servers.server import free_port
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
 
-CLIENTS = 8
-PAUSE_SECONDS = 0.02
 STALL_SECONDS = 9  # longer than `tcp-ut`
-
-
-class Clients:
-    """Clients that read and write through the load balancer on keep-alive connections."""
-
-    def __init__(self, port, nodes):
-        self.port, self.token = port, nodes.token
-        self.context = nodes.create_tls_context()
-        self.ends = threading.Event()
-        self.failures, self.slowest, self.count = [], 0.0, 0
-        self.greeted = set()
-        self.threads = [threading.Thread(target=self.run, args=(number,)) for number in range(CLIENTS)]
-
-    def run(self, number):
-        connection = None
-        for turn in itertools.count():
-            if self.ends.wait(PAUSE_SECONDS):
-                if connection is not None:
-                    connection.close()
-                return
-            began = time.monotonic()
-            connection = connection or http.client.HTTPSConnection(
-                "localhost", self.port, timeout=30, context=self.context
-            )
-            body = json.dumps({"data": {"turn": turn}}) if turn % 2 else None
-            headers = {"X-Vault-Token": self.token}
-            try:
-                connection.request("POST" if body else "GET", f"/v1/kv/data/{number}", body, headers)
-                response = connection.getresponse()
-                text = response.read()
-                if response.status not in {200, 404} or (response.status == 404 and turn > 1):
-                    self.failures.append((turn, response.status, text[:200]))
-                if response.will_close:
-                    connection.close()
-                    connection = None
-            except (OSError, http.client.HTTPException) as error:
-                self.failures.append((turn, repr(error), f"{time.monotonic() - began:.2f} s"))
-                connection.close()
-                connection = None
-            self.count += 1
-            self.greeted.add(number)
-            self.slowest = max(self.slowest, time.monotonic() - began)
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ends.set()
-        for thread in self.threads:
-            thread.join()
 
 
 @contextmanager

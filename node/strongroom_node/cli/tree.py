@@ -176,6 +176,7 @@ _OPERATOR = CommandGroup(
         "raft": _RAFT,
         "recover": _create_leaf("recover:RECOVER", "Rebuilds a cluster from its backups"),
         "rekey": _create_leaf("rekey:REKEY", "Generates new unseal keys"),
+        "roll": _create_leaf("roll:ROLL", "Restarts the nodes one at a time, without an outage"),
         "rotate": _create_leaf("keys:ROTATE", "Rotates the underlying encryption key"),
         "seal": _create_leaf("unseal:SEAL", "Seals the server"),
         "step-down": _create_leaf("unseal:STEP_DOWN", "Forces the active node to step down"),

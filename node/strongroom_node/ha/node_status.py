@@ -54,6 +54,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     problems: bytes | None = None  # decoded separately, so that an invalid list hides no condition
     snapshot_downloaded_at: float | None = None
     latest_format: int | None = None
+    instance_id: str | None = None  # random for each start of the server
 
     def get_latest_format(self) -> int:
         """Return the latest format of a node that reports its limit. Of those, only 0.6.0 does not report this too."""

@@ -53,6 +53,7 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.telemetry.consensus import collect_backup_metrics
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_storage.aligned_timers import get_aligned_delay, sleep_aligned
+from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
@@ -98,6 +99,7 @@ class ClusterMember:
         self.log = store.log
         self.node_id = store.settings.node_id
         self.own_record = own_record
+        self._instance_id = random_uuid()
         self._now = hooks.now
         self._events = hooks.events
         self._list_silent_peers = hooks.list_silent_peers
@@ -279,6 +281,7 @@ class ClusterMember:
             disk_latency_seconds=self.store.disk_watch.health.latency_seconds,
             format_limit=self.store.format_limit,
             latest_format=LATEST_FORMAT,
+            instance_id=self._instance_id,
             connected_voters=self.coordination.list_connected_voters(),
         )
 
@@ -449,6 +452,7 @@ class ClusterMember:
                     "max_storage_format": status and status.format_limit,
                     "safe_to_stop": compute_failure_tolerance(healthy, self.coordination.quorum, without=node_id) >= 0,
                     "node_id": node_id,
+                    "instance_id": status and status.instance_id,
                     **self.describe_status(node_id),
                 }
             )

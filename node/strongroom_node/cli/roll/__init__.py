@@ -1,0 +1,1 @@
+"""The parts of `operator roll`: the members, the decisions, the requests and the program."""

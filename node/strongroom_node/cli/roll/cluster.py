@@ -1,0 +1,122 @@
+"""The requests of a rolling restart, which must work while any one node is down."""
+
+import re
+import time
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
+from typing import Final, NamedTuple
+
+from strongroom_client.errors import APIError, ClientError
+from strongroom_client.response import Response
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.drill.addresses import find_reachable_standbys
+from strongroom_node.cli.problem_lookup import limit_to_one_attempt
+from strongroom_node.cli.roll.members import Member, Members, RollFailed, parse_members
+from strongroom_node.cli.roll.plan import find_own_address
+from strongroom_node.problems.declared import nodes
+
+REQUEST_TIMEOUT_SECONDS: Final = 5.0
+"""Long enough for an election. A request that reached a host during its reboot is repeated."""
+
+POLICY: Final = """path "sys/ha-status" {
+  capabilities = ["read"]
+}
+path "sys/step-down" {
+  capabilities = ["update", "sudo"]
+}
+path "sys/problems" {
+  capabilities = ["read"]
+}
+path "sys/metrics" {
+  capabilities = ["read"]
+}
+path "sys/host-info" {
+  capabilities = ["read"]
+}"""
+
+_START_TIME: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.MULTILINE)
+
+
+class Uptime(NamedTuple):
+    """The age of a node's process, and the monotonic time before the request for it."""
+
+    seconds: float
+    requested_at: float
+
+
+def check_capabilities(client: SyncClient) -> None:
+    """Reject a token with which the roll could start, but not complete. Raises RollFailed."""
+    required = {"sys/step-down": {"update", "sudo"}, "sys/metrics": {"read"}, "sys/host-info": {"read"}}
+    try:
+        granted = client.call("POST", "sys/capabilities-self", {"paths": list(required)}).data()
+    except ClientError:  # only the default policy allows this request
+        return
+    for path, capabilities in required.items():
+        if "root" not in granted[path] and not capabilities.issubset(granted[path]):
+            raise RollFailed(f"The token cannot use {path}. It needs this policy:\n\n{POLICY}")
+
+
+class ClusterClient:
+    """Uses the configured address, and after a failure those of the nodes that are reachable from here."""
+
+    def __init__(self, client: SyncClient, members: Members) -> None:
+        client = limit_to_one_attempt(client, REQUEST_TIMEOUT_SECONDS)
+        addresses = {name: find_own_address(member, members) for name, member in members.items()}
+        reachable = find_reachable_standbys(client, "", addresses)
+        self._node_clients = {
+            name: client.with_settings(address=address) for name, address in addresses.items() if address in reachable
+        }
+        self._clients = [client, *self._node_clients.values()]
+
+    def read_members(self) -> Members:
+        """Read the members from the active node. Raises ClientError or RollFailed."""
+        try:
+            return parse_members(_call(self._clients[0], "GET", "sys/ha-status").data())
+        except ClientError:
+            self._clients.append(self._clients.pop(0))
+            raise
+
+    def step_down(self) -> None:
+        """Make the active node step down. Raises ClientError or RollFailed."""
+        _call(self._clients[0], "PUT", "sys/step-down")
+
+    def is_sealed(self, node_id: str) -> bool:
+        """Return whether a node is known to run sealed: from its own status, or else from the active node's probe."""
+        with suppress(ClientError):
+            if client := self._node_clients.get(node_id):
+                return bool(client.with_token("").call("GET", "sys/seal-status").data().get("sealed"))
+            problems = self._clients[0].call("GET", "sys/problems").data().get("problems", ())
+            return any((each["code"], each["node"]) == (nodes.NODE_SEALED.code, node_id) for each in problems)
+        return False
+
+    def read_uptime(self, member: Member, members: Members) -> Uptime | None:
+        """Return the age of a node's process, or None if no request reached the node.
+
+        Both times are from the node's own clock, and a step of that clock moves both.
+        """
+        own_client = self._find_node_client(member, members)
+        client = own_client or self._clients[0]
+        for _ in range(1 if own_client else len(members)):  # a load balancer chooses a node for each connection
+            with suppress(ClientError, ValueError), client.keep_alive():
+                if own_client or _call(client, "GET", "sys/host-info").data()["host"]["hostname"] == member.hostname:
+                    requested_at = time.monotonic()
+                    response = _call(client, "GET", "sys/metrics", format="prometheus")
+                    if match := _START_TIME.search(response.body):
+                        node_time = parsedate_to_datetime(response.get_header("Date")).timestamp()
+                        return Uptime(node_time - float(match[1]), requested_at)
+        return None
+
+    def _find_node_client(self, member: Member, members: Members) -> SyncClient | None:
+        """Probe the node's address again: it may have changed, or the node may have been down at first."""
+        client = self._clients[0]
+        addresses = find_reachable_standbys(client, "", {member.node_id: find_own_address(member, members)})
+        return client.with_settings(address=addresses[0]) if addresses else None
+
+
+def _call(client: SyncClient, method: str, path: str, **query: str) -> Response:
+    try:
+        return client.call(method, path, query=query)
+    except APIError as error:
+        if error.status == 403:
+            raise RollFailed(f"The token has expired, or may not use {path}.") from None
+        raise

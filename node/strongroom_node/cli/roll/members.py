@@ -1,0 +1,133 @@
+"""The members that `sys/ha-status` lists, and whether their status is current. This module does no I/O."""
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Final, NamedTuple
+
+from strongroom_client.response import Body
+from strongroom_node.cli.errors import CommandFailed
+
+ECHO_ADVANCE_SECONDS_MIN: Final = 1.0
+"""Half the echo interval. `last_echo` is computed for each response, so it varies slightly without a new echo."""
+
+ECHOES_MIN: Final = 2
+"""One apparent echo could have been in flight while its node stopped, or be a step of the active node's clock."""
+
+ECHO_AGE_SECONDS_MAX: Final = 4.0
+"""Two echo intervals. Every running standby reports to a new active node within this time."""
+
+
+class RollFailed(CommandFailed):
+    """The rolling restart cannot start or continue."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text, 1)
+
+
+class Member(NamedTuple):
+    """A node as the active node sees it. `instance_id` and `conditions` can be empty because either runs 0.6.0."""
+
+    node_id: str
+    hostname: str
+    api_address: str
+    cluster_address: str
+    version: str
+    instance_id: str
+    is_active: bool
+    is_reachable: bool
+    is_safe_to_stop: bool
+    conditions: frozenset[str]
+    lag_seconds: float
+    last_echo: float | None
+
+    @property
+    def state(self) -> str:
+        """Return the node's role and conditions, as text."""
+        role = "active" if self.is_active else "standby" if self.is_reachable else "down or sealed"
+        return ", ".join([role, *sorted(self.conditions)])
+
+
+Members = Mapping[str, Member]
+"""The members by node ID."""
+
+
+def parse_members(status: Body) -> Members:
+    """Parse `sys/ha-status`. Raises RollFailed if the active node is too old.
+
+    With a database storage, a node that lost its directory returns under a new ID. Its former record is omitted.
+    """
+    nodes = status.get("nodes") or ()
+    if any("safe_to_stop" not in node for node in nodes):
+        raise RollFailed(
+            "The active node does not report which nodes are safe to stop, which needs Strongroom 0.6.0 or later."
+            " Restart the nodes manually."
+        )
+    members = [_parse_member(node) for node in nodes]
+    running = {(member.hostname, member.api_address) for member in members if member.is_reachable}
+    return {
+        member.node_id: member
+        for member in members
+        if member.is_reachable or (member.hostname, member.api_address) not in running
+    }
+
+
+def _parse_member(node: Body) -> Member:
+    last_echo = datetime.fromisoformat(node["last_echo"]).timestamp() if node["last_echo"] else None
+    return Member(
+        node_id=node["node_id"],
+        hostname=node["hostname"],
+        api_address=node["api_address"],
+        cluster_address=node["cluster_address"],
+        version=node["version"],
+        instance_id=node.get("instance_id") or "",
+        is_active=node["active_node"],
+        # The disk status expires ten seconds after an echo. Without `last_echo`, it is from an earlier term.
+        is_reachable=node["active_node"] or (node["disk_status"] is not None and last_echo is not None),
+        is_safe_to_stop=node["safe_to_stop"],
+        conditions=frozenset(node.get("conditions") or ()),
+        lag_seconds=node["lag_seconds"] or 0,
+        last_echo=last_echo,
+    )
+
+
+class _Echoes(NamedTuple):
+    last_echo: float
+    total: int
+    observed_at: float
+
+
+class EchoCounter:
+    """Counts each standby's echoes, because the active node repeats a stopped node's last status for ten seconds.
+
+    A `last_echo` is compared only with an earlier one from the same active node. `now` is the caller's monotonic time.
+    """
+
+    def __init__(self) -> None:
+        self._active_nodes: list[str] | None = None
+        self._started_at = 0.0
+        self._echoes: dict[str, _Echoes] = {}
+
+    def observe(self, members: Members, now: float) -> None:
+        """Record a status. Another active node restarts the count."""
+        active_nodes = [member.node_id for member in members.values() if member.is_active]
+        if active_nodes != self._active_nodes:
+            self._active_nodes = active_nodes
+            self._started_at = now
+            self._echoes.clear()
+        for node_id, member in members.items():
+            previous = self._echoes.get(node_id)
+            if member.last_echo is None:
+                self._echoes.pop(node_id, None)
+            elif previous is None or member.last_echo < previous.last_echo - ECHO_ADVANCE_SECONDS_MIN:
+                self._echoes[node_id] = _Echoes(member.last_echo, 0, now)
+            elif member.last_echo > previous.last_echo + ECHO_ADVANCE_SECONDS_MIN:
+                self._echoes[node_id] = _Echoes(member.last_echo, previous.total + 1, now)
+
+    def is_current(self, member: Member, now: float) -> bool:
+        """Return whether a node has confirmed its status, or else has had the time to, and is reported unreachable."""
+        if member.is_active:
+            return True
+        if not member.is_reachable:
+            return now - self._started_at > ECHO_AGE_SECONDS_MAX
+        echoes = self._echoes[member.node_id]
+        return echoes.total >= ECHOES_MIN and now - echoes.observed_at <= ECHO_AGE_SECONDS_MAX
