@@ -1,5 +1,5 @@
 # Everything that a developer or CI runs. `make help` prints the comments that follow two hash signs.
-# Each target sets up what it needs. The only prerequisites are Python 3.11, make and a C compiler.
+# Each target sets up what it needs. The only prerequisites are Python 3.11 and make.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -80,7 +80,8 @@ lock: $(READY) $(UV) ## Regenerate uv.lock and requirements/ from pyproject.toml
 	$(UV) lock --quiet $(ARGS)
 	$(UV) export --quiet --frozen --only-group build $(EXPORT) --output-file requirements/build.lock
 	$(UV) export --quiet --frozen --no-default-groups --group demo $(EXPORT) --output-file requirements/run.lock
-	$(UV) export --quiet --frozen --no-default-groups --extra awskms --extra azure --extra backup --extra gcp --extra mongodb $(EXPORT) --output-file requirements/image.lock
+	$(UV) export --quiet --frozen --no-default-groups --all-extras $(EXPORT) --output-file requirements/image.lock
+	$(UV) export --quiet --frozen --no-default-groups --all-extras --no-hashes $(EXPORT) --output-file requirements/constraints.txt
 	$(UV) export --quiet --frozen --all-groups $(EXPORT) --output-file requirements/dev.lock
 	$(UV) export --quiet --frozen --only-group openbao $(EXPORT) --output-file requirements/openbao.lock
 	echo '$(CONFORMANCE_OPENBAO)' | $(UV) pip compile --quiet --generate-hashes --no-header --no-annotate --output-file requirements/conformance.lock -
@@ -186,9 +187,14 @@ promises: $(READY) ## Check the interfaces and stored data of earlier releases (
 	@$(BIN)/pytest -rs $(ARGS) $(PROMISE_TESTS)
 	@if test -d "$(SHARED)/promises"; then $(BIN)/python tests/compat/promises.py "$(SHARED)/promises"; fi
 
+.PHONY: package
+package: ## Build a .deb and a tarball with their own Python in dist (needs micromamba); `make release` adds the wheels
+	@$(or $(PYTHON),python3) -m packager $(ARGS)
+
+# VERSION=x.y.z declares and records a new release.
 .PHONY: release
-release: $(READY) $(UV) ## Build the wheels, an SBOM and checksums in dist; VERSION=x.y.z declares and records a new release
-	@$(BIN)/python build_release.py --uv $(UV) $(VERSION)
+release: $(READY)
+	@$(BIN)/python build_release.py $(VERSION)
 
 # --- Faults and simulations
 

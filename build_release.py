@@ -1,29 +1,19 @@
-"""Build a release's wheels, SBOM and checksums in `dist/`. `make release` runs this script.
+"""Build a release's packages, wheels, constraints, SBOM and checksums in `dist/`. `make release` runs this script.
 
 With a version, first declare the current commit to be that release, and record its data for the upgrade tests.
 """
 
 import argparse
-import hashlib
-import json
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import build_version
+from packager.archives import write_checksums
+from packager.commands import PROJECT, require_programs, run
 
-PROJECT = Path(__file__).resolve().parent
 DIST = PROJECT / "dist"
-
-
-def run(*command: str | Path) -> str:
-    """Run a command in the project and return its output. Exit if it fails."""
-    result = subprocess.run(command, cwd=PROJECT, stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603
-    if result.returncode:
-        raise SystemExit(f"{result.stdout}failed: {' '.join(map(str, command))}")
-    return result.stdout
 
 
 def find_obstacle(project: Path, version: str) -> str:
@@ -52,26 +42,12 @@ def declare_release(version: str) -> None:
     path.write_text(text)
 
 
-def write_sbom(uv: str, version: str) -> None:
-    """Write the locked runtime dependencies, with those of all extras, in CycloneDX format."""
-    options = ("--frozen", "--no-default-groups", "--all-extras", "--preview-features=sbom-export")
-    sbom = json.loads(run(uv, "export", *options, "--format=cyclonedx1.5"))
-    sbom["metadata"]["component"] |= {"type": "application", "version": version}  # uv does not compute the version
-    (DIST / f"strongroom-{version}.cdx.json").write_text(json.dumps(sbom, indent=2) + "\n")
-
-
-def write_checksums(directory: Path) -> None:
-    """Write the checksums of a directory's files, for `sha256sum --check`."""
-    lines = [f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(directory.iterdir())]
-    (directory / "SHA256SUMS").write_text("".join(lines))
-
-
 def main() -> None:
     """Declare a release if a version is given, and build the files of the current release."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--uv", required=True, help="the uv program")
     parser.add_argument("version", nargs="?", help="the version of a new release")
     options = parser.parse_args()
+    require_programs("dpkg-deb", "micromamba", "strip")
     if run("git", "status", "--porcelain"):
         raise SystemExit("a release is built from a commit: commit or discard your changes first")
     if options.version:
@@ -81,7 +57,8 @@ def main() -> None:
     shutil.rmtree(DIST, ignore_errors=True)
     for project in (PROJECT, PROJECT / "client"):
         run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", DIST, project)
-    write_sbom(options.uv, options.version or build_version.RELEASE)
+    run(sys.executable, "-m", "packager", "--output", DIST)
+    shutil.copy(PROJECT / "requirements/constraints.txt", DIST)
     write_checksums(DIST)
     print(*sorted(path.relative_to(PROJECT) for path in DIST.iterdir()), sep="\n")
     if options.version:
