@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from support.servers.conda import find_program
 from support.servers.debian import fetch
-from support.servers.image import built_image, missing
+from support.servers.hosts.image import built_image, missing
 
 HELM = Path(__file__).resolve().parents[2] / "deploy" / "helm"
 OWN = {

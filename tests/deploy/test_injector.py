@@ -3,7 +3,7 @@
 import pytest
 from support.fakes.kubernetes import running_cluster_api
 from support.harness.clients.agents import Application
-from support.servers.image import build_launcher, built_image, missing
+from support.servers.hosts.image import build_launcher, built_image, missing
 from support.servers.injector import ANNOTATION_SETS, VOLUMES, Pod, create_host_pod, mount_kubernetes_auth
 from support.servers.server import BINARY
 

@@ -8,7 +8,7 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-PROJECT = Path(__file__).resolve().parents[3]
+PROJECT = Path(__file__).resolve().parents[4]
 CACHE = PROJECT / ".cache" / "image"
 CONTAINERFILE = PROJECT / "deploy" / "container" / "Containerfile"
 BASE = "docker.io/library/debian:13-slim"
