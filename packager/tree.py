@@ -31,11 +31,10 @@ def build_tree(runtime: Runtime, tree: Path) -> str:
     remove_matches(site_packages, "bin", "*.dist-info/direct_url.json")  # both name directories of the build
     runtime.compile_modules(tree, *site_packages.glob("strongroom_*"))
 
-    # Under this name, Python ignores PYTHONPATH and PYTHONHOME. Unlike -I, that also holds for the server's children.
+    # Under this name, Python imports only from these paths, not from PYTHONPATH or the user's home, which is the
+    # server's data directory. Unlike -I, that also holds for the server's children.
     (tree / "python").symlink_to("bin/python3")
-    write_file(
-        tree / "python._pth", f"{STANDARD_LIBRARY}\n{STANDARD_LIBRARY}/lib-dynload\n{SITE_PACKAGES}\nimport site\n"
-    )
+    write_file(tree / "python._pth", f"{STANDARD_LIBRARY}\n{STANDARD_LIBRARY}/lib-dynload\n{SITE_PACKAGES}\n")
 
     sbom = build_sbom(site_packages, json.loads(runtime.conda_records.read_text()))
     version = sbom["metadata"]["component"]["version"]

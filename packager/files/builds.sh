@@ -40,13 +40,10 @@ activate_build() {
     build=$(mktemp -d "$base/builds/$(cat "$tree/VERSION")-XXXXXX")
     trap 'rm -rf "$build"' EXIT
     cp -RP "$@" "$tree/." "$build"
-    # The first line names the build, not the link, so that the process and its children stay with this build.
-    printf '%s\n' "#!$build/python" 'from strongroom_node.cli.main import main' 'raise SystemExit(main())' \
-        > "$build/bin/strongroom"
+    print_launcher > "$build/bin/strongroom"
     chmod +x "$build/bin/strongroom"
-    for site_packages in "$build"/lib/python*/site-packages; do
-        print_host_settings > "$site_packages/host.pth"
-    done
+    rm "$build/python._pth" # it may be a hard link
+    { cat "$tree/python._pth"; echo "$base/python-plugins"; } > "$build/python._pth"
     chmod -R a+rX "$build"
     "$build/bin/strongroom" version || fail "this build does not run on this host, and was not activated"
     sync -f "$build"
@@ -56,13 +53,17 @@ activate_build() {
     remove_unused_builds
 }
 
-print_host_settings() {
-    echo "$base/python-plugins"
+print_launcher() {
+    # This names the build, not the link, so that the process and its children stay with this build.
+    echo "#!$build/python"
     # The packaged OpenSSL looks for the host's CAs where Debian has them.
-    [ ! -e /etc/ssl/certs/ca-certificates.crt ] || return 0
     for bundle in /etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem /etc/ssl/ca-bundle.pem; do
-        [ ! -e $bundle ] || echo "import os; os.environ.setdefault('SSL_CERT_FILE', '$bundle')"
+        if [ -e $bundle ] && [ ! -e /etc/ssl/certs/ca-certificates.crt ]; then
+            echo "import os; os.environ.setdefault('SSL_CERT_FILE', '$bundle')"
+        fi
     done
+    echo 'from strongroom_node.cli.main import main'
+    echo 'raise SystemExit(main())'
 }
 
 configure_host() {
