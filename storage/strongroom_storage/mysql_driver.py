@@ -7,6 +7,8 @@ from pymysql._auth import ed25519_password
 from pymysql.constants import CLIENT
 from pymysql.err import OperationalError
 
+from strongroom_storage.library_internals import require_internals
+
 NO_TLS: Final = 2026
 """The client error code for a connection that needs TLS and has none."""
 
@@ -16,6 +18,8 @@ UNSUPPORTED_PLUGIN: Final = 2059
 _ED25519: Final = b"client_ed25519"
 _PLUGINS: Final = (b"caching_sha2_password", b"sha256_password", b"mysql_native_password", _ED25519)
 _CLEARTEXT_PLUGINS: Final = frozenset({b"mysql_clear_password", b"mysql_old_password"})
+
+require_internals(aiomysql.Connection, "_host", "_process_auth", "_request_authentication")
 
 
 class TLSEnforcingConnection(aiomysql.Connection):  # type: ignore[misc]  # the driver has no types

@@ -12,6 +12,7 @@ from grpclib.config import Configuration
 from grpclib.const import Cardinality, Handler, Status
 from grpclib.encoding.base import CodecBase
 from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
+from grpclib.protocol import Stream as H2Stream
 from grpclib.server import Server
 
 from strongroom_node.plugin_host.errors import CallbackUnsupported, PluginCallRejected, PluginFailed, sanitize_text
@@ -21,11 +22,15 @@ from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.parsing.protobuf import ProtobufInvalid
 from strongroom_node.sdk.parsing.protobuf_messages import Empty, encode_message, parse_message
 from strongroom_storage.errors import StorageError
+from strongroom_storage.library_internals import require_internals
 
 T = TypeVar("T")
 
 MESSAGE_BYTES_MAX: Final = 32 << 20
 """The maximum size of a message from a plugin. It equals the default `max_request_size`."""
+
+require_internals(H2Stream, "recv_data")
+require_internals(Server, "_mapping")
 
 
 class _MessageTooLarge(Exception):

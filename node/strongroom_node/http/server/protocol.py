@@ -10,9 +10,12 @@ from strongroom_node.http.server.writer import build_rejection
 from strongroom_node.http.settings import HEADERS_MAX
 from strongroom_node.http.wire.head import HeadConverter
 from strongroom_node.http.wire.request_line import MALFORMED
+from strongroom_storage.library_internals import require_internals
 
 _NEVER_SECONDS: Final = 1e8
 """The listener closes idle connections itself. To aiohttp, a keep-alive timeout of 0 means immediately."""
+
+require_internals(web.RequestHandler, "_messages", "handle_error", "pause_reading", "resume_reading", "start")
 
 
 class APIProtocol(web.RequestHandler):

@@ -12,12 +12,16 @@ from aiohttp import BaseConnector, ClientError
 from aiohttp.client_proto import ResponseHandler
 
 from strongroom_client.response import RESPONSE_HEAD_BYTES_MAX
+from strongroom_storage.library_internals import require_internals
 
 HEADER_COUNT_MAX: Final = 4096
 """A parsed header takes about 250 bytes beside its text, so this many take another mebibyte."""
 
 _WIRE_BYTES_PER_BODY_BYTE: Final = 6
 """The worst case of the chunked encoding: a size, one byte of the body, and two line breaks."""
+
+require_internals(BaseConnector, "_factory")
+require_internals(ResponseHandler, "_payload", "set_response_params")
 
 
 class HeadersTooLarge(ClientError):

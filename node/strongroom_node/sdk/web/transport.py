@@ -26,6 +26,7 @@ from strongroom_node.sdk.web.response import (
     WebResponseTooLarge,
     is_public,
 )
+from strongroom_storage.library_internals import require_internals
 
 IDLE_CONNECTION_SECONDS: Final = 4.0
 """How long a pool keeps an idle connection: less than 5 seconds, the shortest common keep-alive timeout."""
@@ -35,6 +36,8 @@ _DRAIN_TIMEOUT_SECONDS: Final = 0.25
 
 _IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
 _PROXY_VARIABLES: Final = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+
+require_internals(aiohttp.ClientSession, "_retry_connection")
 
 
 @lru_cache(maxsize=1)

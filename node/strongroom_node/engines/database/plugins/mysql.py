@@ -32,6 +32,7 @@ from strongroom_node.engines.database.plugins.tls import build_client_context
 from strongroom_node.engines.database.redaction import redact_message
 from strongroom_node.engines.database.statements import MYSQL, Statement, quote_sql
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable, Unavailable
+from strongroom_storage.library_internals import require_internals
 from strongroom_storage.mysql_driver import TLSEnforcingConnection
 
 # https://mariadb.com/kb/en/mariadb-error-code-reference/
@@ -57,6 +58,8 @@ _SQL_MODE: Final = "sql_mode = REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', '')"
 _KILL_SESSION_PRIVILEGES: Final = "PROCESS and CONNECTION_ADMIN (CONNECTION ADMIN in MariaDB)"
 
 _log = structlog.get_logger("database")
+
+require_internals(aiomysql.Cursor, "_show_warnings")
 
 
 class _Cursor(aiomysql.Cursor):  # type: ignore[misc]  # the driver has no types
