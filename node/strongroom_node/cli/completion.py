@@ -129,7 +129,7 @@ def install_or_remove_hooks(is_removal: bool, program: str, environment: Mapping
     if not environment.get("HOME"):
         streams.print_stderr("Error: HOME is not set")
         return USAGE_ERROR
-    executable_path = str(Path(sys.argv[0]).resolve())
+    executable_path = str(Path(sys.argv[0]).absolute())  # not the link's target, which an upgrade removes
     completion_command = f"-C {shlex.quote(executable_path)} {program}"
     try:
         edit_results = [

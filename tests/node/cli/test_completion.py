@@ -153,6 +153,14 @@ def test_autocomplete_install_is_idempotent_and_uninstall_reverts_it(strongroom,
     assert not fish.exists()
 
 
+def test_completion_hook_names_the_link_that_survives_an_upgrade(strongroom, tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / ".bashrc").touch()
+    (tmp_path / "link").symlink_to("build")
+    monkeypatch.setattr("sys.argv", [str(tmp_path / "link")])
+    strongroom("-autocomplete-install")
+    assert f"-C {tmp_path}/link " in (tmp_path / ".bashrc").read_text()
+
+
 def test_install_preserves_shell_files_of_any_encoding(strongroom, tmp_path: Path) -> None:
     bashrc, text = tmp_path / ".bashrc", b"# gr\xfc\xdfe\r\n\x0c\nalias x=y\n"
     bashrc.write_bytes(text)
