@@ -62,7 +62,20 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 	@$(CONDA_VENV)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS)
 	@trap '$(MAKE) stop-demo' EXIT; $(CONDA_VENV)/bin/python demo/demo.py
 
-# The environment is created again for each run. The second installation lifts the limits that only a test tool sets.
+# The packaged interpreter and libraries, with the test tools added, and the checkout in place of Strongroom's wheel.
+PACKAGED := $(VENV)/packaged
+
+.PHONY: full-packaged
+full-packaged: $(READY) ## Run the tests of `make test` on the Python and the libraries of `make package` (needs micromamba)
+	@rm -rf $(PACKAGED) && mkdir $(PACKAGED)
+	@tarball=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.package import *; print(build_package("tarball"))' | tail -1); \
+	  tar -xzf "$$tarball" -C $(PACKAGED) --strip-components=1
+	@ln -s python3 $(PACKAGED)/bin/python
+	@PIP_ROOT_USER_ACTION=ignore PATH="$(abspath $(PACKAGED))/bin:$$PATH" $(MAKE) install VENV=$(PACKAGED)
+	@$(MAKE) test VENV=$(PACKAGED)
+
+# The environment is created again for each run. The second installation lifts the limits that only a test tool sets,
+# and the third our own upper bounds.
 # Two tests and AWS's `pkcs7` signature need DSA, for as long as `cryptography` has it. Only tests use Authlib.
 NEWEST := $(VENV)/newest
 NEWEST_INSTALL := $(NEWEST)/bin/python -m pip install --quiet --root-user-action=ignore --no-compile
@@ -70,11 +83,12 @@ NEWEST_PYTEST := PYTHONWARNINGS=error::DeprecationWarning $(NEWEST)/bin/pytest -
   -W "ignore:DSA is deprecated" -W ignore::authlib.deprecate.AuthlibDeprecationWarning
 
 .PHONY: full-newest
-full-newest: ## Test the newest allowed libraries on the newest Python, with deprecation warnings as errors (needs micromamba)
+full-newest: ## Test the newest libraries on the newest Python, with deprecation warnings as errors (needs micromamba)
 	@rm -rf $(NEWEST)
 	@micromamba create --yes --quiet --root-prefix .cache/newest --prefix "$(abspath $(NEWEST))" --channel conda-forge python pip
 	@$(NEWEST_INSTALL) --group dev
 	@$(NEWEST_INSTALL) --upgrade --upgrade-strategy eager --editable '.[awskms,azure,backup,gcp,mongodb,pkcs11]'
+	@$(NEWEST_INSTALL) --upgrade --no-warn-conflicts $$(sed -n 's/^ *"\([a-z0-9-]*\)>=[0-9.]*,<.*/\1/p' pyproject.toml)
 	@$(NEWEST)/bin/python --version; $(NEWEST)/bin/python -m pip freeze --exclude-editable | xargs
 	@$(NEWEST_PYTEST) --quick -m "not slow and not integration" $(ARGS) tests/storage tests/cluster tests/node tests/client
 	@$(NEWEST_PYTEST) -m "not slow and integration" $(ARGS) $(CORE_TESTS) tests/compat/test_hvac.py

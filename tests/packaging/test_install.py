@@ -50,3 +50,20 @@ def test_readme_commands_install_the_package_and_read_a_secret(tmp_path, source)
     steps.append(Step("strongroom version\n", f"... (strongroom {build_version.RELEASE}{'' if is_release else '...'})"))
     run_steps(steps, tmp_path, environment)
     assert os.access(tmp_path / "deploy/container/entrypoint.sh", os.X_OK)
+
+
+def test_manual_installs_a_clone_with_the_tested_versions(tmp_path):
+    section = (PROJECT / "docs/operations/install.md").read_text().partition("## Install with pip")[2]
+    script = section.split("```")[1].removeprefix("sh")
+    for path, replacement in {
+        "/opt/strongroom": tmp_path / "venv",
+        "/usr/local/bin": tmp_path,
+        "/path/to/clone": PROJECT,
+    }.items():
+        script = script.replace(path, str(replacement))
+    subprocess.run(["bash", "-euc", script], env=clean_environment(tmp_path, {"CC": "false"}), check=True)
+    subprocess.run([tmp_path / "strongroom", "version"], check=True)
+    installed = subprocess.check_output([tmp_path / "venv/bin/pip", "freeze", "--exclude=strongroom"], text=True)
+    assert set(installed.lower().replace("_", "-").split()) <= set(
+        (PROJECT / "requirements/constraints.txt").read_text().split()
+    )

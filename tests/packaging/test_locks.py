@@ -34,6 +34,16 @@ def test_requirements_lock_files_agree_with_uv_lock() -> None:
         assert requirements(name).items() <= uv_lock().items()
 
 
+def test_constraints_pin_the_versions_of_the_packages() -> None:
+    assert requirements("requirements/constraints.txt") == requirements("requirements/image.lock")
+    assert "--hash" not in (PROJECT / "requirements/constraints.txt").read_text()  # pip would then reject a clone
+
+
+def test_conda_lock_has_a_version_build_and_hash_and_no_address() -> None:
+    for line in (PROJECT / "requirements/conda.lock").read_text().splitlines():
+        assert re.fullmatch(r"linux-\w+ [\w-]+ [\w.]+ \w+ [0-9a-f]{64}", line)
+
+
 def test_every_requirement_has_hashes() -> None:
     for name in LOCKS:
         entries = re.split(r"\n(?=\S)", (PROJECT / name).read_text().strip())

@@ -6,7 +6,8 @@ import re
 import pytest
 
 import build_version
-from build_release import PROJECT, find_obstacle, write_checksums
+from build_release import PROJECT, find_obstacle
+from packager.archives import write_checksums
 
 
 @pytest.fixture
@@ -35,6 +36,7 @@ def test_release_needs_a_built_changelog(project):
 def test_checksums_have_the_format_of_sha256sum(tmp_path):
     (tmp_path / "a.whl").write_bytes(b"wheel")
     write_checksums(tmp_path)
+    write_checksums(tmp_path)  # must not list its own file
     assert (tmp_path / "SHA256SUMS").read_text() == f"{hashlib.sha256(b'wheel').hexdigest()}  a.whl\n"
 
 

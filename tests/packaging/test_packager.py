@@ -1,0 +1,47 @@
+"""The checks and the SBOM of `make package`. tests/deploy/test_package.py installs its results."""
+
+import json
+
+import pytest
+
+from packager.commands import require_programs
+from packager.conda import read_lock, select_locked_records
+from packager.sbom import build_sbom
+from packager.tree import write_system_files
+
+
+def test_each_missing_build_tool_is_named_with_a_way_to_install_it(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(SystemExit, match=r"needs micromamba: see .*\n.*needs strip: install the package binutils"):
+        require_programs("micromamba", "strip")
+
+
+def test_conda_package_with_another_hash_is_rejected():
+    packages = read_lock("linux-64")
+    records = [package._asdict() for package in packages]
+    assert select_locked_records(packages, [*records, {"name": "tk", "sha256": "1" * 64}]) == records
+    records[0]["sha256"] = "0" * 64
+    with pytest.raises(SystemExit, match=f"hash differs .*: {packages[0].name}$"):
+        select_locked_records(packages, records)
+
+
+def test_debian_units_name_no_path_of_a_manual_installation(tmp_path):
+    write_system_files(tmp_path, "/usr")
+    units = "".join(path.read_text() for path in tmp_path.glob("lib/systemd/system/*"))
+    commands = [line for line in units.splitlines() if line.startswith("Exec")]
+    assert commands
+    assert not [command for command in commands if "/usr/local" in command]
+
+
+def test_sbom_lists_installed_wheels_and_the_libraries_inside_them(tmp_path):
+    bundled = {"type": "library", "name": "openssl", "version": "3.5.0"}
+    for name in ("strongroom", "Some_Library"):
+        directory = tmp_path / f"{name}-1.0.dist-info"
+        (directory / "sboms").mkdir(parents=True)
+        (directory / "METADATA").write_text(f"Name: {name}\nVersion: 1.0\nLicense-Expression: MIT\n")
+        (directory / "RECORD").write_text(f"{directory.name}/sboms/a.json,,\n")
+        (directory / "sboms/a.json").write_text(json.dumps({"components": [bundled, bundled | {"bom-ref": "x"}]}))
+    [component] = build_sbom(tmp_path, [])["components"]
+    assert component["purl"] == "pkg:pypi/some-library@1.0"
+    assert component["licenses"] == [{"expression": "MIT"}]
+    assert component["components"] == [bundled]
