@@ -7,6 +7,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from strongroom_node.engines.transit.batch_warnings import INHERITED_FIELDS, iter_batch_warnings
 from strongroom_node.engines.transit.engine import TransitEngine
 from strongroom_node.sdk.crypto.tools import INLINE_BYTES_MAX
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -88,9 +89,9 @@ def parse_items(request: Request, item_type: type[T]) -> list[T]:
         raise BadRequest(f"failed to parse batch input: {error}") from error
 
 
-def inherit_fields(request: Request, items: list[ItemT], *names: str) -> list[ItemT]:
-    """Apply the named fields of the request to the items that do not set them."""
-    defaults = {name: request.fields[name] for name in names if request.fields.get(name)}
+def inherit_fields(request: Request, items: list[ItemT]) -> list[ItemT]:
+    """Apply the request's padding schemes to the items that do not set them."""
+    defaults = {name: request.fields[name] for name in INHERITED_FIELDS if request.fields.get(name)}
     if not defaults:
         return items
     return [
@@ -217,17 +218,20 @@ def _run_slice(
     return results, failure_count
 
 
-def build_batch_response(results: list[Result]) -> Response:
-    """Build a response with one result for each item."""
-    return Response(data={"batch_results": results})
+def build_batch_response(request: Request, item_type: type[BatchItem], results: list[Result]) -> Response:
+    """Build a response with one result for each item, and warnings about misplaced fields."""
+    warnings = list(iter_batch_warnings(request, item_type.__struct_fields__))
+    return Response(data={"batch_results": results}, warnings=warnings)
 
 
-def build_batch_response_with_status(request: Request, results: list[Result], failure_count: int) -> Response:
+def build_batch_response_with_status(
+    request: Request, item_type: type[BatchItem], results: list[Result], failure_count: int
+) -> Response:
     """Build a batch response, with status 400 if any item failed.
 
     The caller may override the status for a partial failure.
     """
-    response = build_batch_response(results)
+    response = build_batch_response(request, item_type, results)
     if not failure_count:
         return response
     response.status = _FAILURE_STATUS

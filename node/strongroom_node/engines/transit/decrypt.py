@@ -176,12 +176,12 @@ async def decrypt(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = inherit_fields(request, parse_items(request, DecryptItem), "padding_scheme")
+    items = inherit_fields(request, parse_items(request, DecryptItem))
     reject_partial_contexts([item.context for item in items])
     key = engine.require_usable_key(request.fields["name"], KEY_NOT_FOUND)
     if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalDecryptor(engine, key).decrypt_item, _build_decrypt_error)
-        return build_batch_response_with_status(request, *outcome)
+        return build_batch_response_with_status(request, DecryptItem, *outcome)
     is_slow = key.key_type.is_rsa
     results, failure_count = await run_batch(
         engine,
@@ -192,7 +192,7 @@ async def _decrypt_batch(engine: TransitEngine, request: Request) -> Response:
         _build_decrypt_error,
         is_slow=is_slow,
     )
-    return build_batch_response_with_status(request, results, failure_count)
+    return build_batch_response_with_status(request, DecryptItem, results, failure_count)
 
 
 def _rewrap_item(item: DecryptItem, ciphertext_and_target: tuple[ParsedCiphertext, EncryptionTarget]) -> Result:
@@ -208,7 +208,7 @@ def _rewrap_item(item: DecryptItem, ciphertext_and_target: tuple[ParsedCiphertex
 async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
     """Re-encrypt ciphertexts without revealing the plaintexts to the caller."""
     items = parse_items(request, DecryptItem) if is_batch(request) else [_parse_single_item(request)]
-    items = inherit_fields(request, items, "decrypt_padding_scheme", "encrypt_padding_scheme")
+    items = inherit_fields(request, items)
     if not is_batch(request) and not items[0].ciphertext:
         raise BadRequest(_MISSING_CIPHERTEXT)
     reject_partial_contexts([item.context for item in items])
@@ -217,7 +217,8 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
         rewrap_item = ExternalDecryptor(engine, key).rewrap_item
         if not is_batch(request):
             return Response(data=await rewrap_item(items[0]))
-        return build_batch_response((await run_external_batch(items, rewrap_item, build_error_result))[0])
+        results, _ = await run_external_batch(items, rewrap_item, build_error_result)
+        return build_batch_response(request, DecryptItem, results)
     is_slow = key.key_type.is_rsa
     get_version = cache(partial(_get_decryption_version, engine, key))
 
@@ -230,7 +231,7 @@ async def rewrap(engine: TransitEngine, request: Request) -> Response | None:
         job = partial(_rewrap_item, items[0], prepare(items[0]))
         return Response(data=await run_single_job(engine, request, job, is_slow=is_slow))
     results, _ = await run_batch(engine, request, items, prepare, _rewrap_item, build_error_result, is_slow=is_slow)
-    return build_batch_response(results)
+    return build_batch_response(request, DecryptItem, results)
 
 
 _FIELDS: Final[dict[str, Field]] = {

@@ -140,14 +140,14 @@ async def encrypt(engine: TransitEngine, request: Request) -> Response | None:
 
 
 async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
-    items = inherit_fields(request, parse_items(request, EncryptItem), "padding_scheme")
+    items = inherit_fields(request, parse_items(request, EncryptItem))
     reject_partial_contexts([item.context for item in items])
     key = engine.get_key(request.fields["name"])
     if key is None:
         key = await _create_missing_key(engine, request, has_context=bool(items[0].context))
     if key.key_type.is_external:
         outcome = await run_external_batch(items, ExternalEncryptor(engine, key).encrypt_item, build_error_result)
-        return build_batch_response_with_status(request, *outcome)
+        return build_batch_response_with_status(request, EncryptItem, *outcome)
     # Generate the nonces of the whole batch with one system call. `read` never returns the same bytes twice.
     random = BytesIO(random_bytes(len(items) * key.key_type.nonce_bytes)).read
     resolve_target = cache(
@@ -162,7 +162,7 @@ async def _encrypt_batch(engine: TransitEngine, request: Request) -> Response:
         build_error_result,
         is_slow=False,
     )
-    return build_batch_response_with_status(request, results, failure_count)
+    return build_batch_response_with_status(request, EncryptItem, results, failure_count)
 
 
 async def _create_missing_key(engine: TransitEngine, request: Request, *, has_context: bool) -> TransitKey:

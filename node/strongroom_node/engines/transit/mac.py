@@ -102,7 +102,7 @@ async def generate_hmac(engine: TransitEngine, request: Request) -> Response | N
     results, _ = await run_batch(
         engine, request, items, lambda item: prepare(item.input), run_job, build_error_result, is_slow=False
     )
-    return build_batch_response(results)
+    return build_batch_response(request, HMACItem, results)
 
 
 _FIELDS: Final[dict[str, Field]] = {

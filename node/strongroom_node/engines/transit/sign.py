@@ -143,7 +143,7 @@ async def sign(engine: TransitEngine, request: Request) -> Response | None:
     for result in results:
         if "public_key" in result:
             result["publickey"] = result.pop("public_key")  # Vault uses this name in batches only
-    return build_batch_response(results)
+    return build_batch_response(request, SignItem, results)
 
 
 async def _sign_externally(
@@ -160,7 +160,7 @@ async def _sign_externally(
     if not is_batch(request):
         return Response(data=await sign_item(SignItem(input=request.fields.get("input", ""))))
     results, _ = await run_external_batch(parse_items(request, SignItem), sign_item, _build_sign_error)
-    return build_batch_response(results)
+    return build_batch_response(request, SignItem, results)
 
 
 def _build_sign_error(message: str) -> Result:
@@ -257,7 +257,8 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
 
     if has_signatures and key.key_type.is_external:
         verify_item = _create_external_verifier(engine, key, options)
-        return build_batch_response((await run_external_batch(items, verify_item, _build_verify_error))[0])
+        results, _ = await run_external_batch(items, verify_item, _build_verify_error)
+        return build_batch_response(request, VerifyItem, results)
     if has_signatures:
         results, _ = await run_batch(
             engine,
@@ -268,12 +269,12 @@ async def _verify_batch(engine: TransitEngine, request: Request, options: Signat
             _build_verify_error,
             is_slow=key.key_type.is_slow,
         )
-        return build_batch_response(results)
+        return build_batch_response(request, VerifyItem, results)
     results, _ = await run_batch(engine, request, items, prepare, run_job, build_error_result, is_slow=False)
     for result in results:
         if result.get("valid") is False:
             del result["valid"]  # Vault omits it, and clients treat a missing field as false
-    return build_batch_response(results)
+    return build_batch_response(request, VerifyItem, results)
 
 
 def _is_signature_batch(items: list[VerifyItem]) -> bool:

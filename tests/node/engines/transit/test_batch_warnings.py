@@ -1,0 +1,74 @@
+"""A field that has no effect where a batch request has it causes a warning, and changes no result."""
+
+import pytest
+from support.harness.transit import b64
+
+TEXT = b64(b"text")
+OTHER = b64(b"other")
+IGNORED_BESIDE = {
+    "encrypt/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER, "plaintext": OTHER},
+    "decrypt/k": {"context": OTHER, "associated_data": OTHER, "ciphertext": "a"},
+    "rewrap/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER, "ciphertext": "a"},
+    "hmac/k": {"input": OTHER},
+    "sign/s": {"input": OTHER, "context": OTHER},
+    "verify/s": {"input": OTHER, "context": OTHER, "signature": "a", "hmac": "a"},
+}
+IGNORED_IN_ITEM = {
+    "encrypt/k": {"nonce": OTHER, "type": "aes128-gcm96", "associatedData": OTHER},
+    "decrypt/k": {"decrypt_padding_scheme": "oaep"},
+    "rewrap/k": {"padding_scheme": "oaep"},
+    "hmac/k": {"key_version": 1, "algorithm": "sha2-512"},
+    "sign/s": {"key_version": 1, "hash_algorithm": "sha2-512", "prehashed": True},
+    "verify/s": {"marshaling_algorithm": "jws"},
+}
+
+
+@pytest.fixture
+async def items(transit):
+    """Return a valid item for each path. Those that need a result contain all its fields."""
+    for name, key_type in (("k", "aes256-gcm96"), ("s", "ed25519")):
+        await transit.key(name, type=key_type)
+        await transit.post(f"keys/{name}/rotate")
+    _, (encrypted,) = await transit.batch("encrypt/k", [{"plaintext": TEXT, "reference": "a"}])
+    _, (signed,) = await transit.batch("sign/s", [{"input": TEXT}])
+    return {
+        "encrypt/k": {"plaintext": TEXT},
+        "decrypt/k": encrypted,
+        "rewrap/k": {"ciphertext": encrypted["ciphertext"]},
+        "hmac/k": {"input": TEXT},
+        "sign/s": {"input": TEXT},
+        "verify/s": {"input": TEXT, **signed},
+    }
+
+
+@pytest.mark.parametrize("path", IGNORED_BESIDE)
+async def test_misplaced_fields_cause_warnings_and_change_no_result(transit, items, path):
+    control, (expected,) = await transit.batch(path, [items[path]])
+    assert control.warnings == []
+    response, (result,) = await transit.batch(path, [items[path] | IGNORED_IN_ITEM[path]], **IGNORED_BESIDE[path])
+    assert set(response.warnings) == {
+        *(f"{name} has no effect beside batch_input: set it in each item" for name in IGNORED_BESIDE[path]),
+        *(f"{name} has no effect in an item of batch_input" for name in IGNORED_IN_ITEM[path]),
+    }
+    if expected.pop("ciphertext", None):
+        assert await transit.decrypt(result.pop("ciphertext")) == b"text"
+    assert result == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "in_item", "beside"),
+    [
+        ("encrypt/k", {"nonce": ""}, {"plaintext": "", "key_version": 0}),
+        ("encrypt/k", {"key_version": 1}, {"key_version": 1, "padding_scheme": "oaep"}),
+        ("sign/s", {"key_version": 1}, {"key_version": 1}),
+    ],
+)
+async def test_empty_repeated_or_inherited_field_causes_no_warning(transit, items, path, in_item, beside):
+    response, _ = await transit.batch(path, [items[path] | in_item], **beside)
+    assert response.warnings == []
+
+
+async def test_warnings_are_limited_in_number_and_length(transit, items):
+    response, _ = await transit.batch("hmac/k", [items["hmac/k"] | {f"{n}{'a' * 500}": 1} for n in range(50)])
+    assert len(response.warnings) == 8
+    assert max(map(len, response.warnings)) < 120
