@@ -12,6 +12,12 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from strongroom_client.auth.azure_host import METADATA_URL_VARIABLE, find_identity_source
+from strongroom_node.backup.object_stores.azure_connection import (
+    EMULATOR_URL,
+    AzureConnection,
+    find_endpoint_account,
+    parse_connection_string,
+)
 from strongroom_node.backup.object_stores.buckets import AZURE_ENDPOINT_VARIABLES, AzureContainer, find_node_endpoint
 from strongroom_node.backup.object_stores.clients import BucketAccess
 from strongroom_node.backup.object_stores.failures import NO_IDENTITY_MESSAGE, NoConnection
@@ -37,7 +43,6 @@ from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreach
 
 _API_VERSION: Final = "2023-11-03"
 _TOKEN_RESOURCE: Final = "https://storage.azure.com"
-_EMULATOR_URL: Final = "http://127.0.0.1:10000"
 _STORAGE_SUFFIXES: Final = {
     "AzurePublicCloud": "core.windows.net",
     "AzureUSGovernmentCloud": "core.usgovcloudapi.net",
@@ -140,23 +145,36 @@ class AzureAccess(BucketAccess):
 
 def resolve_address(container: str) -> BucketAccess:
     """Resolve `az://container` with the variables of the Azure CLI and of the seal."""
-    pairs = (part.partition("=") for part in read_variable("AZURE_STORAGE_CONNECTION_STRING").split(";"))
-    connection = {name.strip(): value.strip() for name, _, value in pairs}
-    account = connection.get("AccountName") or read_variable("AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME")
-    if not account:
-        raise BadRequest("az:// needs the storage account in AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING")
-    suffix = connection.get("EndpointSuffix", "")
-    environment = _find_host_environment(suffix)
-    endpoint = connection.get("BlobEndpoint", "").rstrip("/") or (suffix and f"https://{account}.blob.{suffix}")
-    config = _build_config(account, endpoint, environment)
+    connection = parse_connection_string(read_variable("AZURE_STORAGE_CONNECTION_STRING"))
+    environment = _find_host_environment(connection.suffix)
     if is_variable_true("AZURE_STORAGE_USE_EMULATOR"):
-        return AzureAccess(container, config | {"use_emulator": True, "endpoint": _EMULATOR_URL}, None)
+        config = _build_config(_find_account(connection, None), EMULATOR_URL, environment)
+        return AzureAccess(container, config | {"use_emulator": True}, None)
     identity = (
-        omit_empty({"access_key": connection.get("AccountKey")})
-        or omit_empty({"sas_token": connection.get("SharedAccessSignature")})
+        omit_empty({"access_key": connection.account_key})
+        or omit_empty({"sas_token": connection.sas_token})
         or omit_empty({"access_key": read_variable("AZURE_STORAGE_KEY")})
+        or _find_host_identity(environment, "", os.environ)
     )
-    return AzureAccess(container, config, identity or _find_host_identity(environment, "", os.environ))
+    account = _find_account(connection, identity)
+    endpoint = connection.endpoint or (connection.suffix and f"https://{account}.blob.{connection.suffix}")
+    return AzureAccess(container, _build_config(account, endpoint, environment), identity)
+
+
+def _find_account(connection: AzureConnection, identity: _Identity) -> str:
+    """Return the account's name. With an endpoint, only a signature by the account's key depends on it."""
+    endpoint = connection.endpoint or ("" if connection.suffix else find_node_endpoint(AZURE_ENDPOINT_VARIABLES))
+    account = (
+        connection.account
+        or read_variable("AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME")
+        or find_endpoint_account(endpoint)
+    )
+    if not account and (not endpoint or (isinstance(identity, dict) and "access_key" in identity)):
+        raise BadRequest(
+            "az:// needs the storage account in AZURE_STORAGE_ACCOUNT or AZURE_STORAGE_CONNECTION_STRING, "
+            "as AccountName or in the host name of BlobEndpoint"
+        )
+    return account or "unnamed"  # obstore requires a name
 
 
 def resolve_bucket(container: AzureContainer) -> BucketAccess:

@@ -6,11 +6,13 @@ import pytest
 import trustme
 from support.fakes.azure.tenant import TENANT
 from support.fakes.scripted_http import respond
+from support.servers.buckets.azurite import AZURE_ACCOUNT, AZURE_KEY
 
 from strongroom_node.backup.object_stores import azure as containers
 from strongroom_node.backup.object_stores.address import open_bucket, open_object_store
 from strongroom_node.backup.object_stores.buckets import AzureContainer
 from strongroom_node.backup.object_stores.store import read_object
+from strongroom_node.sdk.errors import BadRequest
 
 
 class AnyAssertion:
@@ -84,3 +86,38 @@ async def test_shared_access_signature_is_sent_unchanged(server, keys, monkeypat
     server.script("backups/name", respond(201, b"", ETag="1"))
     await open_object_store("az://backups").create("name", b"x")
     assert server.requests[-1].target.endswith("sv=1&sig=a%2Bb")
+
+
+BLOB_URL = "https://shop.blob.core.windows.net"
+KEY = {"access_key": "a2V5cw=="}
+SAS = {"sas_token": "sv=1&sig=a%3D"}
+CONNECTION_STRINGS = {
+    f"BlobEndpoint={BLOB_URL}/;QueueEndpoint=https://q/;SharedAccessSignature=sv=1&sig=a%3D": ("shop", BLOB_URL, SAS),
+    f"BlobEndpoint={BLOB_URL}/?sv=1&sig=a%3D": ("shop", BLOB_URL, SAS),
+    "BlobEndpoint=files.test;SharedAccessSignature=sv=1&sig=a%3D": ("unnamed", "https://files.test", SAS),
+    "BlobEndpoint=http://localhost:1/shop;AccountKey=a2V5cw==": ("shop", "http://localhost:1/shop", KEY),
+    "accountname=shop;ACCOUNTKEY=a2V5cw==;": ("shop", BLOB_URL, KEY),
+    '"AccountName=shop;\r\n AccountKey=a2V5cw=="\r\n': ("shop", BLOB_URL, KEY),
+    "UseDevelopmentStorage=true": (AZURE_ACCOUNT, f"http://127.0.0.1:10000/{AZURE_ACCOUNT}", {"access_key": AZURE_KEY}),
+}
+
+
+@pytest.mark.parametrize("text", CONNECTION_STRINGS)
+async def test_connection_string_yields_the_account_endpoint_and_credential(server, monkeypatch, text):
+    """Only compares settings; no client is created."""
+    monkeypatch.delenv("AZURE_STORAGE_ENDPOINT")
+    monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", text)
+    access = containers.resolve_address("backups")
+    assert (access.config["account_name"], access.config["endpoint"], access.credential) == CONNECTION_STRINGS[text]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["SharedAccessSignature=sig=MARKED", "BlobEndpoint=a.test;AccountKey=MARKED", "BlobEndpoint=http://[MARKED]"],
+)
+async def test_incomplete_connection_string_is_rejected_without_being_quoted(server, monkeypatch, text):
+    monkeypatch.delenv("AZURE_STORAGE_ENDPOINT")
+    monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", text)
+    with pytest.raises(BadRequest, match="storage account") as error:
+        containers.resolve_address("backups")
+    assert "MARKED" not in str(error.value)

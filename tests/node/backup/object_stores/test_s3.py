@@ -162,3 +162,16 @@ async def test_address_resolves_to_the_host_that_botocore_uses(keys, profile, tm
 async def test_role_is_assumed_in_the_buckets_region_only_if_that_is_one(server, monkeypatch, region, expected):
     monkeypatch.setenv("AWS_REGION", "eu-west-3")
     assert create_session(region=region).get_config_variable("region") == expected
+
+
+@pytest.mark.parametrize("title", ["profile rescue", "profile  rescue ", "profile 'rescue'", 'profile "rescue"'])
+async def test_profile_is_parsed_as_by_the_sdk(export, tmp_path, title):
+    lines = (f"[{title}]", "; a comment", "AWS_ACCESS_KEY_ID=A", "aws_secret_access_key: s", "aws_security_token = t")
+    (tmp_path / "credentials").unlink()
+    (tmp_path / "other").write_text("\r\n".join((*lines, "[profile empty]")))
+    export({"AWS_PROFILE": "rescue", "AWS_CONFIG_FILE": "$FILES/other", "FILES": "{directory}"})
+    access = s3.resolve_address("backups")
+    await access.refresh_credential()
+    assert access.credential == {"access_key_id": "A", "secret_access_key": "s", "token": "t"}
+    export({"AWS_PROFILE": "empty"})
+    assert s3.resolve_address("backups").config["region"] == "us-east-1"

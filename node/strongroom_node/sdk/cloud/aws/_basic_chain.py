@@ -6,6 +6,7 @@ Source: "Standardized credential providers" in the AWS SDKs and Tools Reference 
 import asyncio
 import configparser
 import os
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
@@ -30,23 +31,27 @@ _SDK_SETTINGS: Final = ("role_arn", "credential_process", "sso_session", "sso_st
 def read_profile() -> Mapping[str, str]:
     """Return the settings of the selected profile in AWS' two files. Blocks."""
     name = read_variable("AWS_DEFAULT_PROFILE", "AWS_PROFILE") or "default"
-    config_sections = [f"profile {name}", f'profile "{name}"', *([name] if name == "default" else [])]
-    files = (
-        (read_variable("AWS_CONFIG_FILE") or "~/.aws/config", config_sections),
-        (read_variable("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials", [name]),
-    )
-    settings: dict[str, str] = {}
-    for path, sections in files:
-        parser = configparser.RawConfigParser()
-        try:
-            parser.read(os.path.expanduser(path))  # noqa: PTH111 - pathlib raises for a user without a home
-        except (configparser.Error, UnicodeError):  # its message quotes the line
-            raise UpstreamFailed(f"cannot parse {path}") from None
-        for section in filter(parser.has_section, sections):
-            settings.update(parser[section])
-    if not settings and name != "default":
+    config = _read_sections(read_variable("AWS_CONFIG_FILE") or "~/.aws/config")
+    credentials = _read_sections(read_variable("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials")
+    pattern = re.compile(rf"""profile\s+(["']?){re.escape(name)}\1\s*""")
+    sections = [section for title, section in config.items() if pattern.fullmatch(title)]
+    if name == "default" and name in config:
+        sections.append(config[name])
+    if name in credentials:
+        sections.append(credentials[name])
+    if not sections and name != "default":
         raise UpstreamFailed(f"the AWS profile {name} does not exist")
-    return settings
+    return {setting: value for section in sections for setting, value in section.items()}
+
+
+def _read_sections(path: str) -> Mapping[str, Mapping[str, str]]:
+    parser = configparser.RawConfigParser()
+    expanded_path = os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - pathlib raises without a home
+    try:
+        parser.read(expanded_path, encoding="utf-8-sig")
+    except (configparser.Error, UnicodeError):  # its message quotes the line
+        raise UpstreamFailed(f"cannot parse {path}") from None
+    return {title: parser[title] for title in parser.sections()}
 
 
 async def fetch_keys(region: str) -> AWSKeys | None:
@@ -60,7 +65,8 @@ async def fetch_keys(region: str) -> AWSKeys | None:
     if setting := next(filter(profile.get, _SDK_SETTINGS), None):
         raise UpstreamFailed(f'an AWS profile with {setting} needs the optional dependency group "awskms"')
     if access_key := profile.get("aws_access_key_id", ""):
-        return AWSKeys(access_key, profile.get("aws_secret_access_key", ""), profile.get("aws_session_token", ""))
+        token = profile.get("aws_session_token") or profile.get("aws_security_token", "")
+        return AWSKeys(access_key, profile.get("aws_secret_access_key", ""), token)
     path = read_variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
     if url := _CONTAINER_METADATA_URL + path if path else read_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI"):
         return await _fetch_container_keys(url)
