@@ -88,7 +88,8 @@ VERSION: Final = Difference(
     handback=NO_EFFECT,
 )
 BARE_LINE_FEED: Final = Difference(
-    request="A request head with bare LF line ends",
+    request="A request head with bare LF line ends, a folded header, a repeated `Content-Length`, or that and "
+    "`Transfer-Encoding`",
     strongroom="400, because a proxy may frame it differently",
     vault="200",
     openbao="200",

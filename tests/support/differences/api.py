@@ -83,9 +83,17 @@ def send_head(server, head):
         return reader.readline().split()[1].decode()
 
 
-@probe(api.BARE_LINE_FEED)
-def prepare_bare_line_feed(_source):
-    return lambda server: send_head(server, b"GET /v1/sys/health HTTP/1.1\nHost: localhost\n\n")
+AMBIGUOUS_HEADS = {
+    "bare LF": b"\nHost: localhost\n\n",
+    "folded": b"\r\nHost: localhost\r\nA: b\r\n c\r\n\r\n",
+    "two lengths": b"\r\nHost: localhost\r\nContent-Length: 0\r\nContent-Length: 0\r\n\r\n",
+    "length and chunks": b"\r\nHost: localhost\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+}
+
+
+@probe(api.BARE_LINE_FEED, cases=AMBIGUOUS_HEADS)
+def prepare_ambiguous_head(_source, name):
+    return lambda server: send_head(server, b"GET /v1/sys/health HTTP/1.1" + AMBIGUOUS_HEADS[name])
 
 
 @probe(api.PARENT_SEGMENT)

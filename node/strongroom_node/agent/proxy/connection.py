@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, suppress
 from http import HTTPStatus
 from typing import Final
+from urllib.parse import quote_from_bytes
 
 import h11
 
@@ -37,6 +38,7 @@ Handler = Callable[[ProxyRequest, AsyncExitStack], Awaitable[Response | Response
 
 _HOP_BY_HOP_HEADERS: Final = frozenset({"connection", "content-length", "keep-alive", "trailer", "transfer-encoding"})
 _REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
+_ASCII: Final = bytes(range(128))
 _CLOSE_HEADER: Final = ("Connection", "close")
 _UPGRADE_HEADER: Final = ("Connection", "Upgrade")
 
@@ -111,7 +113,7 @@ class ClientConnection:
     async def _read_request(self) -> ProxyRequest | None:
         """Read a request, or return None if the client has disconnected."""
         async with asyncio.timeout(self._config.http_read_header_timeout or None):
-            head = await self._receive()
+            head = await self._receive_head()
         if not isinstance(head, h11.Request):
             return None
         self._method = head.method.decode("ascii")
@@ -142,10 +144,26 @@ class ClientConnection:
         if sum(self._body_sizes.values()) > max(BODIES_BYTES_MAX, self._config.max_request_size):
             raise _RequestInvalid(503, "too many large requests are in flight; the request was not executed")
 
-    async def _receive(self) -> object:
+    async def _receive_head(self) -> object:
+        """Receive a head. Unlike Go and the server, h11 rejects a target that is not ASCII, so retry it escaped."""
+        received = bytearray(self._protocol.trailing_data[0])
+        try:
+            return await self._receive(copy_to=received)
+        except _RequestInvalid:
+            line, separator, rest = received.partition(b"\n")
+            if line.isascii() or b" HTTP/" not in line:
+                raise
+        self._protocol = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
+        self._protocol.receive_data(quote_from_bytes(line, _ASCII).encode() + separator + rest)
+        return await self._receive()
+
+    async def _receive(self, *, copy_to: bytearray | None = None) -> object:
         try:
             while (event := self._protocol.next_event()) is h11.NEED_DATA:
-                self._protocol.receive_data(await self._reader.read(READ_BYTES))
+                data = await self._reader.read(READ_BYTES)
+                if copy_to is not None:
+                    copy_to += data
+                self._protocol.receive_data(data)
         except h11.RemoteProtocolError as error:
             # The library's message quotes the offending line, which may hold a token.
             raise _RequestInvalid(error.error_status_hint, "the request is not valid HTTP/1.1") from None

@@ -1,14 +1,16 @@
-"""aiohttp's protocol for one connection, with Vault's errors. Only this module uses a private name of its server."""
+"""aiohttp's protocol for one connection, with Vault's errors. Only this module uses private names of its server."""
 
 from typing import Final
 
 from aiohttp import web
+from aiohttp.http import HttpRequestParser, RawRequestMessage
 
 from strongroom_node.http.errors import HTTPLayerError
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.writer import build_rejection
 from strongroom_node.http.settings import HEADERS_MAX
 from strongroom_node.http.wire.head import HeadConverter
+from strongroom_node.http.wire.rejected_head import normalize_head
 from strongroom_node.http.wire.request_line import MALFORMED
 from strongroom_storage.library_internals import require_internals
 
@@ -53,6 +55,32 @@ class APIProtocol(web.RequestHandler):
         self.data_received(head)
         if not self._messages:
             raise HTTPLayerError(400, MALFORMED)
+        if type(self._messages[0][0]) is not RawRequestMessage:
+            self._retry_rejected_head(head)
+
+    def _retry_rejected_head(self, head: bytes) -> None:
+        """Replace the queued parse error with the normalized request, or record the cause for `handle_error`."""
+        try:
+            head = normalize_head(head, self.max_line_size)
+        except HTTPLayerError as error:
+            self._error = HTTPLayerError(error.status, *error.messages)  # the original's traceback retains the head
+            return
+        self._free_parse_errors()
+        self._messages.clear()
+        self._parser = HttpRequestParser(  # llhttp does not recover from an error
+            self,
+            self.connection.context.loop,
+            self._read_bufsize,
+            max_line_size=self.max_line_size,
+            max_field_size=self.max_field_size,
+            max_headers=self.max_headers,
+            payload_exception=web.RequestPayloadError,
+            auto_decompress=False,
+            max_msg_queue_size=self._max_msg_queue_size,
+        )
+        self.data_received(head)
+        if not self._messages:  # aiohttp's task has been woken, and needs a message
+            self.reject_request(HTTPLayerError(400, MALFORMED))
 
     def reject_request(self, error: HTTPLayerError) -> None:
         """Respond with an error. The parser must be unused."""
@@ -60,11 +88,15 @@ class APIProtocol(web.RequestHandler):
         self.data_received(b"\0")  # no request starts like this, so aiohttp calls `handle_error`
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Stop waiting for requests, and free a queued parse error, whose traceback is a reference cycle."""
+        """Stop waiting for requests."""
+        self._free_parse_errors()
+        super().connection_lost(exc)
+
+    def _free_parse_errors(self) -> None:
+        """Drop the tracebacks of queued errors, which are reference cycles."""
         for message, _ in self._messages:
             if (error := getattr(message, "exc", None)) is not None:
                 error.__traceback__ = None
-        super().connection_lost(exc)
 
     def pause_reading(self) -> None:
         """Do nothing: input arrives only on demand, and a paused parser would retain part of it."""

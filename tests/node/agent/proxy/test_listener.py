@@ -152,6 +152,14 @@ async def test_pipelined_chunked_and_100_continue_requests_are_forwarded(app, up
     assert response.count(b"X-Team: shop") == 2
 
 
+async def test_unescaped_utf_8_in_a_target_is_forwarded_escaped(app, upstream):
+    upstream.script("a", lambda request: respond(200, f"<{request.target} {request.body.decode()}>".encode()))
+    request = "PUT /v1/a?q=é HTTP/1.1\r\nHost: a\r\nContent-Type: a\r\nContent-Type: a\r\nContent-Length: 2\r\n{}\r\né"
+    async with running_proxy(app, address=upstream.address) as proxy:
+        response = await exchange(proxy, (request.format("") + request.format("Connection: close\r\n")).encode())
+    assert response.decode().count("</v1/a?q=%C3%A9 é>") == 2
+
+
 async def test_idle_and_excess_connections_are_closed(app, monkeypatch):
     async with running_proxy(app, listener='http_read_header_timeout = "50ms"') as proxy:
         assert await exchange(proxy, b"GET /v1/") == b""

@@ -98,11 +98,12 @@ _CHUNKED = _POST + b"Transfer-Encoding: chunked\r\n\r\n"
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ],
 )
-async def test_request_smuggling_attempt_is_rejected(data):
+@pytest.mark.parametrize("path", ["/v1/a", "/v1/é"], ids=["plain", "normalized"])
+async def test_request_smuggling_attempt_is_rejected(data, path):
     """Ambiguous framing closes the connection, and nothing after it is parsed as a request."""
     async with edge() as node:
         client = await node.connect()
-        client.send(data + message("GET", "/v1/smuggled"))
+        client.send(data.replace(b"/v1/a", path.encode()) + message("GET", "/v1/smuggled"))
         response = await client.reply()
         assert response.status in {400, 405, 413, 501, 505}
         assert response["Connection"] == "close"
