@@ -31,8 +31,7 @@ KEYS_WITHOUT_EFFECT = {
         license_path log_requests_level post_unseal_trace_directory purpose""",
     "It grants access, so ignoring it only denies.": """
         administrative_namespace_path allow_unauthenticated_workflows introspection_endpoint
-        unsafe_cross_namespace_identity unsafe_relative_paths x_forwarded_for_client_cert_decoders
-        x_forwarded_for_client_cert_header x_forwarded_for_client_cert_header_decoders
+        unsafe_cross_namespace_identity unsafe_relative_paths
         x_forwarded_for_client_cert_keep_not_forwarded x_forwarded_for_client_cert_keep_unauthorized""",
     "It avoids stale reads, and a standby's reads are always current.": """
         consistency_fallback_behavior consistency_max_index_wait consistency_missing_header_forward

@@ -66,7 +66,7 @@ IGNORED_LISTENER_PREFIXES: Final = (
     "purpose",
     "tls_acme_",
     "tls_prefer_server_cipher_suites",
-    "x_forwarded_for_client_cert_",
+    "x_forwarded_for_client_cert_keep_",
 )
 IGNORED_TELEMETRY_PREFIXES: Final = (
     "add_lease_metrics_namespace_labels",

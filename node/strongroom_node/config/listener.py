@@ -1,7 +1,7 @@
 """Decoding and validation of the `listener "tcp"` and `listener "unix"` stanzas."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -23,6 +23,9 @@ REQUEST_BYTES_MAX: Final = 33_554_432
 """Vault's default request size limit. A configured 0 selects it, and a negative value means no limit."""
 
 _TLS_VERSIONS: Final = ("tls10", "tls11", "tls12", "tls13")
+_CERTIFICATE_DECODERS: Final = ("URL", "BASE64", "DER", "ENVOY")
+_DECODER_ALIASES: Final = {"RFC9440": "BASE64", "PEM": "DER"}
+_HEADER_NAME: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _PROXY_BEHAVIORS: Final = ("", "use_always", "allow_authorized", "deny_unauthorized")
 
 
@@ -155,8 +158,13 @@ class ListenerConfig:
     x_forwarded_for_reject_not_authorized: bool = setting(values.read_boolean, default=True)
     """If proxies are authorized, respond with 400 to `X-Forwarded-For` from any other peer, instead of ignoring it."""
     x_forwarded_for_client_cert_header: str = setting(values.read_string, "")
+    """The header in which the authorized proxies pass on a client's certificate. Their own TLS client certificates
+    then identify no client."""
     x_forwarded_for_client_cert_decoders: tuple[str, ...] = setting(values.read_strings, ())
+    """OpenBao's name for `x_forwarded_for_client_cert_header_decoders`."""
     x_forwarded_for_client_cert_header_decoders: tuple[str, ...] = setting(values.read_strings, ())
+    """The steps that decode the certificate's header, in order: `URL`, `BASE64` or `RFC9440`, `DER` or `PEM`, and
+    `Envoy`. nginx needs `URL,DER`. Without any, the header is base64."""
     x_forwarded_for_client_cert_keep_not_forwarded: bool = setting(values.read_boolean, default=False)
     x_forwarded_for_client_cert_keep_unauthorized: bool = setting(values.read_boolean, default=False)
 
@@ -354,3 +362,57 @@ def _apply_defaults(listener: ListenerConfig) -> ListenerConfig:
         cluster_address=expand_template(listener.cluster_address) or f"{url_host}:{port + 1}",
         x_forwarded_for_client_cert_header=listener.x_forwarded_for_client_cert_header.strip(),
     )
+
+
+def resolve_certificate_decoders(listener: ListenerConfig) -> tuple[str, ...]:
+    """Return the steps from a proxy's certificate header to DER, or nothing if the header must not be trusted."""
+    return () if _explain_unusable_header(listener) else _list_decoder_settings(listener)[0]
+
+
+def iter_certificate_header_warnings(listener: ListenerConfig) -> Iterator[str]:
+    """Yield a warning if the certificate header admits no client, or is trusted from every address.
+
+    These are no errors, because earlier releases start with any values.
+    """
+    if not (
+        listener.x_forwarded_for_client_cert_header
+        or listener.x_forwarded_for_client_cert_header_decoders
+        or listener.x_forwarded_for_client_cert_decoders
+    ):
+        return
+    if reason := _explain_unusable_header(listener):
+        yield f"the listener on {listener.address} accepts no client certificate from a proxy: {reason}"
+    elif not listener.tls_require_and_verify_client_cert and any(
+        network.prefixlen == 0 for network in listener.x_forwarded_for_authorized_addrs
+    ):
+        yield (
+            f"any client that reaches the listener on {listener.address} can log in with another's certificate in "
+            "x_forwarded_for_client_cert_header: limit x_forwarded_for_authorized_addrs to the proxies"
+        )
+
+
+def _list_decoder_settings(listener: ListenerConfig) -> list[tuple[str, ...]]:
+    settings = (listener.x_forwarded_for_client_cert_header_decoders, listener.x_forwarded_for_client_cert_decoders)
+    return [_normalize_decoders(names) for names in settings if names] or [("BASE64",)]
+
+
+def _normalize_decoders(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Replace aliases, and add the last step where it is implied."""
+    decoders = tuple(_DECODER_ALIASES.get(name, name) for name in map(str.upper, map(str.strip, names)))
+    return decoders + {"URL": ("BASE64",), "ENVOY": ("DER",)}.get(decoders[-1], ())
+
+
+def _explain_unusable_header(listener: ListenerConfig) -> str:
+    if _HEADER_NAME.fullmatch(listener.x_forwarded_for_client_cert_header) is None:
+        return "x_forwarded_for_client_cert_header must be the name of a header"
+    if listener.type != "tcp" or not listener.x_forwarded_for_authorized_addrs:
+        return "x_forwarded_for_client_cert_header needs a tcp listener with x_forwarded_for_authorized_addrs"
+    if listener.proxy_protocol_behavior == "use_always":
+        return 'proxy_protocol_behavior "use_always" lets any peer claim a proxy\'s address; use "deny_unauthorized"'
+    settings = _list_decoder_settings(listener)
+    if settings[0] != settings[-1]:
+        return "x_forwarded_for_client_cert_header_decoders and x_forwarded_for_client_cert_decoders differ; remove one"
+    if unknown_names := [name for name in settings[0] if name not in _CERTIFICATE_DECODERS]:
+        valid_names = ", ".join((*_CERTIFICATE_DECODERS, *_DECODER_ALIASES))
+        return f'unknown decoder "{unknown_names[0]}"; valid decoders: {valid_names}'
+    return ""

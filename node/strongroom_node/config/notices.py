@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from strongroom_node.config import availability
 from strongroom_node.config.cipher_suites import TLS_13_SUITES
+from strongroom_node.config.listener import iter_certificate_header_warnings
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
@@ -38,6 +39,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
         *_report_ignored_in_stanzas(config),
         *_report_missing_plugin_directory(config, locations),
         *_report_risky_settings(config, locations),
+        *(ConfigNotice(text) for listener in config.listeners for text in iter_certificate_header_warnings(listener)),
         *report_storage_settings(config.storage),
         *_report_ignored_in_ha_storage(config),
     ]

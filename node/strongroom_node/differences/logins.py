@@ -167,6 +167,15 @@ CERT_ALIAS_CASE: Final = Difference(
         mount_types=("auth/cert",),
     ),
 )
+CERT_OF_PROXY: Final = Difference(
+    request="A `cert` login without a certificate, through a proxy that sets `x_forwarded_for_client_cert_header`",
+    strongroom="Rejected",
+    vault="Accepted, as the connection's previous client, or as the proxy if a role trusts it",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 CERT_RENEWAL: Final = Difference(
     request="Renew a `cert` token with another key from the same CA, if neither certificate has a subject key ID",
     strongroom="Rejected",

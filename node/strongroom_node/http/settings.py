@@ -78,6 +78,10 @@ class ForwardedFor:
     hop_skips: int = 0
     rejects_absent: bool = True
     rejects_unauthorized: bool = True
+    certificate_header: str = ""
+    """The header that replaces these proxies' own TLS client certificates."""
+    certificate_decoders: tuple[str, ...] = ()
+    """The steps from that header to DER. Without any, a proxy's requests have no client certificate."""
 
 
 @dataclass(frozen=True, slots=True)

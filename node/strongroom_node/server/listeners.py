@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_node.config.listener import ListenerConfig
+from strongroom_node.config.listener import ListenerConfig, resolve_certificate_decoders
 from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.tls import ServerContext
 from strongroom_node.http.settings import (
@@ -104,6 +104,8 @@ def build_listener_settings(config: ListenerConfig, default_request_timeout_seco
             config.x_forwarded_for_hop_skips,
             config.x_forwarded_for_reject_not_present,
             config.x_forwarded_for_reject_not_authorized,
+            config.x_forwarded_for_client_cert_header,
+            resolve_certificate_decoders(config),
         ),
         timeouts=_build_timeouts(config),
         json_limits=_build_json_limits(config),

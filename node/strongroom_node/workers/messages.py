@@ -172,6 +172,7 @@ def deserialize_listener(encoded: dict[str, Any]) -> ListenerSettings:
     """Restore listener settings from the result of `serialize_listener`."""
     forwarded = encoded.pop("forwarded_for")
     networks = tuple(ip_network(network) for network in forwarded.pop("authorized"))
+    forwarded["certificate_decoders"] = tuple(forwarded["certificate_decoders"])
     fields = {
         name: msgspec.convert(value, _LISTENER_FIELD_TYPES[name], dec_hook=lambda kind, text: kind(text))
         for name, value in encoded.items()

@@ -28,7 +28,12 @@ LISTENER = ListenerSettings(
     path=Path("/run/s"),
     socket_mode=0o660,
     tls=TLSSettings(Path("/c"), Path("/k"), cipher_suites=("a", "b"), client_ca=Path("/ca")),
-    forwarded_for=ForwardedFor((ip_network("10.0.0.0/8"), ip_network("fe80::/10")), hop_skips=2),
+    forwarded_for=ForwardedFor(
+        (ip_network("10.0.0.0/8"), ip_network("fe80::/10")),
+        hop_skips=2,
+        certificate_header="A",
+        certificate_decoders=("URL", "DER"),
+    ),
     custom_headers={"default": {"X-A": "b"}},
     cors=CORSSettings(("*",), (), allow_credentials=True),
     hostname="h",

@@ -21,6 +21,7 @@ from strongroom_node.http.forwarded_for import resolve_client_address
 from strongroom_node.http.prefer import apply_preferences
 from strongroom_node.http.response import encode_response
 from strongroom_node.http.server.connection import HTTPConnection
+from strongroom_node.http.server.forwarded_certificate import resolve_client_certificates
 from strongroom_node.http.server.output import SLICE_BYTES
 from strongroom_node.http.settings import ListenerSettings
 from strongroom_node.http.streaming import start_stream
@@ -98,7 +99,11 @@ class Responder(ABC):
         try:
             settings = self.settings
             remote = connection.peer
-            if settings.forwarded_for.authorized:
+            certificates = connection.certificates
+            if settings.forwarded_for.authorized:  # for each request, because a proxy's clients share its connections
+                certificates = resolve_client_certificates(
+                    remote[0], certificates, head.headers, settings.forwarded_for
+                )
                 remote = resolve_client_address(remote, head.headers, settings.forwarded_for)
             if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.components)):
                 return page
@@ -108,10 +113,10 @@ class Responder(ABC):
             if cors is not None and cors.preflight is not None:
                 return cors.preflight
             if "//" in path:
-                route = partial(self._route, head, body, path, query, remote, connection, upload)
+                route = partial(self._route, head, body, path, query, remote, certificates, connection, upload)
                 result = redirect_empty_segments(head.target, route)
             else:
-                result = self._route(head, body, path, query, remote, connection, upload)
+                result = self._route(head, body, path, query, remote, certificates, connection, upload)
         except Exception as error:  # noqa: BLE001 -- top-level handler: every error becomes a response
             redirect = build_clean_redirect(head.target) if isinstance(error, DotSegmentError) else None
             result = redirect or build_exception_response(error)
@@ -128,6 +133,7 @@ class Responder(ABC):
         path: str,
         query: str,
         remote: tuple[str, int],
+        certificates: tuple[bytes, ...],
         connection: HTTPConnection,
         upload: Upload | None,
     ) -> EncodedResponse | Coroutine[Any, Any, EncodedResponse]:
@@ -158,8 +164,8 @@ class Responder(ABC):
             self._require_slash_trimming(request)
         request.upload = upload
         connection.has_bypassed_queue = False
-        if connection.certificates:
-            request.client_certificate, request.client_chain = connection.certificates[0], connection.certificates[1:]
+        if certificates:
+            request.client_certificate, request.client_chain = certificates[0], certificates[1:]
         if request.namespace or settings.chroot_namespace:
             pending_response = self._call_core_in_namespace(request, head.target, connection, settings.chroot_namespace)
         else:

@@ -51,7 +51,7 @@ INVALID_HEADS = {
     "folded headers": POST + b"ETag: a\r\nETag: b\r\n Content-Length: 5",
     "more than 128 headers": POST + b"ETag: a\r\n" * 127 + b"ETag: a",
     "percent-encode spaces": b"GET /v1/a b HTTP/1.1\r\nHost: a",
-    "not UTF-8": b"GET /v1/caf\xe9 HTTP/1.1\r\nHost: a",
+    "not UTF-8": b"GET /v1/\xe9 HTTP/1.1\r\nHost: a",
     "use HTTP/1.1": b"GET /v1/a HTTP/1.2\r\nHost: a",
     "too large": f"GET /v1/a?{'é' * 14_000} HTTP/1.1\r\nHost: a".encode(),
 }

@@ -3,6 +3,7 @@
 import re
 import socket
 import subprocess
+import tempfile
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -14,6 +15,7 @@ from support.servers.server import free_port, stop
 
 HAPROXY_CONFIGURATION = PROJECT / "deploy/balancers/haproxy.cfg"
 NGINX_CONFIGURATION = PROJECT / "deploy/balancers/nginx.conf"
+MANUAL_PAGE = PROJECT / "docs/operations/load-balancers.md"
 SERVER_NAMES = ("one", "two", "three")
 BACKENDS = ("nodes", "fallback")
 
@@ -113,6 +115,48 @@ def render_nginx_listener(endpoint: str, directory: Path, balancer_host: str) ->
         "ADDRESS OF THIS MACHINE": balancer_host,
     }
     return _replace_all(textwrap.dedent(re.sub(r"(?m)^#", "", stanza)), replacements)
+
+
+@contextmanager
+def running_terminating_nginx(directory: Path, ports: Sequence[int], *, is_pooled: bool = True) -> Iterator[Balancer]:
+    """Run the manual's nginx that terminates TLS. `directory` has a cluster's files, `proxy.pem` and `proxy.key`."""
+    with tempfile.TemporaryDirectory() as run_directory:
+        Path(run_directory).chmod(0o755)  # the workers of a root nginx run as another user
+        # Debian's defaults exist only if the package is installed.
+        modules = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+        temp_paths = "".join(f"{module}_temp_path {run_directory}/{module};" for module in modules)
+        replacements = {
+            "/run/": f"{run_directory}/",
+            "http {": f"http {{ {temp_paths}",
+            "/etc/nginx/tls.pem": f"{directory}/crt.pem",
+            "/etc/nginx/tls.key": f"{directory}/key.pem",
+            "/etc/nginx": str(directory),
+            "vault.example.com": "localhost",
+            **_map_examples(8203, [f"127.0.0.1:{ports[index % len(ports)]}" for index in range(len(SERVER_NAMES))]),
+        }
+        if not is_pooled:
+            replacements["keepalive 64;"] = ""
+        file = Path(run_directory, "terminating.conf")
+        file.write_text(_replace_all(_read_terminating_block("nginx"), replacements))
+        with running_nginx(file.parent, configuration=file) as balancer:
+            yield balancer
+
+
+def render_terminated_listener(port: int, directory: Path) -> str:
+    """Return the manual's listener for that nginx. `directory` has a cluster's files and `proxy-ca.pem`."""
+    replacements = {
+        ":8203": f"127.0.0.1:{port}",
+        "10.0.0.5": "127.0.0.1",
+        "tls.pem": "crt.pem",
+        "tls.key": "key.pem",
+        "/etc/strongroom": str(directory),
+    }
+    return _replace_all(_read_terminating_block("hcl"), replacements)
+
+
+def _read_terminating_block(language: str) -> str:
+    section = MANUAL_PAGE.read_text().partition("## A proxy that terminates TLS")[2]
+    return section.partition(f"```{language}\n")[2].partition("```")[0]
 
 
 def _map_examples(port: int, endpoints: Sequence[str]) -> dict[str, str]:
