@@ -14,6 +14,9 @@ KNOWN_STORAGE_TYPES: Final = frozenset({
 })  # fmt: skip
 """The storage types of Vault and OpenBao, so that messages can distinguish an unsupported type from a typo."""
 
+_TAKEOVER_STORAGE_TYPES: Final = frozenset({"consul", "s3"})
+"""The unsupported storage types that `operator takeover` reads directly."""
+
 IGNORED_BLOCKS: Final = frozenset(
     {
         "entropy",
@@ -87,6 +90,25 @@ IGNORED_RAFT_PREFIXES: Final = (
     "snapshot_interval",
 )
 """Name prefixes of the ignored settings in the `listener`, `telemetry` and `storage "raft"` stanzas."""
+
+
+def explain_storage_move(kind: str) -> str:
+    """Return how to move Vault's data from a storage type that this version lacks."""
+    takeover = '"strongroom operator takeover -config=NEW.hcl -from-config=OLD.hcl"'
+    advice = 'To move, write NEW.hcl with storage "raft" and cluster_addr, stop Vault, '
+    if kind in _TAKEOVER_STORAGE_TYPES:
+        advice += f"and run {takeover}, where OLD.hcl is Vault's configuration"
+    else:
+        advice += (
+            f'copy its data to a temporary raft directory with "vault operator migrate", and run {takeover}, where'
+            " OLD.hcl has that copy's storage stanza and Vault's seal"
+        )
+    if kind == "consul":
+        advice += (
+            '. To keep active.vault.service.consul, add service_registration "consul" with the address, token, TLS'
+            " and service settings of this stanza"
+        )
+    return advice
 
 
 def is_seal_available(kind: str) -> bool:

@@ -351,10 +351,11 @@ def _check_seals(seals: Sequence[SealConfig], *, enable_multiseal: bool) -> None
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
     if storage_types is not None and storage.type not in storage_types:
         types = ", ".join(sorted(storage_types))
-        reason = f"unknown storage type {storage.type}"
+        reason = f"unknown storage type {storage.type}; available types: {types}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
-            reason = f'storage "{storage.type}" is not available in this version'
-        raise ConfigInvalid(f"{_format_location(storage.location)}{reason}; available types: {types}")
+            advice = availability.explain_storage_move(storage.type)
+            reason = f'storage "{storage.type}" is not available in this version; available types: {types}. {advice}'
+        raise ConfigInvalid(f"{_format_location(storage.location)}{reason}")
     if storage.type in ("file", "raft") and not storage.path:
         raise ConfigInvalid(f"{_format_location(storage.location)}'path' must be set")
     if missing_credentials_message := describe_missing_credentials(storage):

@@ -8,7 +8,7 @@ import structlog
 
 from strongroom_cluster.snapshots.stream import ReadView
 from strongroom_node.backup.snapshots.layout import SERIES_KEY
-from strongroom_node.config import values
+from strongroom_node.config import availability, values
 from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.listener import ListenerConfig
@@ -128,7 +128,10 @@ def read_storage_stanza(paths: Sequence[str], environ: Mapping[str, str], name: 
     """Return the storage type of the stanza called `name`, and a configuration that uses it. Raises ConfigInvalid."""
     storage, cluster_addr = _decode_stanza(paths, name)
     if storage.type not in TRANSFERS:
-        raise ConfigInvalid(f'{name} "{storage.type}" is not available; use one of {", ".join(sorted(TRANSFERS))}')
+        reason = f'{name} "{storage.type}" is not available; use one of {", ".join(sorted(TRANSFERS))}'
+        if name == "storage_source" and storage.type in availability.KNOWN_STORAGE_TYPES - {"inmem"}:
+            reason += f". {availability.explain_storage_move(storage.type)}"
+        raise ConfigInvalid(reason)
     if storage.type in {"file", "raft"} and not storage.path:
         raise ConfigInvalid(f"{name} has no path")
     # Database credentials in the stanza override the environment, because source and destination each need their own.

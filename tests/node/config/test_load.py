@@ -5,6 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from strongroom_node.config.availability import explain_storage_move
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.load import load_config, merge_sources
 from strongroom_node.config.report import ConfigInvalid
@@ -328,7 +329,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         (BASE + 'seal "shamir" { disabled = "true" }', 'f0.hcl:4:1: seal "shamir" cannot be disabled: remove the stanza instead'),
         ('storage "raft" { node_id = "x" } listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: 'path' must be set"),
         ('storage "mssql" { connection_url = "u" } listener "tcp" { tls_disable = 1 }',
-         'f0.hcl:1:1: storage "mssql" is not available in this version; available types: file, inmem, mysql, postgresql, raft'),
+         f'f0.hcl:1:1: storage "mssql" is not available in this version; available types: file, inmem, mysql, postgresql, raft. {explain_storage_move("mssql")}'),
         ('storage "mysql" { username = "u" } listener "tcp" { tls_disable = 1 }',
          "f0.hcl:1:1: 'password' must be set in the stanza or with VAULT_MYSQL_PASSWORD"),
         ('storage "postgresql" {} listener "tcp" { tls_disable = 1 }',

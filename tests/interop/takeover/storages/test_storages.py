@@ -7,10 +7,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from support.harness.polling import wait_for
 from support.servers.buckets.seaweedfs import ACCESS_KEY, READER_ACCESS_KEY, SECRET_KEY, running_s3
 from support.servers.conda import find_program
 from support.servers.moto import REGION, running_moto
-from support.servers.real_services import request_json, running_program
+from support.servers.real_services import ADMIN_TOKEN, request_json, running_consul, running_program
 from support.servers.server import BINARY, free_port
 from support.takeover.servers import Source, retry
 
@@ -26,8 +27,8 @@ def stack():
         yield stack
 
 
-def start_source(tmp_path, stack, storage, name="vault_other"):
-    source = Source(name, tmp_path, stack, storage=storage)
+def start_source(tmp_path, stack, storage, name="vault_other", **stanzas):
+    source = Source(name, tmp_path, stack, storage=storage, **stanzas)
     source.post("sys/mounts/kv", type="kv")
     retry(lambda: source.post("kv/deleted", value="x") is not None)
     for path, value in SECRETS.items():
@@ -109,4 +110,57 @@ def test_manuals_commands_copy_another_storage(tmp_path, stack, kind, start):
     result = subprocess.run(command, input="\n".join(source.keys[:2]), check=False, **options)
     assert (result.returncode, f"{len(SECRETS)} secrets" in result.stdout) == (2, True), result.stderr
     (tmp_path / "old.hcl").write_text(f'storage "raft" {{ path = "{tmp_path}/copy" }}')
+    assert_converted(source.take_over())
+
+
+def run_in_directory(source, *command):
+    options = {"env": source.environment, "cwd": source.directory, "capture_output": True, "text": True}
+    return subprocess.run(command, input="\n".join(source.keys[:2]), check=False, **options)
+
+
+def assert_advised_command_plans_the_takeover(source, advice):
+    (source.directory / "NEW.hcl").write_text(
+        'storage "raft" { path = "plan" }\ncluster_addr = "https://127.0.0.1:8201"\nlistener "tcp" { tls_disable = true }'
+    )
+    arguments = re.search('"strongroom (.+?)"', advice)[1].replace("OLD.hcl", "old.hcl").split()
+    result = run_in_directory(source, BINARY, *arguments)
+    assert (result.returncode, f"{len(SECRETS)} secrets" in result.stdout) == (2, True), result.stderr
+
+
+def test_advice_for_consul_storage_carries_the_data_and_the_active_service(tmp_path, stack):
+    consul = stack.enter_context(running_consul())
+    settings = f'{{\naddress = "{consul.address.removeprefix("http://")}"\ntoken = "{ADMIN_TOKEN}"\n}}'
+    source = start_source(tmp_path, stack, f'storage "consul" {settings}')
+
+    def list_active():
+        return consul.call("GET", "health/service/vault?passing&tag=active")[1]
+
+    wait_for(list_active)
+    source.freeze()
+    wait_for(lambda: not list_active())
+    advice = run_in_directory(source, BINARY, "server", "-config=old.hcl").stderr
+    assert_advised_command_plans_the_takeover(source, advice)
+    registration = re.search(r'add (\w+ "consul")', advice)[1]
+    assert_converted(source.take_over(f'storage "raft" {{ path = "{tmp_path}/new" }}\n{registration} {settings}'))
+    wait_for(list_active)
+
+
+def test_advice_for_dynamodb_storage_works_with_auto_unseal(tmp_path, stack):
+    moto = stack.enter_context(running_moto())
+    settings = (
+        f'endpoint = "{moto.address}"\nregion = "{REGION}"\naccess_key = "AKIAIOSFODNN7EXAMPLE"\nsecret_key = "x"'
+    )
+    seal = f'seal "awskms" {{\n{settings}\nkms_key_id = "{moto.make_key()}"\n}}'
+    source = start_source(tmp_path, stack, f'storage "dynamodb" {{\n{settings}\n}}', seal=seal)
+    source.freeze()
+    advice = run_in_directory(source, BINARY, "server", "-config=old.hcl").stderr
+    copy = f'"raft" {{ path = "{tmp_path}/copy" }}'
+    (tmp_path / "copy").mkdir()
+    (tmp_path / "migrate.hcl").write_text(
+        f'storage_source "dynamodb" {{\n{settings}\n}}\nstorage_destination {copy}\ncluster_addr = "https://127.0.0.1:8201"'
+    )
+    arguments = re.search('"vault (.+?)"', advice)[1].split()
+    assert run_in_directory(source, source.program, *arguments, "-config=migrate.hcl").returncode == 0
+    (tmp_path / "old.hcl").write_text(f"storage {copy}\n{seal}")
+    assert_advised_command_plans_the_takeover(source, advice)
     assert_converted(source.take_over())
