@@ -19,6 +19,7 @@ from strongroom_node.config.storage import (
     StorageConfig,
     list_ignored_storage_settings,
 )
+from strongroom_node.ha.join.queries import list_auto_join_warnings
 from strongroom_storage.entry import TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX
 from strongroom_storage.seal.shares import KEY_BYTES
 
@@ -42,6 +43,7 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
         *(ConfigNotice(text) for listener in config.listeners for text in iter_certificate_header_warnings(listener)),
         *report_storage_settings(config.storage),
         *_report_ignored_in_ha_storage(config),
+        *_report_ignored_in_auto_join(config.storage),
     ]
 
 
@@ -71,6 +73,12 @@ def _report_cluster_cipher_suites(text: str, location: SourceLocation) -> Iterat
             + ", ".join(sorted(TLS_13_SUITES)),
             location,
         )
+
+
+def _report_ignored_in_auto_join(storage: StorageConfig | None) -> Iterator[ConfigNotice]:
+    if storage is not None and storage.raft is not None:
+        for join in storage.raft.retry_join:
+            yield from (ConfigNotice(text, storage.location) for text in list_auto_join_warnings(join.auto_join))
 
 
 def _report_missing_plugin_directory(

@@ -39,7 +39,7 @@ class RetryJoin:
     leader_client_key_file: str = setting(values.read_string, "")
     """A PEM file with the client certificate's key."""
     auto_join: str = setting(values.read_string, "", is_secret=True)
-    """Discover the nodes instead of naming one, with `provider=k8s` or `provider=dns`."""
+    """Discover the nodes instead of naming one, with the `provider` `aws`, `azure`, `gce`, `k8s` or `dns`."""
     auto_join_scheme: str = setting(values.read_string, "")
     """`http` or `https`, for discovered nodes; `https` if not set."""
     auto_join_port: int = setting(values.read_integer, 0)

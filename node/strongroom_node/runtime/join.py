@@ -13,7 +13,9 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
+from strongroom_node.ha.join.clouds.queries import AWSQuery
 from strongroom_node.ha.join.pending_member import PendingMember
+from strongroom_node.ha.join.queries import list_auto_join_warnings
 from strongroom_node.ha.join.targets import API_PORT, JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -65,7 +67,15 @@ class ClusterJoiner:
                 raise BadRequest(REMOVED_MESSAGE)
             return True
         for target in targets:
-            target.validate()
+            query = target.validate().query
+            # The request has no token, so it must not choose the host that receives this machine's session token.
+            if isinstance(query, AWSQuery) and query.endpoint and not query.has_keys:
+                raise BadRequest(
+                    "endpoint in a join request needs access_key_id and secret_access_key; to use the machine's"
+                    " credentials, set auto_join in retry_join"
+                )
+            for warning in list_auto_join_warnings(target.discovery):
+                _log.warning("join request has a key without effect", warning=warning)
         client = self._create_client(targets, non_voter=non_voter)
         try:
             await self._request_and_accept_invitation(client)

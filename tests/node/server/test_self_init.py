@@ -27,7 +27,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.server.diagnosis import CHECKS, diagnose
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import build_log_settings, load_server_plan
-from strongroom_node.server.self_init import follower, initializer, staging
+from strongroom_node.server.self_init import follower, initializer, polling, staging
 from strongroom_node.server.self_init.polling import poll_nodes, precheck_stanzas
 from strongroom_node.server.self_init.requests import RequestFailed, send_request
 from strongroom_node.telemetry.log import ServerLog
@@ -351,7 +351,7 @@ async def test_commit_with_an_unknown_outcome_does_not_rerun_the_initialize_requ
             raise CommitUnknown("timed out")
 
     monkeypatch.setattr(Barrier, "import_records", lose_first_result)
-    monkeypatch.setattr(initializer, "POLL_INTERVAL_SECONDS", 0)
+    monkeypatch.setattr(polling, "POLL_INTERVAL_SECONDS", 0)
     async with running_node(write_config(tmp_path, TOKEN)) as node:
         assert (await call(node, "read", "auth/token/lookup-self"))["data"]["id"] == "admin"
         assert attempts == [attempts[0]] * (1 if is_applied else 2)
@@ -399,7 +399,7 @@ async def test_node_without_stanzas_defers_once_all_nodes_are_empty_and_remember
         return dict(poll_results)
 
     monkeypatch.setattr(follower, "poll_nodes", poll)
-    monkeypatch.setattr(follower, "POLL_INTERVAL_SECONDS", 0.005)
+    monkeypatch.setattr(polling, "POLL_INTERVAL_SECONDS", 0.005)
     retry_join = f'retry_join {{ leader_api_addr = "http://127.0.0.1:{free_port()}" }}'
     path = write_config(tmp_path, "", "raft", storage_settings=retry_join)
     async with running_node(path, waits=False) as node:

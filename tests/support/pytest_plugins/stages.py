@@ -70,7 +70,7 @@ RULES = (
         "extended",
         FAST,
         "node/engines node/auth node/agent node/sync node/takeover node/handback node/backup/object_stores"
-        " node/system/kv_tools",
+        " node/system/kv_tools node/ha/join/clouds",
     ),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),

@@ -26,7 +26,7 @@ ACCOUNT = "123456789012"
 CALL_SECONDS_MAX = 55.0
 """The first EC2 request takes seconds of CPU time."""
 ANYBODY = AWSKeys("AKIAIOSFODNN7EXAMPLE", "x")
-VERSIONS = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
+VERSIONS = {"autoscaling": "2011-01-01", "ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
 
 @dataclass(slots=True)

@@ -23,6 +23,7 @@ from strongroom_cluster.network.identity import DUPLICATE_EVENT
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.ha.cluster_ca import ClusterCAStore
 from strongroom_node.ha.join.client import JoinUnavailable, request_address_report
+from strongroom_node.ha.join.clouds.queries import CloudQuery
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import BadRequest
@@ -93,7 +94,8 @@ class MemberLocator:
         if number not in self._tls_contexts:  # loading the system's CAs would delay heartbeats
             self._tls_contexts[number] = await asyncio.to_thread(target.create_tls_context)
         try:
-            async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
+            # A cloud's login and pages can take longer, and have their own timeout.
+            async with asyncio.timeout(None if isinstance(target.query, CloudQuery) else QUERY_TIMEOUT_SECONDS):
                 urls = await target.resolve_addresses(requires_ready=False)  # no pod is ready without a quorum
         except OSError as error:
             self._log_failure("auto_join", error)

@@ -1,12 +1,23 @@
 """Parse `auto_join`, which has the `key=value` syntax of go-discover. No I/O."""
 
 import re
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from strongroom_cluster.network.tcp_ports import parse_port
+from strongroom_node.ha.join.clouds.queries import QUERY_TYPES, CloudQuery, build_cloud_query
 from strongroom_node.sdk.errors import BadRequest
 
-_PAIR: Final = re.compile(r'\s*(\w+)\s*=(?:\s*"((?:[^"\\]|\\.)*)"|([^\s"]*))(?=\s|$)')
+_QUOTED: Final = r'"(?:[^"\\]|\\.)*"'
+_PAIR: Final = re.compile(
+    rf"""\s*({_QUOTED}|[^\s="]+)\s*=(
+        \s*{_QUOTED}
+        | [^\s"]\S*
+        | \s+[^\s="][^\s=]*+(?!\s*=)  # after a space, a word is the value unless it is the next key
+        | (?=\s|$)
+    )""",
+    re.VERBOSE,
+)
 _NAMESPACE: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 _BOOLEANS: Final = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
 
@@ -35,16 +46,19 @@ class PodQuery(NamedTuple):
     kubeconfig: str = ""
 
 
-def parse_auto_join(text: str) -> DNSQuery | PodQuery:
+def parse_auto_join(text: str) -> DNSQuery | PodQuery | CloudQuery:
     """Parse an `auto_join` value. Raises BadRequest, which quotes no value but the provider: it may be a credential."""
     pairs = _parse_pairs(text)
     provider = pairs.pop("provider", "")
     if provider == "k8s":
         return _build_pod_query(pairs)
+    if provider in QUERY_TYPES:
+        return build_cloud_query(provider, pairs)[0]
     if provider != "dns":
+        provider = re.sub(r"(?s)(\W).+", r"\1...", provider[:40])  # after a wrong separator, other values follow
         raise BadRequest(
-            f'auto_join provider "{provider[:40]}" is not supported; use k8s, dns with a name that resolves to the'
-            " nodes, or leader_api_addr"
+            f'auto_join provider "{provider}" is not supported; use aws, azure, gce, k8s, dns with a name that resolves'
+            " to the nodes, or leader_api_addr"
         )
     name = pairs.pop("name", "")
     port = parse_port(pairs.pop("port", "0"))
@@ -53,17 +67,43 @@ def parse_auto_join(text: str) -> DNSQuery | PodQuery:
     return DNSQuery(name, port)
 
 
+def list_auto_join_warnings(text: str) -> list[str]:
+    """Return a warning for each key of a valid `auto_join` value that has no effect."""
+    with suppress(BadRequest):
+        pairs = _parse_pairs(text)
+        if (provider := pairs.pop("provider", "")) in QUERY_TYPES:
+            return build_cloud_query(provider, pairs)[1]
+    return []
+
+
 def _parse_pairs(text: str) -> dict[str, str]:
-    pairs = {}
+    items = []
     text = text.strip()
     position = 0
     while position < len(text):
         match = _PAIR.match(text, position)
         if match is None:
             raise BadRequest('auto_join must consist of key=value pairs; write key="a value" if it has spaces')
-        pairs[match[1]] = match[3] if match[2] is None else re.sub(r"\\(.)", r"\1", match[2])
+        items.append((_unquote_token(match[1]), _unquote_token(match[2].lstrip())))
         position = match.end()
+    pairs = dict(items)
+    if pairs.get("provider") in QUERY_TYPES:  # the other providers have always accepted both
+        if len(pairs) < len(items):
+            raise BadRequest("auto_join has the same key twice")
+        if not all(map(str.isprintable, pairs.values())):
+            raise BadRequest("a value in auto_join has a line break or another unprintable character")
     return pairs
+
+
+def _unquote_token(token: str) -> str:
+    if not token.startswith('"'):
+        return token
+    from strongroom_node.gotemplate.literals import unquote  # noqa: PLC0415 -- its package is slow to import
+
+    try:
+        return unquote(token)
+    except ValueError:  # unlike in Go, a backslash may precede any character
+        return re.sub(r"\\(.)", r"\1", token[1:-1])
 
 
 def _build_pod_query(pairs: dict[str, str]) -> PodQuery:

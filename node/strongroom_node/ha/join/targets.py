@@ -4,15 +4,19 @@ import asyncio
 import socket
 import ssl
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from strongroom_client.common.tls import Verification, create_client_context
-from strongroom_node.ha.join.queries import Endpoint, PodQuery, parse_auto_join
+from strongroom_node.ha.join.clouds.queries import CloudQuery
+from strongroom_node.ha.join.queries import DNSQuery, Endpoint, PodQuery, parse_auto_join
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.crypto.certificates import load_certificate, trust_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.crypto.secret import SecretBytes
+
+if TYPE_CHECKING:
+    from strongroom_node.ha.join.clouds.discovery import CloudDiscovery
 
 ADDRESSES_MAX: Final = 64
 API_PORT: Final = 8200
@@ -61,21 +65,23 @@ class JoinTarget:
         return context
 
     @property
-    def pod_query(self) -> PodQuery | None:
-        """Return the `auto_join` query if it selects Kubernetes pods."""
-        query = parse_auto_join(self.discovery) if self.discovery else None
-        return query if isinstance(query, PodQuery) else None
+    def query(self) -> DNSQuery | PodQuery | CloudQuery | None:
+        """Return the parsed `auto_join` query, if there is one."""
+        return parse_auto_join(self.discovery) if self.discovery else None
 
     async def resolve_addresses(self, *, requires_ready: bool = True) -> list[str]:
         """Return the URLs to try, in order. `requires_ready` applies to pods. Raises OSError if the discovery fails."""
-        if not self.discovery:
+        query = self.query
+        if query is None:
             return [self.api_address]
-        query = parse_auto_join(self.discovery)
         if isinstance(query, PodQuery):
             await import_in_thread("strongroom_node.ha.join.pods")
             from strongroom_node.ha.join.pods import find_running_pods  # noqa: PLC0415 -- loaded above; rarely needed
 
             endpoints = await find_running_pods(query, requires_ready=requires_ready)
+        elif isinstance(query, CloudQuery):
+            discovery = await load_cloud_discovery(query)
+            endpoints = [Endpoint(address, 0) for address in await discovery.find_addresses()]
         else:
             loop = asyncio.get_running_loop()
             address_infos = await loop.getaddrinfo(query.name, query.port or self.port, type=socket.SOCK_STREAM)
@@ -85,6 +91,14 @@ class JoinTarget:
     def build_url(self, endpoint: Endpoint) -> str:
         """Return the URL of a discovered node."""
         return f"{self.scheme}://{_bracket_ipv6(endpoint.host)}:{endpoint.port or self.port}"
+
+
+async def load_cloud_discovery(query: CloudQuery) -> "CloudDiscovery":
+    """Import the cloud clients, and return the discovery that runs a query."""
+    await import_in_thread("strongroom_node.ha.join.clouds.discovery")
+    from strongroom_node.ha.join.clouds.discovery import get_discovery  # noqa: PLC0415 -- loaded above
+
+    return get_discovery(query)
 
 
 def _require_url(address: str) -> None:

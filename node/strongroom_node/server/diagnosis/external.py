@@ -11,6 +11,7 @@ from strongroom_cluster.errors import ClusterError
 from strongroom_node.config.addresses import API_PORT
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.ha.join.clouds.queries import CloudQuery
 from strongroom_node.seals.deferred import DeferredSeal
 from strongroom_node.seals.seal_set import NamedSeal, list_members
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
@@ -30,7 +31,7 @@ _ONE_KEY_MESSAGE: Final = (
 
 
 def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
-    """Check that the `retry_join` nodes accept connections."""
+    """Check that the `retry_join` nodes accept connections, and that a cloud lists machines."""
     raft = config.storage.raft if config.storage is not None else None
     try:
         targets = build_join_targets(raft)
@@ -38,6 +39,11 @@ def check_retry_join_targets(config: ServerConfig) -> Iterator[Finding]:
         yield failure("member", str(error), "Correct the file named in this message.")
         return
     for target in targets:
+        if isinstance(target.query, CloudQuery):
+            try:
+                asyncio.run(target.resolve_addresses())
+            except OSError as error:
+                yield warning("member", f"auto_join: {error}", "Correct auto_join, or this machine's permissions.")
         address = target.api_address
         if not address or address == config.api_addr:
             continue

@@ -11,7 +11,7 @@ from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, fai
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.mount_plan import MountPlan
 from strongroom_node.server.self_init.parameters import find_parameter_problems
-from strongroom_node.server.self_init.polling import DNS_UNSUPPORTED_REASON, check_stanzas
+from strongroom_node.server.self_init.polling import check_stanzas, explain_join_only
 from strongroom_node.storages.raft_settings import build_join_targets
 
 _REPAIR: Final = "Correct it, or remove the stanzas if the cluster is initialized."
@@ -27,8 +27,8 @@ def check_initialize(config: ServerConfig, environ: Mapping[str, str]) -> list[F
         findings.append(failure("initialize", str(error), _REPAIR))
     findings += _check_parameters(config, evaluator)
     targets = build_join_targets(config.storage.raft if config.storage is not None else None)
-    if any(target.discovery and target.pod_query is None for target in targets):
-        text = f"this node can join a cluster but not initialize one: {DNS_UNSUPPORTED_REASON}"
+    if reason := explain_join_only(targets):
+        text = f"this node can join a cluster but not initialize one: {reason}"
         findings.append(warning("initialize", text))
     text = "all referenced environment variables and files exist, and no parameter of a built-in path is unknown"
     return findings or [Finding("initialize", FindingStatus.SUCCESS, text)]

@@ -10,7 +10,7 @@ import structlog
 
 from strongroom_node.ha.join.bootstrap_election import BootstrapElection, NodeState, is_deferral_requested
 from strongroom_node.runtime.core import Core
-from strongroom_node.server.self_init.polling import POLL_INTERVAL_SECONDS, REPORT_FIELD, poll_nodes, read_storage_state
+from strongroom_node.server.self_init.polling import REPORT_FIELD, poll_nodes, read_storage_state, select_poll_interval
 from strongroom_storage.crypto.entropy import random_uuid
 
 DEFERRAL_FILE: Final = "awaiting-initialize"
@@ -38,7 +38,7 @@ class SelfInitFollower:
             self._election.decide(read_storage_state(self._core), poll_results)
             if not self._has_deferred and is_deferral_requested(poll_results):
                 await key_store.run_exclusive(self._defer)  # sys/init holds the same lock
-            await asyncio.sleep(POLL_INTERVAL_SECONDS)
+            await asyncio.sleep(select_poll_interval(self._core.config.retry_join))
         self._file.unlink(missing_ok=True)
 
     async def _defer(self) -> None:

@@ -18,11 +18,11 @@ from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.errors import RequestError, Unavailable
 from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.server.self_init.polling import (
-    POLL_INTERVAL_SECONDS,
     REPORT_FIELD,
     check_stanzas,
     poll_nodes,
     read_storage_state,
+    select_poll_interval,
 )
 from strongroom_node.server.self_init.staging import remove_staging_directory, stage_records
 from strongroom_storage.crypto.entropy import random_uuid
@@ -97,7 +97,7 @@ class SelfInitializer:
         elif not self._waiting_reason:
             _log.info("waiting to initialize", reason="the nodes are starting")
         self._waiting_reason = reason
-        await asyncio.sleep(POLL_INTERVAL_SECONDS)
+        await asyncio.sleep(select_poll_interval(self._core.config.retry_join))
 
     async def _initialize_until_done(self) -> None:
         while not self._key_store.is_initialized:

@@ -12,8 +12,10 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.join.bootstrap_election import NodeReport, NodeState, PollResults, find_member
 from strongroom_node.ha.join.client import JoinUnavailable, request_seal_status
-from strongroom_node.ha.join.queries import PodQuery
-from strongroom_node.ha.join.targets import ADDRESSES_MAX, JoinTarget
+from strongroom_node.ha.join.clouds.machines import NO_GROUP_REASON, Machine
+from strongroom_node.ha.join.clouds.queries import AWSQuery, AzureQuery, CloudQuery
+from strongroom_node.ha.join.queries import DNSQuery, Endpoint, PodQuery
+from strongroom_node.ha.join.targets import ADDRESSES_MAX, JoinTarget, load_cloud_discovery
 from strongroom_node.runtime.core import Core
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.server.plan import get_storage_directory
@@ -26,9 +28,29 @@ REPORT_FIELD: Final = "self_init"
 POLL_INTERVAL_SECONDS: Final = 1.0
 """The delay after a poll or an attempt that could not initialize."""
 
+CLOUD_POLL_INTERVAL_SECONDS: Final = 5.0
+"""The same delay if each poll calls a cloud's API, whose rate limit the whole account shares."""
+
 DNS_UNSUPPORTED_REASON: Final = (
     "DNS cannot prove that it has found every node; to initialize, list each one with leader_api_addr"
 )
+
+
+def select_poll_interval(targets: Sequence[JoinTarget]) -> float:
+    """Return the delay between polls, in seconds."""
+    uses_cloud = any(isinstance(target.query, CloudQuery) for target in targets)
+    return CLOUD_POLL_INTERVAL_SECONDS if uses_cloud else POLL_INTERVAL_SECONDS
+
+
+def explain_join_only(targets: Sequence[JoinTarget]) -> str:
+    """Return why a node with these targets can never initialize a cluster, or ""."""
+    for target in targets:
+        match target.query:
+            case DNSQuery():
+                return DNS_UNSUPPORTED_REASON
+            case AWSQuery(service="ecs") | AzureQuery(vm_scale_set=""):
+                return NO_GROUP_REASON
+    return ""
 
 
 def read_storage_state(core: Core) -> NodeState:
@@ -41,22 +63,34 @@ def read_storage_state(core: Core) -> NodeState:
 
 async def poll_nodes(targets: Sequence[JoinTarget], own_incarnation: str = "") -> PollResults:
     """Return the report of each listed or discovered node, or the reason why there is none."""
-    pod_results: dict[str, NodeReport | str] = {}
+    discovered_results: dict[str, NodeReport | str] = {}
+    listed_targets = []
     for target in targets:
-        if (query := target.pod_query) is not None:
-            pod_results |= await _poll_pods(target, query)
-    listed_results = await _request_reports([target for target in targets if target.pod_query is None])
-    if all(target.pod_query is None for target in targets):
+        query = target.query
+        if isinstance(query, PodQuery):
+            discovered_results |= await _poll_pods(target, query)
+        elif isinstance(query, CloudQuery):
+            # If two queries match a machine, the second result must not hide what blocked the first query.
+            blockers = {name: result for name, result in discovered_results.items() if not _is_participant(result)}
+            discovered_results |= await _poll_machines(target, query) | blockers
+        else:
+            listed_targets.append(target)
+    listed_results = await _request_reports(listed_targets)
+    if len(listed_targets) == len(targets):
         return listed_results
-    incarnations = set(map(_get_incarnation, pod_results.values())) - {""}
+    incarnations = set(map(_get_incarnation, discovered_results.values())) - {""}
     if own_incarnation not in incarnations:  # a selector such as vault-active=true hides the other empty nodes too
-        pod_results.setdefault("auto_join", "this node is not among the responding pods that the selectors match")
-    # A pod may also be listed, by its name or behind a Service.
+        discovered_results.setdefault("auto_join", "this node is not among the responding nodes that match")
+    # A discovered node may also be listed, by its name or behind a Service.
     results = {
         address: result for address, result in listed_results.items() if _get_incarnation(result) not in incarnations
-    } | pod_results
+    } | discovered_results
     # The only pod of a complete inventory is this node, and not a load balancer.
     return {} if len(results) == 1 and own_incarnation in incarnations else results
+
+
+def _is_participant(result: NodeReport | str) -> bool:
+    return isinstance(result, NodeReport) and result.state in {NodeState.EMPTY, NodeState.CLAIMED}
 
 
 def _get_incarnation(result: NodeReport | str) -> str:
@@ -75,6 +109,35 @@ async def _poll_pods(target: JoinTarget, query: PodQuery) -> dict[str, NodeRepor
         return {"auto_join": f"more than {ADDRESSES_MAX} pods match"}
     pods = [replace(target, discovery="", api_address=target.build_url(endpoint)) for endpoint in endpoints]
     return await _request_reports(pods) | ({"auto_join": gap} if gap else {})
+
+
+async def _poll_machines(target: JoinTarget, query: CloudQuery) -> dict[str, NodeReport | str]:
+    discovery = await load_cloud_discovery(query)
+    results: dict[str, NodeReport | str] = {}
+    try:
+        listing = await discovery.list_machines()
+        if sum(len(machine.addresses) for machine in listing.machines) > ADDRESSES_MAX:
+            return {"auto_join": f"more than {ADDRESSES_MAX} addresses match"}
+        results.update(await asyncio.gather(*(_poll_machine(target, machine) for machine in listing.machines)))
+        # Otherwise the election is blocked anyway, so nodes that only join need no permission to read the group.
+        # An undecided node does not skip the check, because it must not defer to an election that cannot succeed.
+        decided_results = [result for result in results.values() if result != NodeReport(NodeState.UNDECIDED)]
+        if not results or (decided_results and all(map(_is_participant, decided_results))):
+            await discovery.require_complete(listing)
+    except OSError as error:
+        results["auto_join"] = str(error)
+    return results
+
+
+async def _poll_machine(target: JoinTarget, machine: Machine) -> tuple[str, NodeReport | str]:
+    """Return a machine's ID and one result. Its node need not listen on all of its addresses."""
+    urls = [target.build_url(Endpoint(address, 0)) for address in machine.addresses]
+    results = await _request_reports([replace(target, discovery="", api_address=url) for url in urls])
+    reports = [result for result in results.values() if isinstance(result, NodeReport)]
+    if reports:
+        return machine.id, max(reports, key=lambda report: report.state is NodeState.MEMBER)
+    reasons = ", ".join(f"{url}: {reason}" for url, reason in results.items())
+    return machine.id, reasons or "the machine is not running, or has no address"
 
 
 async def _request_reports(targets: Sequence[JoinTarget]) -> dict[str, NodeReport | str]:
@@ -117,8 +180,7 @@ async def check_stanzas_unless_joining(config: ServerConfig, evaluator: ValueEva
         targets = build_join_targets(config.storage.raft if config.storage is not None else None)
         if not targets:
             raise
-        can_only_join = any(target.discovery and target.pod_query is None for target in targets)
-        if not can_only_join and find_member(await poll_nodes(targets)) is None:
+        if not explain_join_only(targets) and find_member(await poll_nodes(targets)) is None:
             raise ConfigInvalid(
                 f"{error}. No node in retry_join responded as a member of a cluster; to join an existing one, start"
                 " one of its nodes first"

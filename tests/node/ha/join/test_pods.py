@@ -41,7 +41,7 @@ def test_quoted_values_may_contain_spaces_and_equals_signs():
         ("provider=k8s host_network=maybe", "true or false"),
         ("provider=k8s labels=x", 'no key "labels"'),
         ('provider=k8s label_selector="a', "key=value pairs"),
-        ("provider=aws secret_access_key=x", '"aws" is not supported; use k8s, dns'),
+        ("provider=linode api_token=x", '"linode" is not supported; use aws, azure, gce, k8s, dns'),
     ],
 )
 def test_invalid_query_is_rejected(text, message):

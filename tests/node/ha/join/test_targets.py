@@ -34,7 +34,7 @@ def test_dns_discovery_string_is_parsed_and_validated() -> None:
     assert parse_auto_join(" name=v  provider=dns port=99") == ("v", 99)
     for text in (
         "",
-        "provider=aws tag_key=x",
+        "provider=aliyun tag_key=x",
         "provider=dns",
         "provider=dns name=a port=x",
         "provider=dns name=a port=99999",

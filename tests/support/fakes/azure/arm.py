@@ -75,6 +75,8 @@ class FakeResourceManager:
             ("DELETE", f"(.*){AUTHORIZATION}/roleAssignments/([^/]+)", self._delete_assignment),
             ("GET", "(/subscriptions/[^/]+)/providers/([^/]+)", self._read_provider),
             ("GET", "(.*)/providers/Microsoft.ManagedIdentity/userAssignedIdentities", self._list_identities),
+            ("GET", "(/subscriptions/[^/]+)/providers/Microsoft.Network/networkInterfaces", self._list_interfaces),
+            ("GET", "(.*/virtualMachineScaleSets/[^/]+)/(networkInterfaces|virtualMachines)", self._list_in_scale_set),
             ("GET", "(/subscriptions/.*/providers/.*)", self._read_resource),
         )
         return self._azure.dispatch(request, routes, caller)
@@ -137,6 +139,21 @@ class FakeResourceManager:
         self._authorize(caller, "Microsoft.ManagedIdentity/userAssignedIdentities/read", group)
         identities = [each for key, each in self.resources.items() if _is_within(key, request.path)]
         return self._azure.paginate(request, identities, "nextLink")
+
+    def _list_interfaces(self, request, caller, subscription):
+        """The interfaces of a uniform scale set are not resources of this type."""
+        self._authorize(caller, "Microsoft.Network/networkInterfaces/read", subscription)
+        interfaces = [each for key, each in self.resources.items() if "/microsoft.network/networkinterfaces/" in key]
+        return self._azure.paginate(request, interfaces, "nextLink")
+
+    def _list_in_scale_set(self, request, caller, scale_set, kind):
+        self._authorize(caller, f"Microsoft.Compute/virtualMachineScaleSets/{kind}/read", scale_set)
+        if scale_set.lower() not in self.resources:
+            raise self._azure.reject(404, "ParentResourceNotFound", "The parent resource was not found.")
+        children = [each for key, each in self.resources.items() if _is_within(key, scale_set)]
+        return self._azure.paginate(
+            request, [each for each in children if each["id"].split("/")[-2] == kind], "nextLink"
+        )
 
     def _read_resource(self, request, caller, resource_id):
         namespace, kind = _get_type(resource_id)

@@ -153,7 +153,7 @@ class FakeAzure(FakeCloud):
             return self._serve_metadata(request)
         if request.host.startswith("login."):
             routes = (
-                ("POST", "/([^/]+)/oauth2/v2.0/token", self._grant_token),
+                ("POST", "/([^/]+)/oauth2(/v2.0)?/token", self._grant_token),
                 ("GET", "/([^/]+)(/v2.0)?/.well-known/openid-configuration", self._describe_tenant),
                 ("GET", "/common/discovery/keys", self._list_keys),
                 ("GET", "/common/discovery/instance", self._describe_instance),
@@ -186,10 +186,12 @@ class FakeAzure(FakeCloud):
     def _list_keys(self, _request):
         return CloudResponse(200, {"keys": [self.signing_key.as_dict(private=False)]})
 
-    def _grant_token(self, request, tenant):
+    def _grant_token(self, request, tenant, version):
         self._require_tenant(tenant)
         form = request.form
         scope = form.get("scope", "").removesuffix(" openid offline_access profile")  # MSAL for Go adds these
+        if not version:  # Vault's auto_join uses the first version, which takes a resource
+            scope = f"{form['resource']}/.default"
         if form.get("grant_type") != "client_credentials" or not scope.endswith("/.default"):
             raise _reject_login(400, "invalid_scope", "AADSTS1002012: The provided value for scope is not valid.")
         if "client_assertion" in form:

@@ -19,6 +19,7 @@ from strongroom_node.sdk import web
 from strongroom_node.sdk.cloud._environment import is_variable_true, read_variable
 from strongroom_node.sdk.cloud.aws._session import find_metadata_endpoint, select_sts_region
 from strongroom_node.sdk.cloud.aws.client import parse_temporary_credentials, resolve_endpoint, send
+from strongroom_node.sdk.cloud.aws.partitions import REGION
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
@@ -101,7 +102,24 @@ async def _fetch_container_keys(url: str) -> AWSKeys:
     return _parse_keys(await _query_metadata("GET", url, {"Authorization": token} if token else {}))
 
 
-async def _fetch_instance_keys() -> AWSKeys:
+async def fetch_host_region() -> str:
+    """Return the region of this ECS task or EC2 instance, from its metadata service."""
+    if task_url := read_variable("ECS_CONTAINER_METADATA_URI_V4"):
+        task = _parse_document(await _query_metadata("GET", f"{task_url}/task", {}))
+        region = str(task.get("TaskARN")).partition(":ecs:")[2].partition(":")[0]
+    elif is_variable_true("AWS_EC2_METADATA_DISABLED"):
+        raise UpstreamFailed("AWS_EC2_METADATA_DISABLED disables the metadata service")
+    else:
+        url, headers = await _open_metadata_session()
+        identity = _parse_document(await _query_metadata("GET", f"{url}/dynamic/instance-identity/document", headers))
+        region = str(identity.get("region"))
+    if not re.fullmatch(REGION, region):
+        raise UpstreamFailed("the metadata service names no region")
+    return region
+
+
+async def _open_metadata_session() -> tuple[str, dict[str, str]]:
+    """Return the base URL of the instance metadata service, and the headers that it requires."""
     url = (find_metadata_endpoint() or _INSTANCE_METADATA_URL).rstrip("/") + "/latest"
     headers = {}
     try:
@@ -110,6 +128,11 @@ async def _fetch_instance_keys() -> AWSKeys:
     except UpstreamFailed:
         if not is_variable_true("AWS_IMDSV1_FALLBACK"):
             raise
+    return url, headers
+
+
+async def _fetch_instance_keys() -> AWSKeys:
+    url, headers = await _open_metadata_session()
     roles_url = f"{url}/meta-data/iam/security-credentials/"
     role = await _query_metadata("GET", roles_url, headers)
     return _parse_keys(await _query_metadata("GET", roles_url + quote(role, safe="+=,@"), headers))
@@ -125,9 +148,13 @@ async def _query_metadata(method: str, url: str, headers: Mapping[str, str]) -> 
     return response.body.decode(errors="replace").strip()
 
 
-def _parse_keys(text: str) -> AWSKeys:
+def _parse_document(text: str) -> dict[str, object]:
     try:
-        fields = msgspec.json.decode(text, type=dict[str, object])
+        return msgspec.json.decode(text, type=dict[str, object])
     except JSON_ERRORS:
         raise UpstreamFailed("the response of the metadata service is not JSON") from None
+
+
+def _parse_keys(text: str) -> AWSKeys:
+    fields = _parse_document(text)
     return AWSKeys(*(str(fields.get(name) or "") for name in ("AccessKeyId", "SecretAccessKey", "Token")))

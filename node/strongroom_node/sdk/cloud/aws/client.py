@@ -26,7 +26,7 @@ from strongroom_node.sdk.web._status import is_outage_status, is_throttling_stat
 
 _IDEMPOTENT_PREFIXES: Final = ("Get", "List", "Describe", "AssumeRole", "Encrypt", "Decrypt", "Sign")
 """The prefixes of the actions that change nothing in the account."""
-_API_VERSIONS: Final = {"ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
+_API_VERSIONS: Final = {"autoscaling": "2011-01-01", "ec2": "2016-11-15", "iam": "2010-05-08", "sts": "2011-06-15"}
 
 REASON_CHARACTERS_MAX: Final = 512
 
@@ -112,7 +112,8 @@ def resolve_endpoint(service: str, region: str) -> tuple[str, str]:
         if service == "iam"
         else (build_service_host(service, region), region)
     )
-    override = os.environ.get(f"AWS_ENDPOINT_URL_{service.upper()}") or os.environ.get("AWS_ENDPOINT_URL")
+    service_id = "AUTO_SCALING" if service == "autoscaling" else service.upper()
+    override = os.environ.get(f"AWS_ENDPOINT_URL_{service_id}") or os.environ.get("AWS_ENDPOINT_URL")
     return override or f"https://{host}", signing_region
 
 
