@@ -1,11 +1,13 @@
 """The metrics of the agent and the proxy. Only `auth*`, `proxy.*`, `cache.hit` and `cache.miss` also exist in Vault."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from strongroom_node.agent.config.schema import Program
 from strongroom_node.telemetry.exposition import MetricFamily, MetricPoint
 from strongroom_node.telemetry.series import Counter, Labels
+from strongroom_node.telemetry.settings import MetricsSettings
 
 COUNTERS: Final[Mapping[str, str]] = {
     "auth.success": "Successful logins.",
@@ -31,8 +33,9 @@ GAUGES: Final[Mapping[str, str]] = {
 class AgentMetrics:
     """Counters and gauges by name. Labels hold only names from the configuration, never a path from a secret."""
 
-    def __init__(self, program: Program = "agent", prefix: str = "vault") -> None:
-        self._prefix = f"{prefix}.{program}."
+    def __init__(self, program: Program = "agent", settings: MetricsSettings | None = None) -> None:
+        self._prefix = f"{program}."
+        self._settings = replace(settings or MetricsSettings(), hostname="")  # only pushed names have the hostname
         self._counters = {name: Counter() for name in COUNTERS}
         self._gauges: dict[str, dict[Labels, float]] = {name: {} for name in GAUGES}
 
@@ -54,10 +57,17 @@ class AgentMetrics:
             counter.tick()
 
     def collect(self) -> Iterator[MetricFamily]:
-        """Yield every metric, for `prometheus.render_prometheus` or `exposition.render_json_summary`."""
+        """Yield the exported metrics, for `prometheus.render_prometheus` or `exposition.render_json_summary`."""
+        return self._settings.export_families((*self.iter_series(), *self.iter_readings()))
+
+    def iter_series(self) -> Iterator[MetricFamily]:
+        """Yield the counters, unfiltered and without `metrics_prefix`."""
         for name, counter in self._counters.items():
             point = MetricPoint(value=counter.value, interval=counter.interval)
             yield MetricFamily(self._prefix + name, "counter", COUNTERS[name], [point])
+
+    def iter_readings(self) -> Iterator[MetricFamily]:
+        """Yield the gauges, unfiltered and without `metrics_prefix`."""
         for name, series in self._gauges.items():
             points = [MetricPoint(labels, value) for labels, value in series.items()]
             yield MetricFamily(self._prefix + name, "gauge", GAUGES[name], points)

@@ -50,8 +50,6 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     # A missing auto_auth is reported only if all files are valid, because an invalid file may contain that block.
     if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
-    if config.telemetry.statsd_address or config.telemetry.statsite_address or config.telemetry.dogstatsd_addr:
-        notices.append("telemetry: pushing metrics is not supported; scrape them from a listener instead")
     if settings.skip_verify:
         notices.append("the server's certificate is not verified, because of tls_skip_verify or VAULT_SKIP_VERIFY")
     notices += _find_unmatched_denylist_patterns(config)

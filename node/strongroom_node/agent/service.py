@@ -1,6 +1,7 @@
 """Assemble an agent from its loaded configuration (`AgentPlan`), and run it until it is stopped, finishes or fails."""
 
 import asyncio
+import socket
 import sys
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Final
@@ -24,6 +25,8 @@ from strongroom_node.agent.renderer import Renderer
 from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.sinks import Sink
 from strongroom_node.agent.supervisor import Supervisor
+from strongroom_node.config.telemetry import build_metrics_settings, build_sink_settings
+from strongroom_node.telemetry.sinks import MetricSink
 
 if TYPE_CHECKING:
     from strongroom_node.agent.proxy.service import ProxyService
@@ -39,7 +42,8 @@ class Agent:
     def __init__(self, plan: AgentPlan, options: AgentOptions, clock: Clock) -> None:
         """Create the components and bind the listeners. Nothing is sent yet. Raises AgentFailed."""
         config = plan.config
-        self.runtime = Runtime(config, clock, AgentMetrics(config.program, config.telemetry.metrics_prefix))
+        metrics = AgentMetrics(config.program, build_metrics_settings(config.telemetry, socket.gethostname()))
+        self.runtime = Runtime(config, clock, metrics)
         self.auth: AutoAuth | None = None
         self.supervisor: Supervisor | None = None
         self._options = options
@@ -60,6 +64,8 @@ class Agent:
     def _add_components(self, plan: AgentPlan) -> None:
         self._add_auto_auth(plan)
         self._add_proxy(plan)
+        for sink in build_sink_settings(plan.config.telemetry, socket.gethostname()):
+            self._components.append(MetricSink(sink, self.runtime.metrics, self.runtime.clock).run)
         if self.auth is not None and plan.config.program == "agent":
             self._add_templates(plan, self.auth)
         if self.auth is not None and plan.config.exit_after_auth and self.supervisor is None:

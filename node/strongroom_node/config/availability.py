@@ -75,10 +75,7 @@ IGNORED_TELEMETRY_PREFIXES: Final = (
     "add_lease_metrics_namespace_labels",
     "add_mount_point_rollback_metrics",
     "circonus_",
-    "dogstatsd_",
     "stackdriver_",
-    "statsd_",
-    "statsite_",
 )
 IGNORED_RAFT_PREFIXES: Final = (
     "autopilot_reconcile",

@@ -1,12 +1,18 @@
-"""Decoding of the server's `telemetry` stanza."""
+"""Decoding of the `telemetry` stanza of the server, the agent and the proxy."""
 
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from typing import Final
 
+from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.config import values
 from strongroom_node.config.decode import build_dataclass_readers, decode_block, setting
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import HCLError, Kind, Literal, ObjectValue, Value
+from strongroom_node.telemetry.settings import MetricsSettings, SinkSettings
+
+_SINK_SETTINGS: Final = ("statsite_address", "statsd_address", "dogstatsd_addr")
+_SINK_ADDRESS: Final = re.compile(r"([\w.-]*|\[[\w:.%-]+\]):(\d+)")
 
 
 def _parse_duration_or_none(name: str, value: Value) -> float:
@@ -44,9 +50,13 @@ class TelemetryConfig:
     """0 disables the Prometheus format of `sys/metrics`. Any other value enables it."""
 
     statsite_address: str = setting(values.read_string, "")
+    """The `HOST:PORT` of a collector that receives the metrics in the statsd format over TCP."""
     statsd_address: str = setting(values.read_string, "")
+    """The `HOST:PORT` of a collector that receives the metrics in the statsd format over UDP."""
     dogstatsd_addr: str = setting(values.read_string, "")
+    """The `HOST:PORT` (UDP) or `unix://PATH` of a DogStatsD collector, which receives labels as tags."""
     dogstatsd_tags: tuple[str, ...] = setting(values.read_strings, ())
+    """Tags such as `env:production`, which are added to every metric for `dogstatsd_addr`."""
     circonus_api_token: str = setting(values.read_string, "", is_secret=True)
     circonus_api_app: str = setting(values.read_string, "")
     circonus_api_url: str = setting(values.read_string, "")
@@ -76,4 +86,64 @@ def decode_telemetry(body: ObjectValue, collector: NoticeCollector) -> Telemetry
         raise HCLError(body.position, "each prefix_filter must begin with + or -")
     if not 1 <= telemetry.num_lease_metrics_buckets <= 10_000:
         raise HCLError(body.position, "num_lease_metrics_buckets must be from 1 to 10000")
+    for name in _SINK_SETTINGS:
+        # Not an error, because earlier releases start with any address.
+        if getattr(telemetry, name) and _parse_sink_address(telemetry, name) is None:
+            collector.warn(f"{name} of telemetry is not HOST:PORT, so it receives no metrics", body.position)
+    if telemetry.dogstatsd_tags and not telemetry.dogstatsd_addr:
+        collector.warn("dogstatsd_tags of telemetry has no effect without dogstatsd_addr", body.position)
     return telemetry
+
+
+def build_metrics_settings(telemetry: TelemetryConfig, hostname: str) -> MetricsSettings:
+    """Build the settings for scraped metrics."""
+    prefix = telemetry.metrics_prefix
+    has_hostname_in_names = not (telemetry.disable_hostname or telemetry.enable_hostname_label)
+    return MetricsSettings(
+        prefix=prefix,
+        hostname=hostname if has_hostname_in_names else "",
+        host_label=hostname if telemetry.enable_hostname_label else "",
+        allows_by_default=telemetry.filter_default,
+        filters=telemetry.prefix_filter,
+        gauge_filters=tuple(
+            rule.replace(f"{prefix}.{hostname}", prefix, 1)
+            for rule in telemetry.prefix_filter
+            if has_hostname_in_names and f"{rule[1:]}.".startswith(f"{prefix}.{hostname}.")
+        ),
+        series_max=max(telemetry.maximum_gauge_cardinality, 1),
+        prometheus_retention_seconds=telemetry.prometheus_retention_time,
+        usage_gauge_interval_seconds=telemetry.usage_gauge_period,
+        lease_bucket_width_seconds=telemetry.lease_metrics_epsilon,
+        lease_bucket_count=telemetry.num_lease_metrics_buckets,
+    )
+
+
+def build_sink_settings(telemetry: TelemetryConfig, hostname: str) -> list[SinkSettings]:
+    """Build the settings of each collector that has a valid address.
+
+    As in Vault, the names of gauges lack the hostname for DogStatsD, and for a single sink without Prometheus.
+    """
+    metrics = build_metrics_settings(telemetry, hostname)
+    addresses = {name: address for name in _SINK_SETTINGS if (address := _parse_sink_address(telemetry, name))}
+    is_only_output = len(addresses) == 1 and not telemetry.prometheus_retention_time
+    return [
+        SinkSettings(
+            name,
+            address,
+            replace(metrics, hostname="") if is_only_output or name == "dogstatsd_addr" else metrics,
+            is_stream=name == "statsite_address",
+            tags=telemetry.dogstatsd_tags if name == "dogstatsd_addr" else None,
+        )
+        for name, address in addresses.items()
+    ]
+
+
+def _parse_sink_address(telemetry: TelemetryConfig, name: str) -> tuple[str, int] | str | None:
+    """Return a sink's host and port, or the path of its socket. Return None if it is unset or invalid."""
+    text: str = getattr(telemetry, name).strip()
+    if name == "dogstatsd_addr" and text.startswith("unix://"):
+        return text.removeprefix("unix://") or None
+    match = _SINK_ADDRESS.fullmatch(text)
+    if match is None or not (port := parse_port(match[2])):
+        return None
+    return match[1].strip("[]") or "127.0.0.1", port

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from strongroom_client.common.clock import SystemClock
 from strongroom_cluster.forwarding.outcome import ForwardedRequest, ForwardedResponse
 from strongroom_cluster.health.conditions import Condition
 from strongroom_node.assembly import create_core
@@ -18,6 +19,7 @@ from strongroom_node.config.reload import plan_reload
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.sanitize import sanitize_config
 from strongroom_node.config.schema import ServerConfig
+from strongroom_node.config.telemetry import build_metrics_settings, build_sink_settings
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.development import register_development_plugins, set_up_development
 from strongroom_node.ha.clock.node_clock import NodeClock
@@ -51,7 +53,6 @@ from strongroom_node.server.plan import (
     ServerPlan,
     build_audit_restrictions,
     build_core_config,
-    build_metrics_settings,
     get_storage_directory,
     load_server_plan,
     select_plugins_to_register,
@@ -67,6 +68,7 @@ from strongroom_node.telemetry.metrics import MetricReading, Metrics, get_hostna
 from strongroom_node.telemetry.monitor import LogStream
 from strongroom_node.telemetry.runtime import RuntimeMetrics
 from strongroom_node.telemetry.series import CallbackCounter
+from strongroom_node.telemetry.sinks import MetricSink
 from strongroom_node.telemetry.watchdog import STALL_METRIC, StallWatchdog
 from strongroom_node.workers.handlers import WorkerHandlers
 from strongroom_node.workers.pool import WorkerPool
@@ -137,7 +139,9 @@ class ServerNode:
         self._clock = NodeClock()
         self._connections_max = self._compute_connections_max()
         self.metrics = Metrics(
-            build_metrics_settings(self.config), get_cluster_name=self._read_cluster_name, pids=self._list_pids
+            build_metrics_settings(self.config.telemetry, get_hostname()),
+            get_cluster_name=self._read_cluster_name,
+            pids=self._list_pids,
         )
         seal, old_seal = create_seals(self.config.seals, self.metrics, defer_errors=True)
         log_deferred_seals(seal)
@@ -293,6 +297,8 @@ class ServerNode:
         self._background.start("replaced files", warn_of_replaced_files)
         self._background.start("caches", self._cache_sweeper.run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
+        for sink in build_sink_settings(self.config.telemetry, get_hostname()):
+            self._background.start(sink.name, MetricSink(sink, self.metrics, SystemClock()).run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
         if self.is_memory_locked and self.directory is not None:
             self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, self.directory))

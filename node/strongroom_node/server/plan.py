@@ -21,7 +21,6 @@ from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
 from strongroom_node.storages import registry as storages
 from strongroom_node.storages.raft_settings import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
-from strongroom_node.telemetry.metrics import MetricsSettings, get_hostname
 from strongroom_storage.entry import VALUE_BYTES_MAX
 
 AUDIT_DIRECTORIES = (Path("/vault/logs"), Path("/vault/audit"), Path("/var/log"))
@@ -108,24 +107,6 @@ def build_log_settings(config: ServerConfig) -> LogSettings:
         rotate_bytes=config.log_rotate_bytes,
         rotate_interval_seconds=config.log_rotate_duration,
         rotate_files_max=config.log_rotate_max_files,
-    )
-
-
-def build_metrics_settings(config: ServerConfig) -> MetricsSettings:
-    """Build the metrics settings."""
-    telemetry = config.telemetry
-    hostname = get_hostname()
-    return MetricsSettings(
-        prefix=telemetry.metrics_prefix,
-        hostname="" if telemetry.disable_hostname or telemetry.enable_hostname_label else hostname,
-        host_label=hostname if telemetry.enable_hostname_label else "",
-        allows_by_default=telemetry.filter_default,
-        filters=telemetry.prefix_filter,
-        series_max=max(telemetry.maximum_gauge_cardinality, 1),
-        prometheus_retention_seconds=telemetry.prometheus_retention_time,
-        usage_gauge_interval_seconds=telemetry.usage_gauge_period,
-        lease_bucket_width_seconds=telemetry.lease_metrics_epsilon,
-        lease_bucket_count=telemetry.num_lease_metrics_buckets,
     )
 
 

@@ -3,7 +3,7 @@
 import json
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -22,6 +22,8 @@ class MetricPoint:
     count: int = 0
     quantiles: Sequence[float] = ()
     interval: IntervalStats = field(default_factory=IntervalStats)
+    get_latest: Callable[[int], Sequence[float]] = field(default=lambda _count: (), compare=False, repr=False)
+    """Returns up to that many of a summary's latest observations."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.exposition import MetricFamily, MetricPoint, render_json_summary, to_prometheus_name
 from strongroom_node.telemetry.processes import collect_process_metrics
 from strongroom_node.telemetry.series import BoundedSeries, CallbackCounter, Counter, DelegatingSummary, Labels, Summary
+from strongroom_node.telemetry.settings import MetricsSettings
 
 _DECLARATIONS_BY_NAME: Final = {declaration.name: declaration for declaration in DECLARED}
 TENANT_MOUNT_LABEL: Final = "sys/namespaces/"
@@ -32,27 +33,6 @@ _TTL_BUCKETS: Final = (
     (60, "1m"), (600, "10m"), (1200, "20m"), (3600, "1h"), (7200, "2h"), (86_400, "1d"), (172_800, "2d"),
     (604_800, "7d"), (2_592_000, "30d"),
 )  # fmt: skip
-
-
-@dataclass(frozen=True, slots=True)
-class MetricsSettings:
-    """The naming and retention settings of the `telemetry` stanza. Durations are in seconds."""
-
-    prefix: str = "vault"
-    hostname: str = ""
-    """Inserted into the names of gauges; empty with `disable_hostname`."""
-    host_label: str = ""
-    """The `host` label of every series; empty without `enable_hostname_label`."""
-    allows_by_default: bool = True
-    """Whether a metric that matches none of the prefix `filters` is exported."""
-    filters: tuple[str, ...] = ()
-    series_max: int = 500
-    prometheus_retention_seconds: float = 86_400.0
-    """0 disables the Prometheus format."""
-    usage_gauge_interval_seconds: float = 600.0
-    """0 disables the usage gauges."""
-    lease_bucket_width_seconds: float = 3600.0
-    lease_bucket_count: int = 168
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +180,7 @@ class Metrics:
 
     def drop_unmounted_routes(self, mount_paths: Iterable[str]) -> None:
         """Drop the series of mounts that are not in `mount_paths`."""
-        current_mounts = set(mount_paths)
+        current_mounts = {*mount_paths, TENANT_MOUNT_LABEL}
 
         def is_unmounted(labels: Labels) -> bool:
             return any(name in {"mount", "mount_point"} and value not in current_mounts for name, value in labels)
@@ -234,16 +214,7 @@ class Metrics:
 
     def collect_families(self) -> list[MetricFamily]:
         """Return all metrics that pass the prefix filters, under their full names."""
-        allowed_families = []
-        for family in self._iter_unfiltered_families():
-            name = f"{self.settings.prefix}.{family.name}" if self.settings.prefix else family.name
-            if not self._is_allowed(name):
-                continue
-            if family.kind == "gauge" and self.settings.hostname:
-                name = f"{self.settings.prefix}.{self.settings.hostname}.{family.name}"
-            points = [self._add_host_label(point) for point in family.points]
-            allowed_families.append(MetricFamily(name, family.kind, family.help, points))
-        return allowed_families
+        return list(self.settings.export_families((*self.iter_series(), *self.iter_readings())))
 
     def render(self, requested_format: str, accept: str = "") -> EncodedResponse:
         """Build the `sys/metrics` response: text for the format `prometheus`, or the JSON summary if none is requested.
@@ -264,7 +235,8 @@ class Metrics:
             return EncodedResponse(400, f"metric response format {quoted_format} unknown".encode(), "text/plain")
         return EncodedResponse(200, render_json_summary(self.collect_families(), self._now()))
 
-    def _iter_unfiltered_families(self) -> Iterator[MetricFamily]:
+    def iter_series(self) -> Iterator[MetricFamily]:
+        """Yield the counters and summaries, unfiltered and without the prefix."""
         yield self._build_summary_family("core.handle_request", self._requests)
         yield self._build_summary_family("core.handle_login_request", self._logins)
         routes: dict[str, list[Summary]] = {}
@@ -291,6 +263,9 @@ class Metrics:
                 else _build_counter_point(registered_series)
             )
             yield self._build_family(name, [point])
+
+    def iter_readings(self) -> Iterator[MetricFamily]:
+        """Yield the gauges and the results of the `collectors`, unfiltered and without the prefix."""
         gauges = {name: [MetricPoint(*item) for item in values.items()] for name, values in self._gauges.items()}
         for reading in self._collect_readings():
             gauges.setdefault(reading.name, []).append(MetricPoint(reading.labels, reading.value))
@@ -312,22 +287,6 @@ class Metrics:
     def _build_summary_family(self, name: str, series: Summary | DelegatingSummary) -> MetricFamily:
         return self._build_family(name, [_build_summary_point(series)])
 
-    def _add_host_label(self, point: MetricPoint) -> MetricPoint:
-        if not self.settings.host_label:
-            return point
-        labels = (*point.labels, ("host", self.settings.host_label))
-        return MetricPoint(labels, point.value, point.count, point.quantiles, point.interval)
-
-    def _is_allowed(self, name: str) -> bool:
-        """Apply the prefix filters to a name. The longest matching prefix wins."""
-        longest_match = -1
-        allowed = self.settings.allows_by_default
-        for rule in self.settings.filters:
-            if len(rule) > longest_match and name.startswith(rule[1:]):
-                longest_match = len(rule)
-                allowed = rule.startswith("+")
-        return allowed
-
 
 def choose_ttl_bucket(ttl_seconds: float) -> str:
     """Return the label of the smallest of Vault's TTL buckets that contains a TTL."""
@@ -348,7 +307,7 @@ def _normalize_labels(name: str, labels: dict[str, str]) -> Labels:
 
 
 def _build_summary_point(series: Summary | DelegatingSummary, labels: Labels = ()) -> MetricPoint:
-    return MetricPoint(labels, series.total, series.count, series.quantiles(), series.interval)
+    return MetricPoint(labels, series.total, series.count, series.quantiles(), series.interval, series.get_latest)
 
 
 def _build_counter_point(series: Counter | CallbackCounter, labels: Labels = ()) -> MetricPoint:

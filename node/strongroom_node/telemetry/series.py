@@ -113,7 +113,8 @@ class _BaseSummary:
         self._interval_start_total = 0.0
         self._last_interval: IntervalStats | None = None
 
-    def _get_latest_values(self, count: int) -> list[float]:
+    def get_latest(self, count: int) -> list[float]:
+        """Return up to `count` of the latest observations."""
         return [0.0] * min(count, RING_SIZE)
 
     def tick(self) -> None:
@@ -130,7 +131,7 @@ class _BaseSummary:
 
     def quantiles(self) -> list[float]:
         """Return the `QUANTILES` of the latest observations of the last two intervals, or NaN if there are none."""
-        values = sorted(self._get_latest_values(self.count - self._previous_interval_start))
+        values = sorted(self.get_latest(self.count - self._previous_interval_start))
         if not values:
             return [math.nan] * len(QUANTILES)
         return [values[min(len(values) - 1, math.ceil(quantile * len(values)) - 1)] for quantile in QUANTILES]
@@ -139,7 +140,7 @@ class _BaseSummary:
         count = self.count - self._interval_start
         if not count:
             return IntervalStats()
-        values = self._get_latest_values(count)
+        values = self.get_latest(count)
         mean = sum(values) / len(values)
         stddev = math.sqrt(sum((value - mean) ** 2 for value in values) / max(len(values) - 1, 1))
         return IntervalStats(count, self.total - self._interval_start_total, min(values), max(values), stddev)
@@ -162,7 +163,8 @@ class Summary(_BaseSummary):
         self.total += value
         self._ring[count & _RING_MASK] = value
 
-    def _get_latest_values(self, count: int) -> list[float]:
+    def get_latest(self, count: int) -> list[float]:
+        """Return up to `count` of the latest observations."""
         available = min(count, RING_SIZE)
         return [self._ring[number & _RING_MASK] for number in range(self.count - available + 1, self.count + 1)]
 
@@ -198,7 +200,8 @@ class DelegatingSummary(_BaseSummary):
         """Return the scaled sum of the observations."""
         return self._source.total * self._scale
 
-    def _get_latest_values(self, count: int) -> list[float]:
+    def get_latest(self, count: int) -> list[float]:
+        """Return up to `count` of the latest observations."""
         return [value * self._scale for value in self._source.get_latest(count)]
 
 

@@ -442,13 +442,13 @@ def test_ineffective_and_risky_settings_get_a_notice():
         BASE
         + 'ha_storage "consul" { token = "t" }\nservice_registration "nomad" {}\nlicense_path = "/p"\n'
         + 'disable_clustering = false\nentropy "seal" {}\nraw_storage_endpoint = true\n'
-        + 'telemetry { dogstatsd_addr = "x" }\nlistener "tcp" { address = "0.0.0.0:9" tls_disable = true disable_request_limiter = true }'
+        + 'telemetry { stackdriver_location = "x" }\nlistener "tcp" { address = "0.0.0.0:9" tls_disable = true disable_request_limiter = true }'
     )
     assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in messages
     assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in messages
     assert "license_path has no effect in this version at f0.hcl:6:1" in messages
     assert "entropy is ignored: it is not available in this version at f0.hcl:8:1" in messages
-    assert "dogstatsd_addr of telemetry has no effect in this version" in messages
+    assert "stackdriver_location of telemetry has no effect in this version" in messages
     assert "disable_request_limiter of the listener on 0.0.0.0:9 has no effect in this version" in messages
     assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets are sent in plaintext" in messages
     assert any(line.startswith("raw_storage_endpoint exposes sys/raw") for line in messages)

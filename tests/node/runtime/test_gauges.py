@@ -7,7 +7,8 @@ from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import set_up_development
 from strongroom_node.runtime.gauges import LeaseExpiryHistogram, UsageCollector, collect_readings_without_scan
-from strongroom_node.telemetry.metrics import Metrics, MetricsSettings
+from strongroom_node.telemetry.metrics import Metrics
+from strongroom_node.telemetry.settings import MetricsSettings
 from strongroom_storage.seal.errors import SealUnavailable
 
 

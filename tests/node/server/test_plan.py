@@ -2,7 +2,8 @@ import pytest
 
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
-from strongroom_node.server.plan import build_core_config, build_log_settings, build_metrics_settings, load_server_plan
+from strongroom_node.config.telemetry import build_metrics_settings
+from strongroom_node.server.plan import build_core_config, build_log_settings, load_server_plan
 from strongroom_node.telemetry.log import ServerLog
 
 TEXT = """
@@ -78,7 +79,7 @@ def test_core_and_metrics_settings_are_derived_from_the_configuration(file):
     )
     assert core_config.user_lockout == {"all": {"lockout_threshold": 3}}
     assert core_config.sanitized["storage"]["type"] == "file"
-    metrics = build_metrics_settings(config)
+    metrics = build_metrics_settings(config.telemetry, "host")
     assert (metrics.hostname, metrics.usage_gauge_interval_seconds, metrics.prometheus_retention_seconds) == (
         "",
         0.0,

@@ -7,7 +7,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from support.harness.node import running_node
 
 from strongroom_node.telemetry.declared import DECLARED
-from strongroom_node.telemetry.metrics import MetricReading, Metrics, MetricsSettings, choose_ttl_bucket
+from strongroom_node.telemetry.metrics import MetricReading, Metrics, choose_ttl_bucket
+from strongroom_node.telemetry.settings import MetricsSettings
 
 
 def scrape(metrics):
