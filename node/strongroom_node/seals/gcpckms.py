@@ -158,7 +158,7 @@ def _build_key_name(stanza: SealStanza) -> str:
 
 def _load_credentials(stanza: SealStanza) -> ServiceAccountKey | None:
     """Load the key file that `credentials` names or contains. Return None for the default credentials."""
-    source = stanza.resolve_string("credentials")
+    source = stanza.get_string("credentials")
     if not source:
         if find_spec("google") is None or find_spec("google.auth") is None:
             raise stanza.build_error('set credentials, or install the optional dependency group "gcp" (google-auth)')

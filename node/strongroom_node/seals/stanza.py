@@ -1,17 +1,14 @@
 """Read the settings of a seal stanza. Errors name the setting but never its value, which may be a key."""
 
-import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any, Final
 
+from strongroom_node.seals.references import CREDENTIAL_SETTINGS, ReferenceInvalid, resolve_text
 from strongroom_storage.seal.errors import SealConfigInvalid
 
 _TRUE_VALUES: Final = frozenset({"1", "t", "true", "yes", "on"})
 _FALSE_VALUES: Final = frozenset({"0", "f", "false", "no", "off", ""})
-_FILE_BYTES_MAX: Final = 64 << 10
-"""Maximum bytes read from a `file://` setting, in case it names the wrong file. Any credential is far smaller."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,10 +19,15 @@ class SealStanza:
     settings: Mapping[str, Any] = field(repr=False)
 
     def get_string(self, name: str, default: str = "") -> str:
-        """Return a string setting, or the default if it is empty. Raises SealConfigInvalid for another type."""
+        """Return a string setting or its default, with a credential resolved. Raises SealConfigInvalid."""
         value = self.settings.get(name, "")
         if not isinstance(value, str):
             raise self.build_error(f"{name} must be a string")
+        if name in CREDENTIAL_SETTINGS.get(self.kind, ()):
+            try:
+                value = resolve_text(value)
+            except ReferenceInvalid as error:
+                raise self.build_error(f"{name}: {error}") from None
         return value or default
 
     def require_string(self, name: str) -> str:
@@ -34,27 +36,6 @@ class SealStanza:
         if not value:
             raise self.build_error(f"{name} is required")
         return value
-
-    def resolve_string(self, name: str) -> str:
-        """Return a string setting that may be `env://NAME`, `file://PATH` or `string://TEXT`, as in Vault.
-
-        Raises SealConfigInvalid if the reference cannot be resolved.
-        """
-        value = self.get_string(name)
-        scheme, separator, target = value.partition("://")
-        if not separator or scheme not in {"env", "file"}:
-            return value.removeprefix("string://")
-        try:
-            if scheme == "env":
-                resolved = os.environ.get(target, "")
-            else:
-                with Path(target).open("rb") as file:
-                    resolved = file.read(_FILE_BYTES_MAX).decode("utf-8-sig")
-        except (OSError, ValueError):
-            raise self.build_error(f"{name} refers to {value}, which is not a readable text file") from None
-        if not resolved.strip():
-            raise self.build_error(f"{name} refers to {value}, which is empty")
-        return resolved.strip()
 
     def get_boolean(self, name: str) -> bool:
         """Return a boolean setting, which defaults to false. Raises SealConfigInvalid."""

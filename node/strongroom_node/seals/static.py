@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_node.seals.references import ReferenceInvalid, resolve_bytes
 from strongroom_node.seals.registry import SealType
 from strongroom_node.seals.stanza import SealStanza
 from strongroom_storage.crypto.secret import SecretBytes
@@ -14,9 +15,6 @@ from strongroom_storage.seal.envelope import open_envelope, read_envelope_key_id
 from strongroom_storage.seal.errors import SealConfigInvalid, UnwrapFailed
 from strongroom_storage.seal.protocol import SealHealth
 from strongroom_storage.seal.shares import KEY_BYTES
-
-_KEY_FILE_BYTES_MAX: Final = 4096
-"""Maximum bytes read from a key file, in case the path names a device or a log file. Any encoded key is far smaller."""
 
 
 class StaticSeal:
@@ -63,23 +61,18 @@ class StaticSeal:
         return f"<StaticSeal {self._current_id!r}>"
 
 
-def read_key(setting: str, value: str, environment: Mapping[str, str] | None = None) -> SecretBytes:
-    """Load a key from a setting: `file://PATH`, `env://NAME`, or the key itself.
+def read_key(setting: str, value: str, environment: Mapping[str, str] = os.environ) -> SecretBytes:
+    """Load a key from a setting: `file://PATH`, `env://NAME`, `string://KEY`, or the key itself.
 
     The key is 32 bytes: raw, in hexadecimal, or in base64 (either alphabet). A trailing newline is ignored. Raises
     SealConfigInvalid, which names the setting but never the key.
     """
-    if value.startswith("file://"):
-        raw = _read_file(setting, Path(value.removeprefix("file://")))
-    elif value.startswith("env://"):
-        name = value.removeprefix("env://")
-        key_text = (os.environ if environment is None else environment).get(name)
-        if not key_text:
-            raise SealConfigInvalid(f'seal "static": {setting}: environment variable {name} is not set')
-        raw = os.fsencode(key_text)
-    else:
-        raw = value.encode()
-    key = _decode_key(raw)
+    try:
+        key = _decode_key(resolve_bytes(value, environment))
+    except ReferenceInvalid as error:
+        raise SealConfigInvalid(f'seal "static": {setting}: {error}') from None
+    if key is None and value.startswith("string://"):
+        key = _decode_key(value.encode())  # a raw key that starts with this text may already protect a store
     if key is None:
         raise SealConfigInvalid(
             f'seal "static": {setting} must be a 32-byte key: raw, in hexadecimal or in base64{_suggest_fix(value)}'
@@ -117,15 +110,6 @@ def _suggest_fix(value: str) -> str:
     if value.startswith(("/", "~", "@", "file:")) or "." in value:
         return "; if this is a path, write file:///PATH"
     return ""
-
-
-def _read_file(setting: str, path: Path) -> bytes:
-    try:
-        with path.open("rb") as file:
-            return file.read(_KEY_FILE_BYTES_MAX + 1)
-    except (OSError, ValueError) as error:
-        reason = getattr(error, "strerror", None) or "not a path"
-        raise SealConfigInvalid(f'seal "static": {setting}: cannot read {path}: {reason}') from None
 
 
 def _decode_key(raw: bytes) -> bytes | None:

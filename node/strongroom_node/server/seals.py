@@ -1,6 +1,9 @@
 """Creates the seals of a configuration, at startup and at a reload."""
 
+import hashlib
 from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
 
 import structlog
 
@@ -8,6 +11,7 @@ from strongroom_node.config.seal import SealConfig
 from strongroom_node.core.ceremonies import SealManager
 from strongroom_node.seals.deferred import DeferredSeal
 from strongroom_node.seals.metered import MeteredSeal
+from strongroom_node.seals.references import CREDENTIAL_SETTINGS, ReferenceInvalid, resolve_bytes
 from strongroom_node.seals.registry import create_seal
 from strongroom_node.seals.seal_set import NamedSeal, SealSet, list_members
 from strongroom_node.telemetry.metrics import Metrics
@@ -80,8 +84,10 @@ class SealReloader:
     def __init__(self, stanzas: Sequence[SealConfig], seal_manager: SealManager, metrics: Metrics) -> None:
         self._seal_manager = seal_manager
         self._metrics = metrics
-        self._seals_with_stanzas = [(seal_manager.key_store.seal, _select_enabled_stanzas(stanzas))]
-        """The seal in use and the staged seal, if there is one, each with its stanzas."""
+        self._seals_with_stanzas = [
+            (seal_manager.key_store.seal, _select_enabled_stanzas(stanzas), _hash_credentials(stanzas))
+        ]
+        """The seal in use and the staged seal, if there is one, each with its stanzas and credential hashes."""
 
     def reload(self, stanzas: Sequence[SealConfig]) -> bool:
         """Stage the configured seal, replacing any staged seal. Log an invalid stanza, and return False for it."""
@@ -91,14 +97,16 @@ class SealReloader:
             entry for entry in self._seals_with_stanzas if entry[0] is seal_manager.key_store.seal
         ]
         seal_manager.stage_seal(None)
-        if any(enabled == known_stanzas for _, known_stanzas in self._seals_with_stanzas):
-            return True
+        hashes = _hash_credentials(enabled)
+        for _, known_stanzas, known_hashes in self._seals_with_stanzas:
+            if enabled == known_stanzas and hashes <= known_hashes:
+                return True
         try:
             seal, _ = create_seals(enabled, self._metrics)
         except SealConfigInvalid as error:
             _log.error("new seal was not staged", reason=str(error))
             return False
-        self._seals_with_stanzas.append((seal, enabled))
+        self._seals_with_stanzas.append((seal, enabled, hashes))
         seal_manager.stage_seal(seal)
         _log.warning(
             "new seal staged; run operator change-seal unless it is adopted automatically",
@@ -106,6 +114,18 @@ class SealReloader:
             seal=repr(seal),
         )
         return True
+
+
+def _hash_credentials(stanzas: Sequence[SealConfig]) -> set[tuple[str, str, bytes]]:
+    """Hash the files that credentials refer to, so that a reload detects a change. Missing files are skipped."""
+    hashes = set()
+    for stanza in _select_enabled_stanzas(stanzas):
+        for name in CREDENTIAL_SETTINGS.get(stanza.type, ()):
+            value = stanza.settings.get(name, "")
+            with suppress(OSError, ReferenceInvalid):
+                if value.startswith("file://") and Path(value.removeprefix("file://")).is_file():  # never read a pipe
+                    hashes.add((stanza.effective_name, name, hashlib.sha256(resolve_bytes(value)).digest()))
+    return hashes
 
 
 def _select_enabled_stanzas(stanzas: Sequence[SealConfig]) -> list[SealConfig]:

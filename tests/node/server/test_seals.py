@@ -53,3 +53,22 @@ async def test_reload_stages_a_seal_only_if_it_is_valid_and_changed():
     assert reloader.reload((new,))
     assert seal_manager.staged.seal is None
     await seal_manager.stop()
+
+
+async def test_reload_stages_a_seal_whose_credential_file_has_changed(tmp_path):
+    token_file = tmp_path / "token"
+    token_file.write_text("first")
+    settings = {"address": "http://127.0.0.1:1", "mount_path": "t", "key_name": "k", "token": f"file://{token_file}"}
+    stanzas = (SealConfig("transit", settings=settings),)
+    seal_manager = CeremonyHarness(seal=create_seals((STATIC,), Metrics())[0]).seal_manager
+    reloader = SealReloader(stanzas, seal_manager, Metrics())
+    assert reloader.reload(stanzas)
+    assert seal_manager.staged.seal is None
+    token_file.unlink()
+    assert reloader.reload(stanzas)
+    assert seal_manager.staged.seal is None
+    token_file.write_text("second")
+    assert reloader.reload(stanzas)
+    assert seal_manager.staged.seal.kind == "transit"
+    seal_manager.stage_seal(None)
+    await seal_manager.stop()

@@ -25,7 +25,7 @@ def create_seal(settings: Mapping[str, Any]) -> KMSSeal:
     try:
         environment = find_environment(stanza.get_string("environment"))
         credentials = AzureCredentials(
-            environment, *map(stanza.resolve_string, ("tenant_id", "client_id", "client_secret"))
+            environment, *map(stanza.get_string, ("tenant_id", "client_id", "client_secret"))
         )
     except BadRequest as error:
         raise stanza.build_error(error.messages[0]) from None

@@ -80,7 +80,7 @@ def read_settings(stanza: SealStanza) -> PKCS11Settings:
         library=stanza.require_string("lib"),
         slot=slot,
         token_label=stanza.get_string("token_label"),
-        pin=stanza.resolve_string("pin"),
+        pin=stanza.get_string("pin"),
         key=key,
         generates_key=generates_key,
         needs_write_session=generates_key or stanza.get_boolean("force_rw_session"),

@@ -76,6 +76,8 @@ def _build_tls_context(stanza: SealStanza) -> ssl.SSLContext:
     ca_file, certificate, key = (stanza.get_string(name) for name in _TLS_FILES)
     if bool(certificate) != bool(key):
         raise stanza.build_error("tls_client_cert and tls_client_key must be set together")
+    if "-----BEGIN" in key:
+        raise stanza.build_error("tls_client_key must be, or refer to, the path of a key file, not its content")
     verification = Verification.NONE if stanza.get_boolean("tls_skip_verify") else Verification.FULL
     try:
         context = create_client_context(verification, has_own_cas=bool(ca_file))

@@ -119,7 +119,7 @@ async def test_stored_key_id_cannot_point_to_another_vault_or_key(azure, seal, k
         ({"vault_name": "https://unseal.vault.azure.net"}, "vault_name must be a name"),
         ({"resource": "https://management.azure.com/"}, "must be a DNS suffix"),
         ({"client_secret": "env://NOT_SET"}, "refers to env://NOT_SET, which is empty"),
-        ({"client_secret": "file:///no/such/file"}, "not a readable text file"),
+        ({"client_secret": "file:///no/such/file"}, "cannot read /no/such/file: No such file"),
         ({"environment": "Mars"}, "environment is one of"),
         ({"client_secret": "secret"}, "client_secret requires tenant_id and client_id"),
     ],
