@@ -18,7 +18,10 @@ def build_agent_page() -> Iterator[str]:
     )
     yield "## Top level"
     yield format_settings(schema.AgentConfig)
-    yield "In a `telemetry` block, `metrics_prefix` sets the first part of the metrics' names."
+    yield (
+        "A `telemetry` block takes the [server's settings](configuration.md#telemetry) for names, filters and"
+        " collectors. A listener always offers the Prometheus format, and its names never contain the hostname."
+    )
     yield "## `vault`"
     yield format_settings(schema.VaultConfig)
     yield "### `retry` in `vault`"

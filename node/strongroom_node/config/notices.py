@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from strongroom_node.config import availability
 from strongroom_node.config.cipher_suites import TLS_13_SUITES
 from strongroom_node.config.listener import iter_certificate_header_warnings
+from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
@@ -47,6 +48,10 @@ def collect_notices(config: ServerConfig, locations: Mapping[str, SourceLocation
     ]
 
 
+def _report_ignored(name: str, stanza: str, location: SourceLocation | None = None) -> ConfigNotice:
+    return ConfigNotice(f"{name} of {stanza} has no effect in this version", location, find_replacement(name))
+
+
 def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:
     if config.ha_storage is not None and not _provides_ha_lock(config):
         location = config.ha_storage.location
@@ -57,11 +62,13 @@ def _report_ignored_top_level(config: ServerConfig, locations: Mapping[str, Sour
         yield ConfigNotice("plugin stanzas cannot run without plugin_directory", locations.get("plugin"))
     for name, location in locations.items():
         if name in availability.IGNORED_BLOCKS:
-            yield ConfigNotice(f"{name} is ignored: it is not available in this version", location)
+            yield ConfigNotice(
+                f"{name} is ignored: it is not available in this version", location, find_replacement(name)
+            )
         elif name == "cluster_cipher_suites":
             yield from _report_cluster_cipher_suites(config.cluster_cipher_suites, location)
         elif name in availability.IGNORED_SETTINGS and getattr(config, name) not in (False, "", 0, (), {}, None):
-            yield ConfigNotice(f"{name} has no effect in this version", location)
+            yield ConfigNotice(f"{name} has no effect in this version", location, find_replacement(name))
 
 
 def _report_cluster_cipher_suites(text: str, location: SourceLocation) -> Iterator[ConfigNotice]:
@@ -110,24 +117,24 @@ def _report_ignored_in_ha_storage(config: ServerConfig) -> Iterator[ConfigNotice
     prefixes = (*LEGACY_SETTINGS, "service", "check_timeout")
     misplaced_names = [name for name, value in ha_storage.settings.items() if value and name.startswith(prefixes)]
     for name in (*list_ignored_storage_settings(ha_storage), *misplaced_names):
-        yield ConfigNotice(
-            f'{name} of ha_storage "{ha_storage.type}" has no effect in this version', ha_storage.location
-        )
+        yield _report_ignored(name, f'ha_storage "{ha_storage.type}"', ha_storage.location)
 
 
 def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for listener in config.listeners:
         for name in _list_non_default_fields(listener, availability.IGNORED_LISTENER_PREFIXES):
-            yield ConfigNotice(f"{name} of the listener on {listener.address} has no effect in this version")
+            yield _report_ignored(name, f"the listener on {listener.address}")
         if listener.profiling.unauthenticated_pprof_access:
-            yield ConfigNotice(f"profiling of the listener on {listener.address} has no effect in this version")
+            yield _report_ignored("profiling", f"the listener on {listener.address}")
     for name in _list_non_default_fields(config.telemetry, availability.IGNORED_TELEMETRY_PREFIXES):
-        yield ConfigNotice(f"{name} of telemetry has no effect in this version")
+        yield _report_ignored(name, "telemetry")
     if config.storage is not None and config.storage.raft is not None:
         location = config.storage.location
         for name in _list_non_default_fields(config.storage.raft, availability.IGNORED_RAFT_PREFIXES):
             limit = f": {_FIXED_RAFT_LIMITS[name]}" if name in _FIXED_RAFT_LIMITS else ""
-            yield ConfigNotice(f'{name} of storage "raft" has no effect in this version{limit}', location)
+            yield ConfigNotice(
+                f'{name} of storage "raft" has no effect in this version{limit}', location, find_replacement(name)
+            )
         if (entry_bytes_max := config.storage.raft.max_entry_size) not in {0, VALUE_BYTES_MAX}:
             effect = "limits only KV secrets, and otherwise" if entry_bytes_max < VALUE_BYTES_MAX else "is capped:"
             yield ConfigNotice(f'max_entry_size of storage "raft" {effect} {_RECORD_LIMIT}', location)
@@ -168,9 +175,9 @@ def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNot
     location = storage.location
     stanza = f'storage "{storage.type}"'
     for name in list_ignored_storage_settings(storage):
-        yield ConfigNotice(f"{name} of {stanza} has no effect in this version", location)
+        yield _report_ignored(name, stanza, location)
     if settings.get("disable_clustering"):
-        yield ConfigNotice(f"disable_clustering of {stanza} has no effect in this version", location)
+        yield _report_ignored("disable_clustering", stanza, location)
     if storage.type in DATABASE_CREDENTIAL_VARIABLES and settings.get("ha_enabled") is False:
         yield ConfigNotice(f"ha_enabled of {stanza} has no effect: the nodes always elect a leader", location)
     if storage.type == "mysql" and not settings.get("tls_ca_file") and not settings.get("plaintext_connection_allowed"):

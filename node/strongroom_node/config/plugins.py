@@ -5,6 +5,7 @@ from typing import Final
 
 from strongroom_node.config import values
 from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block
+from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 from strongroom_node.plugin_host.binary import PluginBinary
@@ -56,4 +57,6 @@ def _decode_binary(labels: tuple[str, ...], body: ObjectValue, collector: Notice
     for is_valid, reason in checks:
         if not is_valid:
             raise HCLError(body.position, reason)
+    if settings.get("binary_name"):
+        collector.warn("binary_name of plugin has no effect", body.position, find_replacement("binary_name"))
     return binary

@@ -51,9 +51,9 @@ class NoticeCollector:
         """Return the location of a position in this source."""
         return SourceLocation(self.source, position)
 
-    def warn(self, text: str, position: Position | None = None) -> None:
+    def warn(self, text: str, position: Position | None = None, hint: str = "") -> None:
         """Add a notice."""
-        self.notices.append(ConfigNotice(text, SourceLocation(self.source, position)))
+        self.notices.append(ConfigNotice(text, SourceLocation(self.source, position), hint))
 
     def warn_unknown_key(self, item: Item, valid_keys: Iterable[str]) -> None:
         """Add a notice about an unknown key, in Vault's wording."""

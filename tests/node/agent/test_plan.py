@@ -34,8 +34,25 @@ def test_skipping_certificate_verification_is_reported(load):
 
 
 def test_a_relative_and_an_absolute_path_to_one_destination_are_rejected(load, tmp_path):
-    (error,) = load(format_template() + format_template(tmp_path / "out")).errors
+    (error,) = load(format_template() + format_template(tmp_path / "out", 'perms = "0600"')).errors
     assert "is already rendered" in error
+
+
+@pytest.mark.parametrize("destination", ["out", "./out"])
+@pytest.mark.parametrize("more", ["", 'wait = "1s"\n exec {\n command = ["true"]\n env { custom = ["A=b"] }\n}'])
+def test_repeated_template_is_rendered_once_with_a_warning(load, destination, more):
+    plan = load(format_template(more=more) + format_template("other") + format_template(destination, more))
+    assert not plan.errors
+    assert [template.config.destination for template in plan.templates] == ["out", "other"]
+    (notice,) = plan.notices
+    assert "it repeats the template at agent.hcl:4" in notice
+
+
+def test_only_unused_telemetry_settings_cause_a_warning(load):
+    telemetry = 'telemetry { statsd_address = "127.0.0.1:8125" stackdriver_location = "a" usage_gauge_period = "1m" }'
+    sink_notice, gauge_notice = load(format_template() + telemetry).notices
+    assert "set statsd_address" in sink_notice
+    assert gauge_notice.startswith("usage_gauge_period of telemetry has no effect in the agent")
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be"])

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from strongroom_node.config.availability import explain_storage_move
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.load import load_config, merge_sources
+from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.config.sources import ConfigSource, parse_source
@@ -447,9 +448,12 @@ def test_ineffective_and_risky_settings_get_a_notice():
     assert 'ha_storage "consul" is not available in this version at f0.hcl:4:1' in messages
     assert 'service_registration "nomad" is not available in this version at f0.hcl:5:1' in messages
     assert "license_path has no effect in this version at f0.hcl:6:1" in messages
-    assert "entropy is ignored: it is not available in this version at f0.hcl:8:1" in messages
-    assert "stackdriver_location of telemetry has no effect in this version" in messages
-    assert "disable_request_limiter of the listener on 0.0.0.0:9 has no effect in this version" in messages
+    for text in (
+        "entropy is ignored: it is not available in this version at f0.hcl:8:1",
+        "stackdriver_location of telemetry has no effect in this version",
+        "disable_request_limiter of the listener on 0.0.0.0:9 has no effect in this version",
+    ):
+        assert f"{text}: {find_replacement(text)}" in messages
     assert "the listener on 0.0.0.0:9 has TLS disabled: tokens and secrets are sent in plaintext" in messages
     assert any(line.startswith("raw_storage_endpoint exposes sys/raw") for line in messages)
     assert not any("disable_clustering" in line for line in messages)

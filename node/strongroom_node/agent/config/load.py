@@ -1,5 +1,6 @@
 """Loading of an `AgentConfig`: decode each file, merge the files in order, apply the environment, then validate."""
 
+import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -9,12 +10,12 @@ from typing import Any, Final
 from strongroom_node.agent.config import connections, templates
 from strongroom_node.agent.config.auto_auth import decode_auto_auth
 from strongroom_node.agent.config.blocks import decode_fields, drop_items, find_block, list_blocks
-from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Program
+from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Program, TemplateConfig
 from strongroom_node.agent.config.validate import find_errors
 from strongroom_node.agent.config.values import parse_subsystems
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
 from strongroom_node.config.sources import ConfigSource, read_sources, read_variable
-from strongroom_node.config.telemetry import decode_telemetry
+from strongroom_node.config.telemetry import TelemetryConfig, decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
 _Decoder = Callable[[Block, NoticeCollector], Any]
@@ -28,6 +29,11 @@ _REPEATED_BLOCKS: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
 _AGENT_ONLY_BLOCKS: Final = frozenset({"template", "env_template", "template_config", "exec"})
 _IGNORED_SETTINGS: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
 """Settings that Vault's agent shares with its server and does not use."""
+_UNSUPPORTED_SINK_PREFIXES: Final = ("circonus_", "stackdriver_")
+_IGNORED_TELEMETRY_PREFIXES: Final = (
+    *_UNSUPPORTED_SINK_PREFIXES,
+    *("add_", "lease_metrics_", "maximum_gauge_", "num_lease_", "usage_gauge_"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +78,7 @@ class _Merger:
             "api_proxy": connections.decode_api_proxy,
             "template_config": templates.decode_template_settings,
             "exec": templates.decode_exec,
-            "telemetry": lambda block, collector: decode_telemetry(block.body, collector),
+            "telemetry": self._decode_telemetry,
         }
 
     def add_source(self, source: ConfigSource) -> None:
@@ -93,6 +99,13 @@ class _Merger:
             with self._collect_errors(collector):
                 self._add_repeated(name, tree, collector)
         self._notices += collector.notices
+
+    def _decode_telemetry(self, block: Block, collector: NoticeCollector) -> TelemetryConfig:
+        for item in block.body.items:
+            if (name := item.name.lower()).startswith(_IGNORED_TELEMETRY_PREFIXES):
+                hint = "set statsd_address, or scrape a listener" if name.startswith(_UNSUPPORTED_SINK_PREFIXES) else ""
+                collector.warn(f"{name} of telemetry has no effect in the {self._program}", item.position, hint)
+        return decode_telemetry(block.body, collector)
 
     def _add_single(self, name: str, tree: ObjectValue, collector: NoticeCollector) -> None:
         block = find_block(tree, name)
@@ -122,10 +135,22 @@ class _Merger:
 
     def finish(self) -> LoadedConfig:
         self._apply_environment()
+        self._drop_repeated_templates()
         config = self._move_cache_settings(AgentConfig(program=self._program, **self._fields))
         # Skip validation after a decoding error, because it would report the invalid block as missing.
         errors = self.errors or find_errors(config, self._locations)
         return LoadedConfig(config, tuple(self._notices), tuple(errors))
+
+    def _drop_repeated_templates(self) -> None:
+        """Keep the first of several equal templates. Different ones with one destination fail validation."""
+        unique_templates: dict[TemplateConfig, TemplateConfig] = {}
+        for template in self._fields.get("templates", ()):
+            normalized = replace(template, destination=os.path.abspath(template.destination))  # noqa: PTH100 -- must not follow links
+            original = unique_templates.setdefault(normalized, template)
+            if original is not template:
+                hint = f"it repeats the template at {original.location}"
+                self._notices.append(ConfigNotice("template is ignored", template.location, hint))
+        self._fields["templates"] = tuple(unique_templates.values())
 
     def _apply_environment(self) -> None:
         for name in ("disable_idle_connections", "disable_keep_alives"):

@@ -89,7 +89,8 @@ def _decode_command(block: Block, base: CommandConfig, collector: NoticeCollecto
     )
     for item in block.body.items:
         if item.name.lower() in _IGNORED_COMMAND_SETTINGS:
-            collector.warn(f"{item.name} has no effect on a template's command", item.position)
+            hint = "it runs after each change, and gets SIGKILL at its timeout; the top-level exec supervises a process"
+            collector.warn(f"{item.name} has no effect on a template's command", item.position, hint)
     for env in list_blocks(block.body, "env"):
         fields["env"] = CommandEnvironment(
             **decode_strictly(build_dataclass_readers(CommandEnvironment), env.body, collector)
