@@ -163,6 +163,7 @@ def _finalize_config(
     config = _resolve_lease_ttls(
         _resolve_addresses(apply_environment(config, environ, ignored_settings)), merged_settings.locations
     )
+    config = _normalize_node_id(config, merged_settings.notices)
     _check_config(config, storage_types)
     config = apply_default_storage_path(config, environ)
     merged_settings.notices += collect_notices(config, merged_settings.locations)
@@ -267,6 +268,21 @@ def _resolve_addresses(config: ServerConfig) -> ServerConfig:
         )
     except AddressInvalid as error:
         raise ConfigInvalid(str(error)) from None
+
+
+def _normalize_node_id(config: ServerConfig, notices: list[ConfigNotice]) -> ServerConfig:
+    """Replace the separators in a Raft ID such as `vault/0`. Here, the ID is also a DNS name in a certificate.
+
+    Other characters remain an error: in `${NODE}`, they show that every node would get the same ID.
+    """
+    storage = config.storage
+    if storage is None or storage.raft is None:
+        return config
+    node_id = re.sub(r"[/:@ ]", "-", storage.raft.node_id)
+    if node_id != storage.raft.node_id:
+        hint = f'commands and the API know this node as "{node_id}"'
+        notices.append(ConfigNotice('node_id cannot contain "/", ":", "@" or a space', storage.location, hint))
+    return replace(config, storage=replace(storage, raft=replace(storage.raft, node_id=node_id)))
 
 
 def _resolve_lease_ttls(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> ServerConfig:

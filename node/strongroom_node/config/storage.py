@@ -53,7 +53,8 @@ class RaftConfig:
     path: str = setting(values.read_string, "")
     """The node's data directory. Required."""
     node_id: str = setting(values.read_string, "")
-    """The node's unique name. By default, the node generates one and stores it in `path`."""
+    """The node's unique name, in which `/`, `:`, `@` and spaces become `-`. By default, the node generates one and
+    stores it in `path`."""
     performance_multiplier: int = setting(values.read_integer, 0)
     """Multiplies the election and heartbeat timeouts, for a slow network: 1 to 10. 0 means 1."""
     trailing_logs: int = setting(values.read_integer, 10_000)

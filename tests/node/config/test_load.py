@@ -438,6 +438,13 @@ def test_setting_without_effect_in_a_stanza_gets_a_notice(stanza, effective, ign
         assert " at f0.hcl:" in notice
 
 
+@pytest.mark.parametrize("node_id", ["vault/0", "vault:0", "vault@0", "vault 0"])
+def test_separator_in_a_node_id_is_replaced_with_a_notice(node_id):
+    for loaded in merge_texts(BASE.replace("one", node_id)), merge_texts(BASE, environ={"VAULT_RAFT_NODE_ID": node_id}):
+        assert loaded.config.storage.raft.node_id == "vault-0"
+        assert [notice.hint for notice in loaded.notices] == ['commands and the API know this node as "vault-0"']
+
+
 def test_ineffective_and_risky_settings_get_a_notice():
     messages = list_notices(
         BASE

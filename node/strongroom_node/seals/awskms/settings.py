@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import urlsplit
 
+from strongroom_node.sdk.cloud.aws.client import build_endpoint_url
 from strongroom_node.seals.stanza import SealStanza
 
 REGION_DEFAULT: Final = "us-east-1"
@@ -40,7 +41,7 @@ def read_settings(stanza: SealStanza) -> AWSKMSSettings:
     settings = AWSKMSSettings(
         key_id=stanza.require_string("kms_key_id"),
         region=stanza.get_string("region"),
-        endpoint=stanza.get_string("endpoint"),
+        endpoint=build_endpoint_url(stanza.get_string("endpoint")),
         access_key=stanza.get_string("access_key"),
         secret_key=stanza.get_string("secret_key"),
         session_token=stanza.get_string("session_token"),
@@ -86,4 +87,4 @@ def _check_endpoint(stanza: SealStanza, endpoint: str) -> None:
     except ValueError:
         components = urlsplit("")
     if components.scheme not in ("http", "https") or not components.hostname:
-        raise stanza.build_error("endpoint must be a URL that begins with https:// or http://")
+        raise stanza.build_error("endpoint must be a URL that begins with https:// or http://, or a host")

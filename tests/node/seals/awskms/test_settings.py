@@ -30,7 +30,7 @@ def test_settings_repr_omits_the_credentials():
         ({"secret_key": "hunter2"}, "access_key and secret_key must be set together"),
         ({"session_token": "hunter3"}, "session_token requires access_key"),
         ({"web_identity_token_file": "/x"}, "web_identity_token_file requires role_arn"),
-        ({"endpoint": "kms.internal"}, "endpoint must be a URL"),
+        ({"endpoint": "ftp://kms.internal"}, "endpoint must be a URL"),
         ({"endpoint": "https://[::1"}, "endpoint must be a URL"),
         ({"region": 5}, "region must be a string"),
     ],
@@ -54,6 +54,11 @@ def test_invalid_stanza_is_rejected(settings, reason):
 )
 def test_account_is_parsed_from_a_key_arn(key, account):
     assert parse_arn_account(key) == account
+
+
+@pytest.mark.parametrize("endpoint", ["kms.internal", "kms.internal:8443"])
+def test_endpoint_without_a_scheme_uses_https(endpoint):
+    assert read(endpoint=endpoint).endpoint == f"https://{endpoint}"
 
 
 def test_missing_sdk_error_explains_how_to_install_it(monkeypatch):
