@@ -258,6 +258,9 @@ class ServerNode:
         components = self.core.components
         return "" if components.barrier.is_sealed else str(components.settings.read("cluster").get("name", ""))
 
+    def _read_node_labels(self) -> dict[str, str]:
+        return {"cluster": self._read_cluster_name() or self.config.cluster_name, "peer_id": self.core.cluster.node_id}
+
     # --- lifecycle
 
     async def start(self) -> str:
@@ -297,8 +300,9 @@ class ServerNode:
         self._background.start("replaced files", warn_of_replaced_files)
         self._background.start("caches", self._cache_sweeper.run)
         self._background.start("usage", UsageCollector(self.core, self.metrics).run)
-        for sink in build_sink_settings(self.config.telemetry, get_hostname()):
-            self._background.start(sink.name, MetricSink(sink, self.metrics, SystemClock()).run)
+        for settings in build_sink_settings(self.config.telemetry, get_hostname()):
+            sink = MetricSink(settings, self.metrics, SystemClock(), read_node_labels=self._read_node_labels)
+            self._background.start(settings.name, sink.run)
         self._background.start("certificates", partial(self._certificate_renewer.run, lambda: self.config.listeners))
         if self.is_memory_locked and self.directory is not None:
             self._background.start("munlock", partial(hardening.keep_file_mappings_unlocked, self.directory))

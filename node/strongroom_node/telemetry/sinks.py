@@ -6,7 +6,7 @@ A sink reads the series that a scrape reads, so no request calls it. What it can
 import asyncio
 import math
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
@@ -48,7 +48,16 @@ class MetricSource(Protocol):
 class MetricSink:
     """Sends the metrics of a source to one collector."""
 
-    def __init__(self, settings: SinkSettings, source: MetricSource, clock: Clock) -> None:
+    def __init__(
+        self,
+        settings: SinkSettings,
+        source: MetricSource,
+        clock: Clock,
+        *,
+        read_node_labels: Callable[[], Mapping[str, str]] = dict,
+    ) -> None:
+        """Set up the sink. `read_node_labels` returns a server's `cluster` and `peer_id`."""
+        self._read_node_labels = read_node_labels
         self._settings = settings
         self._source = source
         self._clock = clock
@@ -76,6 +85,9 @@ class MetricSink:
     async def push(self) -> bool:
         """Send what has changed since the last push, and return whether that succeeded."""
         now = self._clock.monotonic()
+        node_labels = self._read_node_labels()
+        self._series_encoder.update_default_labels(node_labels)
+        self._readings_encoder.update_default_labels(node_labels)
         are_gauges_due = now >= self._next_gauges_at
         lines = list(self._series_encoder.encode(self._source.iter_series(), includes_idle_counters=are_gauges_due))
         if are_gauges_due:

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import cycle
 from typing import Final
 
@@ -19,11 +19,16 @@ _TAG_LIST_DELIMITERS: Final = re.compile(r"[|\x00-\x1f]")
 
 _LABEL_ORDER: Final = {
     "core.mount_table.num_entries": ("type", "local", "cluster"),
+    "core.replication.dr.primary": ("cluster",),
+    "core.replication.dr.secondary": ("cluster",),
+    "expire.leases.by_expiration": ("expiring", "cluster"),
+    "raft_storage.stats.applied_index": ("peer_id", "cluster"),
+    "raft_storage.stats.commit_index": ("peer_id", "cluster"),
+    "raft_storage.stats.fsm_pending": ("peer_id", "cluster"),
     "token.count": ("namespace", "cluster"),
     "token.creation": ("namespace", "auth_method", "mount_point", "creation_ttl", "token_type", "cluster"),
 }
 """Vault's labels, where ours differ or are in another order. In statsd, their values are part of the name."""
-_IMPLIED_LABELS: Final = {"namespace": "root"}
 
 _ZERO_WHEN_ABSENT: Final = frozenset({"problems"})
 """Gauges whose series exist only during a fault. A collector retains a gauge's last value, so it must get a 0."""
@@ -37,6 +42,14 @@ class StatsdEncoder:
         self._sink = sink
         self._counters_start_at_zero = counters_start_at_zero
         self._previous_totals: dict[tuple[str, Labels], float] = {}
+        self._default_labels = {"namespace": "root"}
+
+    def update_default_labels(self, labels: Mapping[str, str]) -> None:
+        """Set the values of labels that a series lacks. An empty value keeps the previous one.
+
+        A sealed node cannot read its cluster's name, but must report `core.unsealed` in the same series.
+        """
+        self._default_labels |= {label: value for label, value in labels.items() if value}
 
     def encode(self, families: Iterable[MetricFamily], *, includes_idle_counters: bool = True) -> Iterator[str]:
         """Yield gauges, and the increases and observations since the last call. `families` have no prefix yet."""
@@ -46,8 +59,10 @@ class StatsdEncoder:
                 continue
             for point in family.points:
                 key = (family.name, point.labels)
-                totals[key] = point.count if family.kind == "summary" else point.value
-                increase = self._compute_increase(key, totals[key])
+                # A counter continues when sealing or unsealing changes its cluster label.
+                series = (family.name, tuple(label for label in point.labels if label[0] != "cluster"))
+                totals[series] = point.count if family.kind == "summary" else point.value
+                increase = self._compute_increase(series, totals[series])
                 if family.kind == "gauge":
                     yield from self._format_lines(key, _format_gauge(point.value), is_gauge=True)
                 elif family.kind == "counter" and (increase or includes_idle_counters):
@@ -65,9 +80,14 @@ class StatsdEncoder:
             return total if self._counters_start_at_zero else 0
         return total - previous_total
 
+    def _complete_labels(self, name: str, labels: Labels) -> Iterator[tuple[str, str]]:
+        values = dict(labels)
+        for label in _LABEL_ORDER.get(name, values):
+            yield label, values.get(label) or self._default_labels.get(label, "")
+
     def _format_lines(self, key: tuple[str, Labels], values: Iterable[str], *, is_gauge: bool) -> list[str]:
         name = self._sink.metrics.qualify_name(key[0], is_gauge=is_gauge)
-        labels = (*_order_labels(*key), *self._sink.metrics.host_labels)
+        labels = (*self._complete_labels(*key), *self._sink.metrics.host_labels)
         tags = []
         if self._sink.tags is None:
             name = ".".join((name, *(value for _, value in labels)))
@@ -90,13 +110,6 @@ def pack_datagrams(lines: Iterable[str]) -> Iterator[bytes]:
         datagram += encoded_line
     if datagram:
         yield datagram
-
-
-def _order_labels(name: str, labels: Labels) -> Labels:
-    if name not in _LABEL_ORDER:
-        return labels
-    values = _IMPLIED_LABELS | dict(labels)
-    return tuple((label, values[label]) for label in _LABEL_ORDER[name])
 
 
 def _format_gauge(value: float) -> Sequence[str]:
