@@ -91,7 +91,8 @@ def test_names_types_and_labels_equal_those_of_vault(settings, tmp_path):
 def test_each_read_is_counted_once_with_workers_standbys_a_failover_and_a_stuck_collector(tmp_path):
     with running_exporter() as exporter, socket.create_server(("127.0.0.1", 0), backlog=0) as stuck_collector:
         sinks = f'dogstatsd_addr = "{exporter.address}" statsite_address = ":{stuck_collector.getsockname()[1]}"'
-        with running_cluster(tmp_path, extra=f"workers = 1\ntelemetry {{ {sinks} }}", tls="required") as cluster:
+        options = {"extra": f"telemetry {{ {sinks} }}", "environment": {"VAULT_WORKERS": "1"}, "tls": "required"}
+        with running_cluster(tmp_path, **options) as cluster:
 
             def read_on_every_node(expected_total):
                 for node in cluster.running() * 20:

@@ -53,6 +53,7 @@ REPLACEMENTS: Final = {
     "stackdriver_": _SINKS,
     "tls_acme_": "let an ACME client write tls_cert_file and set tls_auto_reload, or use tls_pki_path",
     "tls_prefer_server_cipher_suites": "restrict the suites with tls_cipher_suites",
+    "x_forwarded_for_client_cert_": "a client that reaches the node over TLS can present its certificate directly",
 }
 """The advice for the settings whose names start with each key."""
 
