@@ -8,9 +8,9 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from strongroom_node.config import availability
+from strongroom_node.config.availability import find_replacement
 from strongroom_node.config.cipher_suites import TLS_13_SUITES
 from strongroom_node.config.listener import iter_certificate_header_warnings
-from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig

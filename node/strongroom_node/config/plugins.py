@@ -4,8 +4,8 @@ import re
 from typing import Final
 
 from strongroom_node.config import values
+from strongroom_node.config.availability import find_replacement
 from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block
-from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 from strongroom_node.plugin_host.binary import PluginBinary

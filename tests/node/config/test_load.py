@@ -5,10 +5,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongroom_node.config.availability import explain_storage_move
+from strongroom_node.config.availability import explain_storage_move, find_replacement
 from strongroom_node.config.environment import apply_environment
 from strongroom_node.config.load import load_config, merge_sources
-from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_config
 from strongroom_node.config.sources import ConfigSource, parse_source

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from strongroom_node.agent.config import methods
+from strongroom_node.config.availability import REPLACEMENTS, find_replacement
 from strongroom_node.config.load import load_config
-from strongroom_node.config.replacements import REPLACEMENTS, find_replacement
 
 REFERENCE = Path(__file__).parents[3] / "docs/reference"
 BASE = 'storage "file" { path = "/data" }\nlistener "tcp" { tls_disable = true }\n'
@@ -32,7 +33,8 @@ def read_reference():
 
 def test_every_setting_without_effect_has_advice_or_a_reason_for_none():
     names = re.findall(r"`(\w+)`", "".join(re.findall(r"(?i)accepted without effect: .*", read_reference())))
-    assert {name for name in names if not find_replacement(name)} == set(" ".join(WITHOUT_ADVICE.values()).split())
+    without_advice = {name for name in names if not find_replacement(name)} - methods.REPLACEMENTS.keys()
+    assert without_advice == set(" ".join(WITHOUT_ADVICE.values()).split())
 
 
 def test_advice_names_only_existing_settings():

@@ -5,11 +5,10 @@ from dataclasses import replace
 from typing import Any
 
 from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
-from strongroom_node.agent.config.methods import METHODS, explain_unsupported
+from strongroom_node.agent.config.methods import METHODS, REPLACEMENTS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
 from strongroom_node.agent.config.values import warn_about_file_mode
 from strongroom_node.config.decode import decode_block
-from strongroom_node.config.replacements import find_replacement
 from strongroom_node.config.report import NoticeCollector
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
@@ -68,7 +67,7 @@ def _decode_method_settings(method_type: str, block: Block, collector: NoticeCol
     for name, setting in method_settings.items():
         is_ignored = setting.description is None
         if is_ignored and settings[name]:
-            collector.warn(f"{name} has no effect in this version", block.position, find_replacement(name))
+            collector.warn(f"{name} has no effect in this version", block.position, REPLACEMENTS.get(name, ""))
         if setting.is_required and not settings[name]:
             raise HCLError(block.position, f'auth method "{method_type}" requires "{name}" in its config block')
     if method_type == "aws" and settings["type"] != "iam":

@@ -23,6 +23,11 @@ _required_string: Final = partial(_string_setting, is_required=True)
 _boolean_setting: Final = partial(MethodSetting, values.read_boolean, default=False)
 
 _IGNORED: Final = _string_setting(None)
+REPLACEMENTS: Final = {
+    "credential_poll_interval": "credentials are looked up for each login",
+    "remove_password_follows_symlinks": "to delete the link's target, name the target in password_file_path",
+}
+"""The advice in the warning about a setting without effect."""
 _ROLE: Final = _required_string("The role to log in with.")
 _READ_PERIOD: Final = MethodSetting(
     values.read_duration, "How often to check for new credentials; 0 for the default of 1s.", 0.0
