@@ -62,7 +62,7 @@ class OutputDirectory:
         self._hashes: dict[str, list[str]] = {}
         if (state := self.read(STATE_FILE)) is not None:
             self._load_state(state)
-        self.ca_rotation = self._stored_rotation
+        self.ca_rotation: CARotation | None = self._stored_rotation
         """The change of the root CA that is in progress. `commit` stores it."""
 
     def read(self, name: str) -> bytes | None:
