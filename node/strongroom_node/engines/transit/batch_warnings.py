@@ -13,6 +13,9 @@ from strongroom_node.sdk.request import Request
 INHERITED_FIELDS: Final = ("padding_scheme", "decrypt_padding_scheme", "encrypt_padding_scheme")
 """The fields beside `batch_input` that are defaults for its items."""
 
+_ALLOWED_BESIDE_BATCH: Final = frozenset({"ciphertext", "input", "plaintext", *INHERITED_FIELDS})
+"""A batch replaces the single payload by definition, and clients that require one send a placeholder."""
+
 _RESULT_FIELDS: Final = frozenset({"key_version", "publickey", "reference"})
 """Clients pass one batch's results, with these fields, as the items of the next."""
 
@@ -26,7 +29,7 @@ def iter_batch_warnings(request: Request, item_fields: tuple[str, ...]) -> Itera
     items: list[dict[str, Any]] = fields["batch_input"]
     for name in item_fields:
         value = fields.get(name)
-        if value and name not in INHERITED_FIELDS and any(item.get(name) != value for item in items):
+        if value and name not in _ALLOWED_BESIDE_BATCH and any(item.get(name) != value for item in items):
             yield f"{name} has no effect beside batch_input: set it in each item"
     route_fields = request.declaration.fields.keys() if request.declaration else set(item_fields)
     expected_names = (route_fields & set(item_fields)) | _RESULT_FIELDS.difference(route_fields)

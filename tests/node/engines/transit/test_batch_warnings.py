@@ -6,12 +6,12 @@ from support.harness.transit import b64
 TEXT = b64(b"text")
 OTHER = b64(b"other")
 IGNORED_BESIDE = {
-    "encrypt/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER, "plaintext": OTHER},
-    "decrypt/k": {"context": OTHER, "associated_data": OTHER, "ciphertext": "a"},
-    "rewrap/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER, "ciphertext": "a"},
-    "hmac/k": {"input": OTHER},
-    "sign/s": {"input": OTHER, "context": OTHER},
-    "verify/s": {"input": OTHER, "context": OTHER, "signature": "a", "hmac": "a"},
+    "encrypt/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER},
+    "decrypt/k": {"context": OTHER, "associated_data": OTHER},
+    "rewrap/k": {"key_version": 1, "context": OTHER, "associated_data": OTHER},
+    "hmac/k": {},
+    "sign/s": {"context": OTHER},
+    "verify/s": {"context": OTHER, "signature": "a", "hmac": "a"},
 }
 IGNORED_IN_ITEM = {
     "encrypt/k": {"nonce": OTHER, "type": "aes128-gcm96", "associatedData": OTHER},
@@ -58,12 +58,14 @@ async def test_misplaced_fields_cause_warnings_and_change_no_result(transit, ite
 @pytest.mark.parametrize(
     ("path", "in_item", "beside"),
     [
-        ("encrypt/k", {"nonce": ""}, {"plaintext": "", "key_version": 0}),
+        ("encrypt/k", {"nonce": ""}, {"plaintext": OTHER, "key_version": 0}),
+        ("decrypt/k", {}, {"ciphertext": "a"}),
+        ("hmac/k", {}, {"input": OTHER}),
         ("encrypt/k", {"key_version": 1}, {"key_version": 1, "padding_scheme": "oaep"}),
         ("sign/s", {"key_version": 1}, {"key_version": 1}),
     ],
 )
-async def test_empty_repeated_or_inherited_field_causes_no_warning(transit, items, path, in_item, beside):
+async def test_placeholder_repeated_or_inherited_field_causes_no_warning(transit, items, path, in_item, beside):
     response, _ = await transit.batch(path, [items[path] | in_item], **beside)
     assert response.warnings == []
 
