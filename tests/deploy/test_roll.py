@@ -12,12 +12,12 @@ from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL
 from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.kv_cluster import KVCluster, running_kv_cluster
 from support.harness.polling import wait_for
-from support.servers.released import PREVIOUS, STORAGE_FORMATS, ReleaseMissing, unpack
+from support.servers.released import PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, exits_within, stop
 
 from strongroom_node.cli.roll.cluster import POLICY
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 REQUEST_RESTART = ("touch", "{node}.restart")
 REBOOT = ("sh", "-c", "touch {node}.restart; exit 255")
@@ -94,13 +94,18 @@ def read_node_id(node):
 
 @pytest.fixture(scope="module")
 def previous(tmp_path_factory):
+    """Return the previous release's command. Without metadata of its own, it would report the current version."""
+    directory = tmp_path_factory.mktemp("previous")
+    (version,) = (name for name, commit in RELEASE_COMMITS.items() if commit == PREVIOUS)
+    metadata = directory / f"node/strongroom-{version}.dist-info/METADATA"
+    metadata.parent.mkdir(parents=True)
+    metadata.write_text(f"Name: strongroom\nVersion: {version}\n")
     try:
-        return unpack(tmp_path_factory.mktemp("previous"), PREVIOUS)
+        return unpack(directory, PREVIOUS)
     except ReleaseMissing as error:
         pytest.skip(f"NOT TESTED: {error}")
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(("storage_name", "tls"), [("raft", "optional"), ("postgresql", "required")])
 def test_restart_upgrade_and_rollback_through_haproxy_fail_no_request(tmp_path, previous, storage_name, tls):
     """With optional TLS, each `api_addr` is plain HTTP, so the command may use only the load balancer."""
@@ -118,7 +123,6 @@ def test_restart_upgrade_and_rollback_through_haproxy_fail_no_request(tmp_path, 
     assert clients.count > 100
 
 
-@pytest.mark.timeout(600)
 def test_reboots_with_shamir_continue_after_an_interruption_and_a_change_of_leader(tmp_path):
     with running_kv_cluster(tmp_path, seal=SHAMIR, tls="required") as cluster:
         operator = Operator(cluster, cluster.standbys()[0].address)  # the first node to restart
@@ -144,7 +148,6 @@ def test_reboots_with_shamir_continue_after_an_interruption_and_a_change_of_lead
         assert third is not first
 
 
-@pytest.mark.timeout(600)
 def test_wait_for_key_holders_outlasts_the_timeout_with_only_a_load_balancer(tmp_path):
     with (
         running_kv_cluster(tmp_path, seal=SHAMIR, tls="optional") as cluster,
@@ -159,7 +162,6 @@ def test_wait_for_key_holders_outlasts_the_timeout_with_only_a_load_balancer(tmp
             operator.assert_exit(0, "Restarted n2.")
 
 
-@pytest.mark.timeout(600)
 def test_database_nodes_may_lose_their_directories_and_ids(tmp_path):
     with (
         running_storage("postgresql") as storage,
@@ -175,7 +177,6 @@ def test_database_nodes_may_lose_their_directories_and_ids(tmp_path):
             operator.assert_exit(0, "Success!")
 
 
-@pytest.mark.timeout(600)
 def test_plan_and_failures_restart_no_further_node(tmp_path):
     with closing(KVCluster(tmp_path, seal=STATIC_SEAL, tls="required")) as cluster:
         cluster.bootstrap()

@@ -126,6 +126,8 @@ class Roll:
         if stale := [name for name, member in members.items() if not self._echoes.is_current(member, now)]:
             return self.wait(f"a current status of {', '.join(stale)}", now)
         if failed := [name for name in self.completed if name in members and not members[name].is_reachable]:
+            if members[failed[0]].last_echo is None:  # it may only be slow after an election
+                return self.wait(f"{failed[0]} to report to the new active node", now)
             raise RollFailed(f"{failed[0]} went down again after its restart.")
         member = order_members(members[name] for name in self.pending)[0]
         if not member.is_safe_to_stop:

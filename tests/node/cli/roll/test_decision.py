@@ -109,6 +109,7 @@ def test_standby_is_not_taken_for_down_right_after_an_election(cluster):
     cluster.active = "c"
     cluster.nodes["a"]["last_echo"] = cluster.nodes["b"]["last_echo"] = None
     assert cluster.run(4).reason == "a current status of a, b"
+    assert cluster.run().reason == "b to report to the new active node"
 
 
 @pytest.mark.parametrize("instance_id", ["first", None])
