@@ -57,6 +57,8 @@ server:
 
       storage "postgresql" {
         path = "/vault/data"
+        # A generated ID would be lost with the pod, and be listed as an unreachable node for an hour.
+        node_id = "HOSTNAME"
       }
 
       listener "tcp" {
@@ -64,6 +66,8 @@ server:
         cluster_address = "[::]:8201"
         tls_cert_file   = "/vault/userconfig/vault-tls/tls.crt"
         tls_key_file    = "/vault/userconfig/vault-tls/tls.key"
+        # Nothing signals the server when Kubernetes updates the Secret.
+        tls_auto_reload = true
         telemetry { unauthenticated_metrics_access = true }
       }
 

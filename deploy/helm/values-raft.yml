@@ -76,6 +76,8 @@ server:
           cluster_address = "[::]:8201"
           tls_cert_file   = "/vault/userconfig/vault-tls/tls.crt"
           tls_key_file    = "/vault/userconfig/vault-tls/tls.key"
+          # Nothing signals the server when Kubernetes updates the Secret.
+          tls_auto_reload = true
           telemetry { unauthenticated_metrics_access = true }
         }
 

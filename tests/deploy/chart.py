@@ -7,20 +7,17 @@ FOLDER has `manifests.yml`, as `helm template` printed it, and `environment.json
 
 import json
 import re
-import ssl
 import sys
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 from pathlib import Path
-from typing import ClassVar
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from cryptography import x509
 from support.samples.certificates import SERVER, SampleCA
 from support.servers.databases.postgres import running_postgres
+from support.servers.helm.pod_labels import ACCOUNT_TOKEN, serve_pod_labels
 from support.servers.pods import GATEWAY, Manifests, Pod, make_network
 
 WAIT_SECONDS_MAX = 120
@@ -28,35 +25,13 @@ API_PORT = 6443
 ADMIN_PASSWORD = "first-password"
 # These match the values files.
 NAMES = ["vault", "vault-active", *(f"vault-{number}.vault-internal" for number in range(3))]
-
-
-class API(BaseHTTPRequestHandler):
-    """A fake of the Kubernetes API that stores pod labels."""
-
-    labels: ClassVar = {}
-
-    def do_PATCH(self):
-        assert self.headers["Authorization"] == "Bearer of-the-pod"
-        changes = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        own = self.labels.setdefault(self.path.rpartition("/")[2], {})
-        own |= changes["metadata"]["labels"]
-        self.send_response(200)
-        self.send_header("Content-Length", "2")
-        self.end_headers()
-        self.wfile.write(b"{}")
-
-    def log_message(self, *_):
-        pass
+LABELS = {}
 
 
 def serve_api(ca, folder):
     issued = ca.issue("kubernetes", names=[x509.IPAddress(ip_address(GATEWAY))], usages=(SERVER,))
     (folder / "api.pem").write_text(issued.pem + issued.key_pem)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / "api.pem")
-    server = ThreadingHTTPServer((GATEWAY, API_PORT), API)
-    server.socket = context.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    serve_pod_labels((GATEWAY, API_PORT), folder / "api.pem", LABELS)
 
 
 def wait(true, what, pods):
@@ -78,7 +53,7 @@ def active(manifests):
     """Return the pods that the service `vault-active` selects."""
     wanted = manifests.find("Service", "vault-active")["spec"]["selector"]
     common = manifests.set["spec"]["template"]["metadata"]["labels"]
-    return [name for name, own in API.labels.items() if wanted.items() <= {**common, **own}.items()]
+    return [name for name, own in LABELS.items() if wanted.items() <= {**common, **own}.items()]
 
 
 def status(pod, *words):
@@ -199,7 +174,7 @@ def main():
             "vault-tls": {"tls.crt": issued.pem, "tls.key": issued.key_pem, "ca.crt": ca.pem},
             "vault-database": {"url": database.url.replace("127.0.0.1", GATEWAY)},
             "vault-keys": {"seal-key": "ab" * 32, "admin-password": ADMIN_PASSWORD},
-            "account": {"token": "of-the-pod", "ca.crt": ca.pem, "namespace": "default"},
+            "account": {"token": ACCOUNT_TOKEN, "ca.crt": ca.pem, "namespace": "default"},
         }
         service = {"KUBERNETES_SERVICE_HOST": GATEWAY, "KUBERNETES_SERVICE_PORT": str(API_PORT)}
         before = json.loads((folder / "environment.json").read_text()) | service

@@ -1,7 +1,6 @@
 """The configurations in `deploy/` are valid for this version, and the files that they reference exist."""
 
 import json
-import os
 import re
 import subprocess
 from contextlib import closing
@@ -13,6 +12,7 @@ import yaml
 from support.harness.clusters.cluster import Cluster
 from support.servers.conda import find_program
 from support.servers.debian import package
+from support.servers.helm.release import CHART
 
 from strongroom_node.config.load import merge_sources
 from strongroom_node.config.sources import ConfigSource, parse_source
@@ -196,9 +196,7 @@ def test_every_example_creates_recovery_keys_that_can_unseal():
 @pytest.mark.parametrize("name", ["raft", "postgresql"])
 @pytest.mark.parametrize(("release", "replicas"), [("vault", 3), ("strongroom", 5)])
 def test_helm_values_advertise_and_join_the_pods_of_any_release(name, release, replicas):
-    if not (chart := os.environ.get("STRONGROOM_CHART")):
-        pytest.skip("NOT TESTED: STRONGROOM_CHART does not name the directory of Vault's chart")
-    command = [find_program("helm", "helm"), "template", release, chart, f"--values={DEPLOY}/helm/values-{name}.yml"]
+    command = [find_program("helm", "helm"), "template", release, CHART, f"--values={DEPLOY}/helm/values-{name}.yml"]
     output = subprocess.check_output([*command, f"--set=server.ha.replicas={replicas}"])
     manifests = {manifest["kind"]: manifest for manifest in yaml.safe_load_all(output) if manifest}
     spec = manifests["StatefulSet"]["spec"]
