@@ -1,15 +1,19 @@
 """Alerts, the dashboard and runbooks refer only to metrics, commands and log events that exist."""
 
+import csv
 import io
 import json
 import re
 import shlex
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 import yaml
+from support.harness.clusters.monitored import MonitoredNodes, Prometheus
 from support.servers.debian import package
+from support.servers.server import stop
 
 from strongroom_node.cli.command import CommandEntry, CommandGroup
 from strongroom_node.cli.commands.debug import POLLED_PATHS
@@ -134,3 +138,27 @@ def test_promtool_accepts_the_rules_and_each_alert_fires_on_its_cause():
         assert done.returncode == 0, done.stdout + done.stderr
     tried = yaml.safe_load((folder / "rules_test.yml").read_text())["tests"]
     assert {case["alert_rule_test"][0]["alertname"] for case in tried[:-1]} == set(rules())
+
+
+@pytest.mark.slow
+def test_prometheus_scrapes_over_tls_and_notices_a_stopped_node(tmp_path):
+    with closing(MonitoredNodes(tmp_path, "telemetry { disable_hostname = true }\n")) as nodes:
+        nodes.bootstrap()
+        prometheus = Prometheus(nodes, tmp_path, is_as_shipped=True)
+        try:
+            nodes.eventually(lambda: prometheus.has("sum(vault_core_unsealed) == 3"), "all nodes are scraped")
+            nodes.stop(nodes.standbys()[0])
+            nodes.eventually(lambda: prometheus.has('ALERTS{alertname="StrongroomNodeDown"}'), "the alert is pending")
+            (group,) = prometheus.request("rules")["groups"]
+            assert [rule for rule in group["rules"] if rule["health"] == "err"] == []
+        finally:
+            stop(prometheus.process)
+
+
+def test_table_of_renamed_log_events_has_complete_rows_of_known_releases():
+    header, *rows = csv.reader((DEPLOY / "monitoring/renamed-log-events.csv").read_text().splitlines(), strict=True)
+    assert header == ["release", "kind", "old", "new", "applies to"]
+    for release, kind, old, new, _ in rows:
+        assert (PROJECT / f"release-notes/{release}.md").exists()
+        assert kind in {"event", "field"}
+        assert old not in {"", new}

@@ -9,7 +9,7 @@ import urllib.request
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.harness.clusters.cluster import PLAIN_SETTINGS, STATIC_SEAL
+from support.harness.clusters.cluster import STATIC_SEAL
 from support.harness.clusters.kv_cluster import KVCluster
 from support.harness.faults.tiny_disk import tiny_disks
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
@@ -27,38 +27,40 @@ class MonitoredNodes(KVCluster):
 
     def configuration(self, node, *, joins=True):
         telemetry = "  telemetry { unauthenticated_metrics_access = true }\n"
-        return super().configuration(node, joins=joins).replace(PLAIN_SETTINGS, PLAIN_SETTINGS + telemetry)
+        return super().configuration(node, joins=joins).replace('listener "tcp" {\n', f'listener "tcp" {{\n{telemetry}')
 
 
 class Prometheus:
-    """A Prometheus with the files of `deploy/monitoring`, sped up.
+    """A Prometheus with the files of `deploy/monitoring`.
 
-    It scrapes every second, fires alerts without delay, and shortens ranges of minutes to seconds.
+    Unless `is_as_shipped`, it scrapes the plain listeners every second, fires alerts without delay, and shortens ranges
+    of minutes to seconds.
     """
 
-    def __init__(self, nodes, folder):
+    def __init__(self, nodes, folder, *, is_as_shipped=False):
         prometheus_package = package("promtool")
+        environment = dict(prometheus_package.environment)
         text = (MONITORING / "prometheus.yml").read_text()
-        wanted = {
-            "interval: 10s": "interval: 1s",
-            "scheme: https": "scheme: http",
-            "one.example.com:8200, two.example.com:8200, three.example.com:8200": ", ".join(
-                f'"127.0.0.1:{node.port}"' for node in nodes
-            ),
-        }
+        rules = (MONITORING / "rules.yml").read_text()
+        targets = ", ".join(f'"127.0.0.1:{node.tls_port if is_as_shipped else node.port}"' for node in nodes)
+        wanted = {"one.example.com:8200, two.example.com:8200, three.example.com:8200": targets}
+        if is_as_shipped:
+            environment["SSL_CERT_FILE"] = str(nodes.ca_file)
+        else:
+            wanted |= {"interval: 10s": "interval: 1s", "scheme: https": "scheme: http"}
+            rules = re.sub(r"\[\d+m\]", "[20s]", re.sub(r"\n +for: .*", "", rules))
         for before, after in wanted.items():
             assert before in text
             text = text.replace(before, after)
         (folder / "prometheus.yml").write_text(text)
-        rules = re.sub(r"\n +for: .*", "", (MONITORING / "rules.yml").read_text())
-        (folder / "rules.yml").write_text(re.sub(r"\[\d+m\]", "[20s]", rules))
+        (folder / "rules.yml").write_text(rules)
         self.port = free_port()
         self.process = subprocess.Popen(
             [
                 prometheus_package.path("/usr/bin/prometheus"), f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
                 f"--web.listen-address=127.0.0.1:{self.port}",
             ],
-            env=prometheus_package.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+            env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )  # fmt: skip
 
     def request(self, path, **query):
