@@ -25,8 +25,8 @@ full-database: $(READY) ## Run the database engine's tests at full scale: rotati
 
 .PHONY: full-image
 full-image: $(READY) ## Build the image and run the pods of Vault's chart and injector in it: CHART=directory (needs root, buildah, debootstrap)
-	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py tests/deploy/test_helm_takeover.py \
-	  tests/deploy/test_helm.py tests/deploy/test_files.py::test_helm_values_advertise_and_join_the_pods_of_any_release
+	@STRONGROOM_CHART="$(abspath $(CHART))" $(BIN)/pytest -m slow -rP $(ARGS) tests/deploy/test_image.py tests/deploy/test_injector.py tests/deploy/orchestrators/test_helm_takeover.py \
+	  tests/deploy/orchestrators/test_helm.py tests/deploy/test_files.py::test_helm_values_advertise_and_join_the_pods_of_any_release
 
 .PHONY: full-import
 full-import: $(READY) ## Import 500 secrets from OpenBao, with three interruptions and concurrent writes

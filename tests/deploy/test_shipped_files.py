@@ -8,12 +8,12 @@ DEPLOY = TESTS.parent / "deploy"
 FILES_BY_TEST = {
     "deploy/test_alerts.py": "monitoring/dashboard.json",  # its queries, without Grafana
     "deploy/test_balancers.py": "balancers/haproxy.cfg balancers/nginx.conf",
-    "deploy/test_compose.py": """
+    "deploy/orchestrators/test_compose.py": """
         compose/raft.yml compose/postgresql.yml compose/mysql.yml mysql/grants.sql
         compose/config/haproxy.cfg compose/config/initialize.hcl compose/config/node.hcl
     """,
-    "deploy/test_helm.py": "helm/values-raft.yml helm/values-postgresql.yml",
-    "deploy/test_helm_takeover.py": "helm/values-takeover.yml helm/values-recovery.yml helm/recovery.hcl",
+    "deploy/orchestrators/test_helm.py": "helm/values-raft.yml helm/values-postgresql.yml",
+    "deploy/orchestrators/test_helm_takeover.py": "helm/values-takeover.yml helm/values-recovery.yml helm/recovery.hcl",
     "deploy/test_host_updates.py": "systemd/needrestart.conf",
     "deploy/test_image.py": "container/Containerfile container/entrypoint.sh container/healthcheck.sh",
     "deploy/test_monitoring.py": """
