@@ -26,7 +26,6 @@ from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.sinks import Sink
 from strongroom_node.agent.supervisor import Supervisor
 from strongroom_node.config.telemetry import build_metrics_settings, build_sink_settings
-from strongroom_node.telemetry.sinks import MetricSink
 
 if TYPE_CHECKING:
     from strongroom_node.agent.proxy.service import ProxyService
@@ -65,6 +64,8 @@ class Agent:
         self._add_auto_auth(plan)
         self._add_proxy(plan)
         for sink in build_sink_settings(plan.config.telemetry, socket.gethostname()):
+            from strongroom_node.telemetry.sinks import MetricSink  # noqa: PLC0415  -- most agents have no collector
+
             self._components.append(MetricSink(sink, self.runtime.metrics, self.runtime.clock).run)
         if self.auth is not None and plan.config.program == "agent":
             self._add_templates(plan, self.auth)
