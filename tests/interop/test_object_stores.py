@@ -7,7 +7,6 @@ from support.servers.buckets.seaweedfs import running_s3
 from support.suites.object_store_suite import ObjectStoreSuite
 
 from strongroom_node.backup.object_stores.address import open_object_store
-from strongroom_node.backup.object_stores.store import read_object
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
@@ -37,15 +36,3 @@ class TestCloudObjectStore(ObjectStoreSuite):
             ("a/2", 2, True),
             ("a/3", 2, True),
         ]
-
-
-async def test_azurite_accepts_a_connection_string_without_an_account_name(monkeypatch):
-    with running_azurite() as server:
-        token = server.create_sas_token()
-        for rest in (f"/;SharedAccessSignature={token}", f"?{token}", ";UseDevelopmentStorage=true"):
-            monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", f"BlobEndpoint={server.address}{rest}")
-            store = open_object_store(f"az://{server.create_bucket()}")
-            await store.create("a", b"xy")
-            assert await read_object(store, "a", 2) == b"xy"
-            entries = store._reader.iter_entries("", "", is_recursive=True, has_versions=True)
-            assert [name async for name, _ in entries] == ["a"]

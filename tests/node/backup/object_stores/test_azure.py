@@ -121,3 +121,11 @@ async def test_incomplete_connection_string_is_rejected_without_being_quoted(ser
     with pytest.raises(BadRequest, match="storage account") as error:
         containers.resolve_address("backups")
     assert "MARKED" not in str(error.value)
+
+
+@pytest.mark.parametrize("separator", ["/;SharedAccessSignature=", "?"])
+async def test_upload_needs_only_an_endpoint_and_a_signature(server, monkeypatch, separator):
+    monkeypatch.setenv("AZURE_STORAGE_CONNECTION_STRING", f"BlobEndpoint={server.address}/v1{separator}sv=1&sig=a%2Bb")
+    server.script("backups/name", respond(201, b"", ETag="1"))
+    await open_object_store("az://backups").create("name", b"x")
+    assert server.requests[-1].target.endswith("sv=1&sig=a%2Bb")

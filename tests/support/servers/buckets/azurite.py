@@ -7,7 +7,6 @@ import hmac
 import secrets
 import subprocess
 import tempfile
-import urllib.parse
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -34,14 +33,6 @@ class Azurite:
         """The variables with which `open_object_store` and `operator recover` reach the emulator."""
         connection = f"AccountName={AZURE_ACCOUNT};AccountKey={AZURE_KEY};BlobEndpoint={self.address}"
         return {"AZURE_STORAGE_CONNECTION_STRING": connection}
-
-    def create_sas_token(self) -> str:
-        """Return an account SAS for all blobs, as in "Create an account SAS" of Azure Storage's REST reference."""
-        fields = {"sp": "rwdlc", "ss": "b", "srt": "sco", "st": "", "se": "2999-01-01T00:00:00Z"}
-        fields |= {"sip": "", "spr": "", "sv": "2022-11-02", "ses": ""}
-        signed = "\n".join([AZURE_ACCOUNT, *fields.values(), ""]).encode()
-        fields["sig"] = base64.b64encode(hmac.digest(base64.b64decode(AZURE_KEY), signed, hashlib.sha256)).decode()
-        return urllib.parse.urlencode({name: value for name, value in fields.items() if value})
 
     def build_fields(self, bucket: str) -> dict[str, Any]:
         """Return the storage fields of a snapshot schedule."""
