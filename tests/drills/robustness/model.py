@@ -192,6 +192,9 @@ def check_registers(record: Record, final: Mapping[str, tuple[int, int]]) -> Non
         if rewinds:
             done = [operation for operation in operations if operation.outcome is Outcome.DONE and operation.version]
             _check_rewound_register(done, rewinds, version, value)
+            written = {o.value for o in operations if o.is_write and o.outcome is not Outcome.REJECTED}
+            if version and value not in written:
+                raise Violation(f"{key} holds {value} after a restore or recovery, which was rejected or never written")
             values = {operation.version: operation.value for operation in done}
         History(operations).check({key: values})
 
