@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -25,14 +26,19 @@ esac
 { echo '{'; for name in $failures; do printf '  "%s": true,\n' "$name"; done; echo '}'; } > $cache/cache/lastfailed
 test -z "$failures"
 """
+TRACKER_CONFTEST = """
+from support.pytest_plugins.process_tracker import ProcessTracker
+
+def pytest_configure(config):
+    config.pluginmanager.register(ProcessTracker(config))
+"""
 
 
 def run_ci(directory, make, *stages, **variables):
     shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
     (directory / "make").write_text(make)
     (directory / "make").chmod(0o755)
-    for program in ("buildah", "chromium", "debootstrap", "valgrind"):  # so that no stage installs them
-        (directory / program).symlink_to(shutil.which("true"))
+    (directory / "apt-get").symlink_to(shutil.which("true"))  # so that no stage installs a program
     environment = {"PATH": f"{directory}:{os.environ['PATH']}", **variables}
     command = [directory / ".ci" / "run", *stages]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
@@ -45,6 +51,15 @@ def test_summary_names_each_test_that_passed_only_on_a_rerun(tmp_path, broken, v
     assert lines == {"passed only on a rerun: a.py::test_one[x]", f"{verdict}: a.py::test_two"}
     assert result.returncode == bool(broken)
     assert result.stdout.endswith(" s: rerun-interop-stage\n" if broken else " s\n")
+
+
+def test_module_that_fails_to_import_prevents_a_rerun(tmp_path):
+    (tmp_path / "conftest.py").write_text(TRACKER_CONFTEST)
+    (tmp_path / "test_broken.py").write_text("raise OSError")
+    environment = {**os.environ, "PYTHONPATH": str(TESTS), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [sys.executable, "-m", "pytest", "--continue-on-collection-errors"]  # as with workers
+    subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, check=False)
+    assert "test_broken.py" in (tmp_path / ".pytest_cache/v/process_tracker/in_process_failures").read_text()
 
 
 def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_path):

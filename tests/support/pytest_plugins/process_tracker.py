@@ -75,6 +75,10 @@ class ProcessTracker:
         if report.failed and not getattr(report, "uses_process", False):
             self._in_process_failures.append(report.nodeid)
 
+    def pytest_collectreport(self, report) -> None:
+        if report.failed:  # workers continue without the module, and a rerun may not select its tests
+            self._in_process_failures.append(report.nodeid)
+
     def pytest_sessionfinish(self, exitstatus) -> None:
         if exitstatus not in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}:
             self._in_process_failures.append("the session was aborted")  # a rerun would skip the tests that never ran
