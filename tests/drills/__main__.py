@@ -101,7 +101,14 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         and (plan.short or not options.short)
         and not (options.rest and (plan.short or not plan.rest))
     ]
+    if idle := [name for name in options.drill if count_rounds(name, options) < 1 or options.minutes <= 0]:
+        parser.error(f"{', '.join(idle)} would inject no fault: set --times and --minutes above 0")
     return options
+
+
+def count_rounds(name: str, options: argparse.Namespace) -> int:
+    plan = DRILLS[name]
+    return options.times or ((plan.short or plan.rest) if options.short or options.rest else plan.times)
 
 
 def main() -> int:
@@ -109,8 +116,7 @@ def main() -> int:
     os.environ.setdefault("VAULT_WORKERS", "0")  # several nodes share the cores of one machine
     reports: dict[str, Report | str] = {}
     for name in options.drill:
-        plan = DRILLS[name]
-        times = options.times or ((plan.short or plan.rest) if options.short or options.rest else plan.times)
+        times = count_rounds(name, options)
         print(f"== {name} ({times} times, seed {options.seed})", file=sys.stderr, flush=True)
         began = time.monotonic()
         try:

@@ -107,3 +107,10 @@ def test_every_path_of_a_stage_exists():
 def test_every_drill_belongs_to_a_stage_that_ci_runs(make_calls):
     arguments = [call.removeprefix("drill ARGS=").split() for call in make_calls if call.startswith("drill ")]
     assert {name for each in arguments for name in parse_options(each).drill} == set(DRILLS)
+
+
+@pytest.mark.parametrize("arguments", ["--short overload", "--rest overload-pools", "--times -1", "--minutes 0"])
+def test_drill_without_a_round_is_rejected(arguments, capsys):
+    with pytest.raises(SystemExit):
+        parse_options(arguments.split())
+    assert "would inject no fault" in capsys.readouterr().err
