@@ -2,6 +2,7 @@
 # Saves and verifies a snapshot, copies it elsewhere, deletes old ones, and records the time.
 #
 # Reads: VAULT_ADDR and related variables; CREDENTIALS_DIRECTORY with role-id and secret-id of an AppRole;
+#   VAULT_CACERT    the server's CA                 (/etc/strongroom/ca.pem if it verifies the server, or the system's)
 #   BACKUP_FOLDER   snapshot directory              (/var/lib/strongroom-backup)
 #   BACKUP_DAYS     retention in days               (30)
 #   BACKUP_COPY     a command that copies the file named by its last argument to another place: "cp -t /mnt/backups"
@@ -13,6 +14,16 @@ umask 077
 folder=${BACKUP_FOLDER:-/var/lib/strongroom-backup}
 name=strongroom-$(date -u +%Y%m%dT%H%M%SZ).snap
 
+ca=/etc/strongroom/ca.pem
+if [ -z "${VAULT_CACERT:-}${VAULT_CAPATH:-}" ] && [ -r $ca ]; then
+    # A load balancer that ends TLS may have another CA than the nodes. Exit code 2 means sealed.
+    if VAULT_CACERT=$ca strongroom status >/dev/null 2>&1 || [ $? -eq 2 ]; then export VAULT_CACERT=$ca; fi
+fi
+
+# A retry overwrites the same day's incomplete backup. Otherwise a failing copy or verification would fill the disks.
+incomplete=$folder/.incomplete
+name=$(grep -sx "${name%T*}T[0-9]*Z.snap" "$incomplete" || echo "$name")
+
 # Use a pipe, because every user of this machine can read command arguments.
 VAULT_TOKEN=$(printf '{"role_id": "%s", "secret_id": "%s"}' \
     "$(cat "$CREDENTIALS_DIRECTORY/role-id")" "$(cat "$CREDENTIALS_DIRECTORY/secret-id")" |
@@ -21,6 +32,7 @@ export VAULT_TOKEN
 trap 'strongroom token revoke -self >/dev/null 2>&1 || true' EXIT
 
 strongroom operator raft snapshot save "$folder/$name"
+echo "$name" >"$incomplete"
 strongroom operator raft snapshot inspect "$folder/$name"
 if [ -n "${BACKUP_COPY:-}" ]; then
     # Words of the command are split on purpose.
@@ -41,3 +53,4 @@ END
     chmod 0644 "$BACKUP_METRICS.new"
     mv "$BACKUP_METRICS.new" "$BACKUP_METRICS"
 fi
+rm "$incomplete"

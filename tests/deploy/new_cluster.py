@@ -101,7 +101,7 @@ def run_page(directory):
     for host in (*NODES, ADDED_NODE):
         shell.run(f"env | grep ^AWS_ | ssh {host} install -D -m 0600 /dev/stdin /etc/strongroom/environment")
 
-    install, generate, start, log_in, failover, recovery = read_steps(PROJECT / "docs/operations/new-cluster.md")
+    install, generate, start, log_in, failover, recovery, *_ = read_steps(PROJECT / "docs/operations/new-cluster.md")
     for step in (install, generate, start):
         shell.run_step(step)
     for host in (*NODES, "secrets.example.com"):

@@ -42,7 +42,7 @@ def install(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     for name, script in FAKE_PROGRAMS.items():
         install_program(tmp_path, name, script)
-    for name in ("opt/strongroom", "usr/local/bin"):
+    for name in ("opt/strongroom", "usr/local/bin", "run/systemd/system"):
         Path("host", name).mkdir(parents=True)
     install_program(Path("host/opt/strongroom"), "strongroom", "")
     actions = tmp_path / "actions"
@@ -50,6 +50,8 @@ def install(tmp_path, monkeypatch):
     generate("-out=out", "a", "b")
 
     def run_script(directory, *, diagnose_code=0, error=""):
+        diagnose = Path(directory, "strongroom-diagnose")
+        diagnose.write_text(diagnose.read_text().replace("=/run/", "=$ROOT/run/"))
         script = Path(directory, "install.sh")
         script.write_text(re.sub(r"(?<=[ =])(?=/(?:etc|usr|opt)/)", "$ROOT", script.read_text()))
         variables = {

@@ -24,7 +24,7 @@ FILES_BY_TEST = {
     """,
     "deploy/test_patroni.py": "postgresql/patroni.yml",
     "deploy/test_postgresql.py": "postgresql/schema.sql postgresql/grants.sql",
-    "deploy/test_scripts.py": """
+    "deploy/test_supervision.py": """
         systemd/strongroom-backup.service systemd/strongroom-backup.sh systemd/strongroom-backup.timer
     """,
     "interop/terraform/test_example.py": "terraform/main.tf",

@@ -22,7 +22,7 @@ NOT_RESTRICTIONS = {
     "EnvironmentFile", "ExecReload", "ExecStart", "KillMode", "LimitMEMLOCK", "LimitNOFILE", "LogsDirectory",
     "LogsDirectoryMode", "Restart", "RestartSec", "StateDirectory", "StateDirectoryMode", "TimeoutStartSec",
     "TimeoutStopSec", "Type",
-    "AmbientCapabilities", "RuntimeDirectory",
+    "AmbientCapabilities", "RuntimeDirectory", "Environment", "OOMPolicy", "WatchdogSignal",
 }  # fmt: skip
 NOT_APPLIED = {"ProtectClock", "ProtectKernelLogs", "ProtectKernelModules", "RemoveIPC"}
 """The first three remove capabilities and system calls that the unit lacks anyway. The last acts after the exit."""

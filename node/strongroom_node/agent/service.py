@@ -26,6 +26,7 @@ from strongroom_node.agent.runtime import Runtime
 from strongroom_node.agent.sinks import Sink
 from strongroom_node.agent.supervisor import Supervisor
 from strongroom_node.config.telemetry import build_metrics_settings, build_sink_settings
+from strongroom_node.process.notify import build_status_message, notify
 
 if TYPE_CHECKING:
     from strongroom_node.agent.proxy.service import ProxyService
@@ -149,6 +150,7 @@ class Agent:
         for error in plan.errors:
             _log.error("reload failed; the previous configuration stays in effect", error=error)
         if plan.errors:
+            notify(build_status_message("configuration was not reloaded: see the log"), self._options.environ)
             return None
         config, settings_needing_restart = merge_reloaded(self.runtime.config, plan.config)
         self.runtime.config = config
@@ -158,8 +160,11 @@ class Agent:
             self._renderer.set_templates(plan.templates)
         if self._reload_tls():
             _log.info("configuration reloaded")
+            status = f"restart needed for {', '.join(settings_needing_restart)}" if settings_needing_restart else ""
         else:
             _log.warning("configuration was only partly reloaded")
+            status = "certificate was not reloaded: see the log"
+        notify(build_status_message(status), self._options.environ)
         return plan
 
     def _reload_tls(self) -> bool:

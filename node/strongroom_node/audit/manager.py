@@ -31,6 +31,7 @@ from strongroom_node.audit.sink import Sink, SinkFailed
 from strongroom_node.audit.spool import Spool
 from strongroom_node.audit.table import AuditDevice, DeviceTable, require_device_can_be_added
 from strongroom_node.audit.writer import SpoolWriter
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_storage.aligned_timers import get_aligned_delay
 from strongroom_storage.barrier.barrier import Barrier
@@ -352,6 +353,8 @@ def probe_sink(sink: Sink) -> None:
     try:
         sink.open()
     except (SinkFailed, OSError) as error:
-        raise BadRequest(f"sanity check failed; unable to open the device for writing: {error}") from error
+        raise BadRequest(
+            add_unit_hint(f"sanity check failed; unable to open the device for writing: {error}")
+        ) from error
     finally:
         sink.close()

@@ -1,4 +1,4 @@
-"""Process hardening: the open file limit, exempting the store from locked memory, and exiting with the parent."""
+"""Process hardening: the open file limit, exempting the store from locked memory, and the lifetime of children."""
 
 import asyncio
 import contextlib
@@ -58,3 +58,12 @@ async def keep_file_mappings_unlocked(directory: Path) -> None:
 def exit_with_parent() -> None:
     """Have the kernel kill this process when its parent exits."""
     set_process_option(_PR_SET_PDEATHSIG, signal.SIGKILL, failure_event="cannot make the process exit with its parent")
+
+
+def raise_oom_score() -> None:
+    """Make the kernel kill this child before the server when memory runs out, because a restart can seal the node.
+
+    Call it before `disable_core_dumps`, after which only root can write the file.
+    """
+    with contextlib.suppress(OSError):  # not every system has the file
+        Path("/proc/self/oom_score_adj").write_text("1000")

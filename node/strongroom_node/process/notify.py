@@ -1,4 +1,4 @@
-"""systemd notifications of readiness, reload and shutdown, for units with `Type=notify`.
+"""systemd notifications of readiness, status, reload and shutdown, for units with `Type=notify`.
 
 See sd_notify(3). Without systemd, or in another type of unit, nothing is sent.
 """
@@ -12,7 +12,13 @@ from typing import Final
 
 READY: Final = "READY=1"
 STOPPING: Final = "STOPPING=1"
-_SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
+SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
+_STATUS_CHARACTERS_MAX: Final = 1000  # systemd drops a datagram above 4,096 bytes
+
+
+def build_status_message(status: str) -> str:
+    """Return the message that sets the text in `systemctl status`. A line break would start another command."""
+    return "STATUS=" + "".join(char if char.isprintable() else " " for char in status[:_STATUS_CHARACTERS_MAX])
 
 
 def build_reloading_message() -> str:
@@ -22,7 +28,7 @@ def build_reloading_message() -> str:
 
 def notify(state: str, environ: Mapping[str, str] = os.environ) -> None:
     """Send one notification datagram without blocking, and ignore errors."""
-    path = environ.get(_SOCKET_VARIABLE, "")
+    path = environ.get(SOCKET_VARIABLE, "")
     if not path.startswith(("/", "@")):
         return
     address = f"\0{path[1:]}" if path.startswith("@") else path  # an abstract socket has no file

@@ -33,6 +33,7 @@ from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
 from strongroom_node.process.descriptors import DescriptorMonitor
 from strongroom_node.process.memory import MemoryPlan, plan_memory, read_memory_limit
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.runtime.cluster_backend import Loop
@@ -60,6 +61,7 @@ from strongroom_node.server.plan import (
 from strongroom_node.server.preflight import check_audit_files, check_cluster_prerequisites
 from strongroom_node.server.replaced_files import warn_of_replaced_files
 from strongroom_node.server.seals import SealReloader, create_seals, log_deferred_seals
+from strongroom_node.storages.raft_settings import build_join_targets
 from strongroom_node.storages.registry import OpenedStorage, StorageContext, find_storage
 from strongroom_node.telemetry.audit import register_audit_metrics
 from strongroom_node.telemetry.log import ServerLog
@@ -133,6 +135,8 @@ class ServerNode:
         check_audit_files(self.config)
         self.failure: BaseException | None = None
         self.self_init_failure: str | None = None
+        self.reload_problems: dict[str, str] = {}
+        """What the latest reload of each part did not apply, and why."""
         self.shutdown_requested = asyncio.Event()
         self.is_memory_locked = False
         self.listeners: list[Listener] = []
@@ -436,8 +440,10 @@ class ServerNode:
         except ConfigInvalid as error:
             for detail in error.details:
                 _log.warning(detail)
-            _log.error("configuration was not reloaded", reason=str(error))
+            _log.error("configuration was not reloaded", reason=add_unit_hint(str(error)))
+            self.reload_problems["configuration"] = f"configuration was not reloaded: {error}"
             return False
+        self.reload_problems.clear()
         for notice in plan.loaded.notices:
             _log.warning(str(notice))
         reload_plan = plan_reload(self.config, self.select_config_to_reload(plan.config))
@@ -451,9 +457,14 @@ class ServerNode:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))
         self.core.declared_plugins.reload(select_plugins_to_register(self.config))
-        is_success = all(
-            (self._seal_reloader.reload(self.config.seals), self._reload_listeners(), self._reload_format_limit())
-        )
+        if not self._seal_reloader.reload(self.config.seals):
+            self.reload_problems["seal"] = "new seal was not staged: see the log"
+        self._reload_listeners()
+        self._reload_format_limit()
+        self._reload_join_certificates()
+        is_success = not self.reload_problems
+        if reload_plan.needs_restart:
+            self.reload_problems["restart"] = f"restart needed for {', '.join(reload_plan.needs_restart)}"
         self._certificate_renewer.wake()
         if is_success:
             _log.info("configuration reloaded", changed=",".join(reload_plan.changed))
@@ -465,17 +476,29 @@ class ServerNode:
         """Return the configuration to reload. `-dev-tls` keeps the running one, as its certificates are generated."""
         return config if not self.options.dev_tls else self.config
 
-    def _reload_format_limit(self) -> bool:
+    def _reload_format_limit(self) -> None:
         try:
             self.core.store.set_format_limit(self.config.format_limit)
         except OSError as error:
             _log.error("storage format was not raised; reload again", reason=str(error))
-            return False
+            self.reload_problems["format"] = f"storage format was not raised: {error}"
+            return
         warn_if_limit_is_exceeded(self.core.store)
-        return True
+
+    def _reload_join_certificates(self) -> None:
+        """Reread the files of `retry_join`, so that the node still finds moved members after a change of their CA."""
+        locator = self.core.cluster.member_locator
+        if locator is None or self.config.storage is None:
+            return
+        try:
+            locator.set_targets(build_join_targets(self.config.storage.raft))
+        except ConfigInvalid as error:
+            _log.error("certificate was not reloaded", reason=str(error))
+            self.reload_problems["join"] = f"certificate was not reloaded: {error}"
 
     def _reload_listeners(self) -> bool:
         is_success = True
+        self.reload_problems.pop("listeners", None)
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
             previous_settings = listener.settings
             try:
@@ -485,7 +508,9 @@ class ServerNode:
             except TLSInvalid as error:
                 is_success = False
                 listener.apply_settings(previous_settings)
-                _log.error("certificate was not reloaded", listener=listener.settings.label, reason=str(error))
+                reason = add_unit_hint(str(error))
+                _log.error("certificate was not reloaded", listener=listener.settings.label, reason=reason)
+                self.reload_problems["listeners"] = f"certificate was not reloaded: {reason}"
         log_unusable_certificates(self.listeners, self.core.now())
         self._reload_worker_settings()
         return is_success

@@ -19,14 +19,24 @@ from strongroom_node.config.token_helper import TOKEN_FILE, FileTokenHelper, Tok
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import tuning
-from strongroom_node.process.notify import READY, STOPPING, build_reloading_message, notify
+from strongroom_node.process.journal import add_priority, is_journal
+from strongroom_node.process.notify import (
+    READY,
+    SOCKET_VARIABLE,
+    STOPPING,
+    build_reloading_message,
+    build_status_message,
+    notify,
+)
 from strongroom_node.process.pid_file import PidFile
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.sdk.namespace import get_tenant_id
 from strongroom_node.server import banner
 from strongroom_node.server.development import DevCertificates, generate_certificates, generate_root_token, with_tls
 from strongroom_node.server.node import ServerNode
 from strongroom_node.server.plan import ServerPlan, build_log_settings, load_server_plan
 from strongroom_node.server.registrations import create_publishers, create_state_reader
+from strongroom_node.server.unit_status import format_status, read_watchdog_seconds, report_status
 from strongroom_node.telemetry.deprecations import log_deprecated_names
 from strongroom_node.telemetry.log import ServerLog
 from strongroom_storage import process_memory
@@ -92,6 +102,7 @@ async def _serve_node(
     pid_file.write()  # only now, because without a handler a SIGHUP to this PID would kill the process
     for notice in plan.loaded.notices:
         _log.warning(str(notice))
+    watchdog_seconds = read_watchdog_seconds(os.environ)
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
     node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
     registration_tasks = LoopSupervisor()
@@ -106,11 +117,15 @@ async def _serve_node(
             handle_hangup = partial(_reload_node, node)
             tuning.tune_interpreter()
             notify(READY)  # systemd's sd_notify
+            if SOCKET_VARIABLE in os.environ:
+                read_status = partial(_read_status, node)
+                registration_tasks.start("systemd", partial(report_status, read_status, watchdog_seconds))
             _print_banner(node, unseal_key, root_token, certificates)
             if reload_requested.is_set():
                 _reload_node(node)
             await node.shutdown_requested.wait()
-        notify(STOPPING)
+        notify(STOPPING)  # this also stops the watchdog
+        notify(build_status_message(""))
         _print_line(banner.SHUTDOWN)
     finally:
         handle_hangup = log.reopen  # a reload would use components that have stopped
@@ -172,11 +187,17 @@ def _save_root_token(root_token: str) -> None:
         _log.warning("cannot save the root token for the CLI", reason=str(error))
 
 
+def _read_status(node: ServerNode) -> str:
+    notes = [*sorted(node.core.store.conditions.read()), *node.reload_problems.values()]
+    return format_status(create_state_reader(node.core)(), notes)
+
+
 def _reload_node(node: ServerNode) -> None:
     _print_line(banner.RELOAD)
     notify(build_reloading_message())
     try:
         node.reload()
+        notify(build_status_message(_read_status(node)))
     finally:
         notify(READY)
 
@@ -197,5 +218,7 @@ def _format_error(error: Exception) -> str:
 
 
 def _report_failure(reason: str) -> int:
-    _print_line(reason, sys.stderr)
+    reason = add_unit_hint(reason)
+    notify(build_status_message(reason))
+    _print_line(add_priority(reason, "error") if is_journal(sys.stderr) else reason, sys.stderr)
     return 1

@@ -10,6 +10,7 @@ from typing import Any, Final, TextIO
 
 import structlog
 
+from strongroom_node.process.journal import add_priority, is_journal
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
@@ -125,6 +126,7 @@ class ServerLog:
         """
         self._get_tenant_id = get_tenant_id
         self._stream = sys.stderr if stream is None else stream
+        self._is_journal = is_journal(self._stream)
         self._now = now
         self._default_level = settings.level
         self._logger_levels: dict[str, str] = {}
@@ -205,7 +207,7 @@ class ServerLog:
             return
         line = self._format(entry)
         try:
-            self._stream.write(line)
+            self._stream.write(add_priority(line, level) if self._is_journal else line)
             self._stream.flush()
         except (OSError, ValueError):  # the stream is closed
             pass

@@ -29,6 +29,7 @@ def main(channel_descriptor: int, forwarding_descriptor: int, memory_descriptor:
     if version != PRODUCT_VERSION:
         # The package was upgraded while the node runs, so the shared memory layout may differ.
         sys.exit(f"worker version {PRODUCT_VERSION} differs from the node's version: restart the node to start workers")
+    hardening.raise_oom_score()
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
 

@@ -72,6 +72,13 @@ async def test_plugin_inherits_no_file_descriptor_and_lacks_cap_sys_ptrace(host,
     assert not int(state.partition("CapEff:")[2].split()[0], 16) & 1 << 19
 
 
+async def test_plugin_is_killed_before_the_server_when_memory_runs_out(host, tmp_path):
+    script = f"#!/bin/sh\ncat /proc/self/oom_score_adj > {tmp_path}/score\n"
+    with pytest.raises(PluginUnavailable):
+        await host.open(install_script(tmp_path, script), "mount")
+    assert (tmp_path / "score").read_text() == "1000\n"
+
+
 @pytest.mark.parametrize("path", ['$(dirname "$0")/fake.bin', "$0.bin", '$(dirname "$(readlink -f "$0")")/fake.bin'])
 async def test_wrapper_script_finds_the_binary_beside_it(host, tmp_path, path):
     install_script(tmp_path, '#!/bin/sh\nexit "$1"\n', "fake.bin")

@@ -1,10 +1,12 @@
 import mmap
 import resource
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from support.harness.polling import wait_for
 from support.servers.server import running_production
 
 from strongroom_node.process import hardening
@@ -120,3 +122,15 @@ def test_prctl_call_is_logged_only_if_it_fails(module, constant, call, event):
     [line] = run_in_child(code).splitlines()
     assert f"[WARN]  server: {event}" in line
     assert line.endswith("Invalid argument")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("module", ["manual", "recovery.verification", "takeover.catch_up"])
+def test_helper_process_is_killed_before_the_server_when_memory_runs_out(tmp_path, module):
+    command = [sys.executable, "-m", f"strongroom_node.{module}", tmp_path, "0"]
+    own_end, child_end = socket.socketpair()
+    with own_end, child_end, subprocess.Popen(command, stdin=child_end, stdout=child_end) as child:
+        try:
+            wait_for(lambda: Path(f"/proc/{child.pid}/oom_score_adj").read_text() == "1000\n")
+        finally:
+            child.kill()

@@ -6,6 +6,7 @@ import urllib.request
 
 import pytest
 from support.harness.clusters.server_node import running_server_node
+from support.servers.server import free_port
 
 from strongroom_cluster.errors import JournalCorrupt
 from strongroom_node.config.options import ServerOptions
@@ -222,3 +223,27 @@ async def test_data_on_raft_storage_survives_a_restart(tmp_path):
         assert (await get(f"{node.address}/v1/sys/health"))[0] == 503
         await node.core.seal_manager.unseal(UnsealBody(key=init_result["keys_base64"][0]))
         assert (await get(f"{node.address}/v1/auth/token/lookup-self", init_result["root_token"]))[0] == 200
+
+
+@pytest.mark.integration
+async def test_reload_rereads_the_ca_with_which_a_member_searches_for_others(tmp_path):
+    ca_file = generate_certificates(str(tmp_path), ()).ca
+    (tmp_path / "server.hcl").write_text(f"""
+storage "raft" {{
+  path = "{tmp_path}/data"
+  retry_join {{ leader_api_addr = "https://127.0.0.1:{free_port()}", leader_ca_cert_file = "{ca_file}" }}
+}}
+listener "tcp" {{ address = "127.0.0.1:0", tls_disable = true }}
+disable_mlock = true
+""")
+    async with running_server_node(ServerOptions(config_paths=(str(tmp_path / "server.hcl"),))) as node:
+        locator = node.core.cluster.member_locator
+        await locator._search()
+        ca_file.write_text("")
+        assert not node.reload({})
+        assert "it is empty" in node.reload_problems["join"]
+        generate_certificates(str(tmp_path), ())
+        assert (node.reload({}), node.reload_problems) == (True, {})
+        await locator._search()
+        trusted_cas = locator._tls_contexts[0].get_ca_certs(binary_form=True)
+        assert trusted_cas == [ssl.PEM_cert_to_DER_cert(ca_file.read_text())]

@@ -123,12 +123,14 @@ def test_systemd_is_notified_of_ready_reloading_and_stopping(start, tmp_path, is
             'storage "inmem" {}\nlistener "tcp" { address = "127.0.0.1:0" tls_disable = true }\n'
         )
         server = start("-config=server.hcl", NOTIFY_SOCKET=path)
-        assert systemd.recv(1000) == b"READY=1"
+        messages = iter(lambda: systemd.recv(1000), None)
+        states = (message for message in messages if not message.startswith((b"STATUS=", b"WATCHDOG=")))
+        assert [next(messages) for _ in range(3)] == [b"READY=1", b"WATCHDOG=1", b"STATUS=not initialized"]
         server.popen.send_signal(signal.SIGHUP)
-        assert re.fullmatch(rb"RELOADING=1\nMONOTONIC_USEC=\d+", systemd.recv(1000))
-        assert systemd.recv(1000) == b"READY=1"
+        assert re.fullmatch(rb"RELOADING=1\nMONOTONIC_USEC=\d+", next(states))
+        assert next(states) == b"READY=1"
         assert server.terminate() == 0
-        assert systemd.recv(1000) == b"STOPPING=1"
+        assert next(states) == b"STOPPING=1"
 
 
 def test_server_is_registered_in_consul_while_it_runs(start, tmp_path):

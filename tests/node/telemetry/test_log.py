@@ -211,3 +211,16 @@ async def test_log_lines_of_a_tenant_include_its_namespace_id(log, stream):
     tenant, root = (line for line in stream.getvalue().splitlines() if "mounted: path=kv/" in line)
     assert f"namespace={namespace_id}" in tenant
     assert "namespace" not in root
+
+
+@pytest.mark.parametrize(("inode_offset", "prefixes"), [(0, ["<3>", "<4>", "<6>"]), (1, ["197"] * 3)])
+def test_only_the_journals_stream_gets_priorities(tmp_path, monkeypatch, inode_offset, prefixes):
+    path = tmp_path / "stream"
+    with path.open("w") as stream:
+        monkeypatch.setenv("JOURNAL_STREAM", f"{path.stat().st_dev}:{path.stat().st_ino + inode_offset}")
+        log = ServerLog(LogSettings(file=f"{tmp_path}/server.log"), stream, lambda: 0.0)
+        for level in ("error", "warn", "info"):
+            log.write(level, "core", "event", {})
+        log.close()
+    assert [line[:3] for line in path.read_text().splitlines()] == prefixes
+    assert "<" not in (tmp_path / "server.log").read_text()

@@ -21,6 +21,7 @@ from strongroom_node.backup.object_stores.store import (
     require_valid_name,
     require_valid_prefix,
 )
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.sdk.errors import SystemRejected, SystemUnreachable
 from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.files import open_subdirectory
@@ -112,7 +113,7 @@ class DirectoryObjectStore:
             if action == "read" and isinstance(error, FileNotFoundError):
                 raise ObjectMissing(f"{self.url}/{name}") from None
             error_type = SystemUnreachable if error.errno in _OUTAGE_ERRNOS else SystemRejected
-            raise error_type(f"cannot {action} {self.url}/{name}: {error.strerror}") from error
+            raise error_type(add_unit_hint(f"cannot {action} {self.url}/{name}: {error.strerror}")) from error
 
     def _split(self, path: str) -> tuple[str, ...]:
         return (*self._parts, *filter(None, path.split("/")))

@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 from typing import BinaryIO, Final, Self
 
 from strongroom_node.backup.object_stores.store import StoredObject
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_storage.files import open_subdirectory
 
 INCOMPLETE_SUFFIX: Final = ".incomplete"
@@ -81,7 +82,7 @@ class SnapshotDirectory:
             return open_subdirectory(location.root, location.parts)
         except OSError as error:
             raise DirectoryNotAllowed(
-                f"{error.filename} cannot be used: {error.strerror}; symbolic links are not followed"
+                add_unit_hint(f"{error.filename} cannot be used: {error.strerror}; symbolic links are not followed")
             ) from error
 
     def __enter__(self) -> Self:

@@ -51,6 +51,11 @@ class MemberLocator:
         self._tls_contexts: dict[int, ssl.SSLContext] = {}  # by target number
         self._log_limiter = LogLimiter(time.monotonic)
 
+    def set_targets(self, targets: Sequence[JoinTarget]) -> None:
+        """Replace the targets with the same ones, whose certificate files were reread."""
+        self._targets = targets
+        self._tls_contexts = {}  # a query in flight keeps the previous dictionary
+
     def handle_query(self, body: dict[str, Any]) -> dict[str, Any]:
         """Handle `sys/storage/raft/bootstrap/address`. Raises BadRequest."""
         try:
@@ -91,8 +96,9 @@ class MemberLocator:
 
     async def _query_target(self, number: int) -> list[AddressReport]:
         target = self._targets[number]
-        if number not in self._tls_contexts:  # loading the system's CAs would delay heartbeats
-            self._tls_contexts[number] = await asyncio.to_thread(target.create_tls_context)
+        tls_contexts = self._tls_contexts
+        if number not in tls_contexts:  # loading the system's CAs would delay heartbeats
+            tls_contexts[number] = await asyncio.to_thread(target.create_tls_context)
         try:
             # A cloud's login and pages can take longer, and have their own timeout.
             async with asyncio.timeout(None if isinstance(target.query, CloudQuery) else QUERY_TIMEOUT_SECONDS):
@@ -100,7 +106,7 @@ class MemberLocator:
         except OSError as error:
             self._log_failure("auto_join", error)
             return []
-        reports = await asyncio.gather(*(self._query_node(target, url, self._tls_contexts[number]) for url in urls))
+        reports = await asyncio.gather(*(self._query_node(target, url, tls_contexts[number]) for url in urls))
         return [report for report in reports if report is not None]
 
     async def _query_node(self, target: JoinTarget, url: str, tls_context: ssl.SSLContext) -> AddressReport | None:

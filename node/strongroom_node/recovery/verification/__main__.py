@@ -58,6 +58,7 @@ def _request_root_key(channel: BufferedRWPair, scratch: Path, stored_root_key: S
 
 def main(scratch: Path, free_bytes_min: int) -> None:
     """Verify the archive on standard input or export secrets from it, and send the verdict to the node."""
+    hardening.raise_oom_score()
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
     os.nice(_NICENESS)

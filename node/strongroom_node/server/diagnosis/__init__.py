@@ -12,6 +12,7 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.server.diagnosis import external, host_updates, key_exchange, machine, network, self_init
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import load_server_plan
+from strongroom_node.server.unit_status import read_watchdog_seconds
 
 CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], str]]] = {
     "machine": (machine.check_limits, "memory can be locked, and the open file limit is sufficient"),
@@ -19,6 +20,7 @@ CHECKS: Final[Mapping[str, tuple[Callable[[ServerConfig], Iterable[Finding]], st
     "storage": (machine.check_storage, "the storage directory is usable"),
     "log": (machine.check_log_directories, "the log directories are writable"),
     "audit": (machine.check_audit_stanzas, "the files of audit stanzas are writable"),
+    "paths": (machine.check_other_paths, "the directories of sockets, snapshots and other files are writable"),
     "listener": (network.check_listeners, "addresses are free, and certificates are valid"),
     "tls": (key_exchange.check_key_exchange, ""),
     "address": (network.check_addresses, "the advertised addresses are usable"),
@@ -33,6 +35,7 @@ def diagnose(paths: Sequence[str], environ: Mapping[str, str], skipped: Collecti
     """Run the checks that are not in `skipped`, and return their findings in startup order."""
     try:
         plan = load_server_plan(ServerOptions(config_paths=tuple(paths)), environ)
+        read_watchdog_seconds(environ)
     except ConfigInvalid as error:
         findings = [failure("configuration", str(error), "Correct this error. It prevents the server from starting.")]
         return findings + [warning("configuration", detail) for detail in error.details if detail.startswith("warning")]

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from strongroom_node.process.unit_hints import add_unit_hint
+
 
 class FindingStatus(StrEnum):
     """The severity of a finding. A server starts despite warnings, but not despite failures."""
@@ -32,4 +34,4 @@ def warning(component: str, text: str, repair: str = "") -> Finding:
 
 def failure(component: str, text: str, repair: str) -> Finding:
     """Create a finding for a problem that prevents the server from starting or from being usable."""
-    return Finding(component, FindingStatus.FAILURE, text, repair)
+    return Finding(component, FindingStatus.FAILURE, add_unit_hint(text), repair)

@@ -3,6 +3,7 @@
 import os
 import shutil
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -11,7 +12,7 @@ from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.process import hardening
-from strongroom_node.server.diagnosis.finding import Finding, failure, warning
+from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.storages.raft_settings import check_data_belongs_to_node
 from strongroom_storage import process_memory
@@ -96,11 +97,37 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
     if config.log_file:
         directories.append(Path(config.log_file if config.log_file.endswith("/") else Path(config.log_file).parent))
     for directory in directories:
-        text = "" if directory.is_dir() else f"{directory} does not exist"
-        if not text and not os.access(directory, os.W_OK | os.X_OK):
-            text = f"{directory} cannot be written by this user"
-        if text:
-            yield failure("log", text, f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}")
+        if finding := _check_writable("log", directory):
+            yield finding
+
+
+def check_other_paths(config: ServerConfig) -> Iterator[Finding]:
+    """Check the directories of the server's other files. It starts without those of snapshots and plugins."""
+    files = [config.pid_file, *(listener.address for listener in config.listeners if listener.type == "unix")]
+    files += [listener.tls_cert_file for listener in config.listeners if listener.tls_pki_path]
+    for file in filter(None, files):  # only the PID file is written before the storage directory is created
+        if finding := _check_writable("paths", Path(file).parent, may_be_missing=file != config.pid_file):
+            yield finding
+    for directory in filter(None, (*config.snapshot_dirs, config.plugin_tmpdir)):
+        if finding := _check_writable("paths", Path(directory)):
+            yield replace(finding, status=FindingStatus.WARNING)
+
+
+def _check_writable(component: str, directory: Path, *, may_be_missing: bool = False) -> Finding | None:
+    existing = find_existing_ancestor(directory) if may_be_missing else directory
+    repair = f"install -d -m 0750 -o USER_OF_THE_SERVER {directory}"
+    if not os.path.isdir(existing):  # noqa: PTH112 -- pathlib raises PermissionError before Python 3.14
+        return failure(component, f"{directory} does not exist", repair)
+    return None if os.access(existing, os.W_OK | os.X_OK) else _report_unwritable(component, directory, repair)
+
+
+def _report_unwritable(component: str, path: Path, repair: str, prefix: str = "") -> Finding:
+    """Distinguish a read-only mount, as in a unit or a container, from the permissions that `repair` corrects."""
+    ancestor = find_existing_ancestor(path)
+    if os.access(ancestor, os.R_OK) and os.statvfs(ancestor).f_flag & os.ST_RDONLY:
+        text = f"{prefix}{path} cannot be written: Read-only file system"
+        return failure(component, text, "Set another path, or make this one writable for the server.")
+    return failure(component, f"{prefix}{path} cannot be written by this user", repair)
 
 
 def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
@@ -114,7 +141,7 @@ def check_audit_stanzas(config: ServerConfig) -> Iterator[Finding]:
         is_expected_kind = existing_path.is_file() if existing_path == path else existing_path.is_dir()
         if not is_expected_kind or not os.access(existing_path, os.R_OK | os.W_OK):
             repair = f"Set another file_path, or: install -d -m 0750 -o USER_OF_THE_SERVER {path.parent}"
-            yield failure("audit", f"{declaration.location}: {path} cannot be written by this user", repair)
+            yield _report_unwritable("audit", path, repair, f"{declaration.location}: ")
 
 
 def check_directory(directory: Path) -> Finding | None:
@@ -123,9 +150,10 @@ def check_directory(directory: Path) -> Finding | None:
     if not ancestor.is_dir():
         return failure("storage", f"{ancestor} is a file, not a directory", "Set another path, or move the file.")
     if not os.access(ancestor, os.W_OK | os.X_OK):
-        text = f"{ancestor} cannot be written by this user"
         repair = f"install -d -m 0700 -o USER_OF_THE_SERVER {directory}"
-        return failure("storage", text, _CHOWN_HINT.format(directory=directory) if directory.exists() else repair)
+        if ancestor == directory.absolute():
+            repair = _CHOWN_HINT.format(directory=directory)
+        return _report_unwritable("storage", ancestor, repair)
     return None
 
 
@@ -145,7 +173,7 @@ def check_readability(
 def find_existing_ancestor(path: Path) -> Path:
     """Return the path if it exists, otherwise its nearest existing ancestor."""
     path = path.absolute()
-    while not path.exists() and path != path.parent:
+    while not os.path.exists(path) and path != path.parent:  # noqa: PTH110 -- as in `_check_writable`
         path = path.parent
     return path
 

@@ -29,6 +29,7 @@ def run_task(task: CatchUpTask) -> CatchUpResult:
 
 def main() -> None:
     """Run the task on standard input."""
+    hardening.raise_oom_score()
     process_memory.disable_core_dumps()
     hardening.exit_with_parent()
     gc.set_threshold(*GC_THRESHOLDS)

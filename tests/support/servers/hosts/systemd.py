@@ -56,11 +56,11 @@ def main():
             os.kill(int(PID_FILE.read_text()), signal.SIGHUP)
         case ["systemctl", "enable", "--now", "strongroom"]:
             start_service()
+        case ["systemctl", "cat" | "show", *_]:
+            Path("/run/systemd/system").mkdir(parents=True, exist_ok=True)  # `systemd-run` reads the unit itself
         case ["systemd-run", *words]:
             start = next(index for index, word in enumerate(words) if word.startswith("/"))
-            sys.exit(
-                start_process(dict(word.split("=", 1) for word in words[:start] if "=" in word), words[start:]).wait()
-            )
+            sys.exit(start_process(read_service_section(UNIT), words[start:]).wait())
         case words:
             sys.exit(f"not implemented: {words}")
 
