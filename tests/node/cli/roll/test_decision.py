@@ -203,6 +203,15 @@ def test_lost_connection_is_accepted_after_a_slow_reboot(cluster):
     assert cluster.run() == Step(Action.REPORT_RESTARTED, "b")
 
 
+def test_slow_reboot_leaves_time_to_read_the_uptime():
+    cluster = Simulation(instance_id=None)
+    cluster.run_program("b", 255)
+    cluster.silent = {"b"}
+    cluster.run(200)
+    cluster.silent = set()
+    assert cluster.run().reason.startswith("b to restart")
+
+
 def test_lost_connection_is_a_failure_if_the_node_keeps_running(cluster):
     cluster.run_program("b", 255)
     with pytest.raises(RollFailed, match="exit code 255 and no restart"):
