@@ -111,7 +111,8 @@ async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Count
     return Counter(await asyncio.gather(*(send_later(n * interval) for n in range(int(seconds / interval)))))
 
 
-async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> None:
+async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
+    """Send one burst, and return the number of its requests that were not served."""
     capacity = await asyncio.to_thread(load.measure_capacity)
     base_rate = BASE_LOAD * capacity
     phases = (LEAD_SECONDS, base_rate), (burst.seconds, BURST_LOAD * capacity), (TAIL_SECONDS, base_rate)
@@ -134,6 +135,7 @@ async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> None:
     assert recovery_seconds <= RECOVERY_SECONDS_MAX, f"{burst.name}: the cluster did not recover"
     assert probe_share >= 0.9, f"{burst.name}: other clients were not served"
     assert not any(outcome.startswith("status") for outcome in outcomes), f"{burst.name}: a request failed"
+    return outcomes.total() - outcomes["served"]
 
 
 def run_patient_batch(load: OpenLoop) -> None:
@@ -155,10 +157,13 @@ async def overload_loop(drill: Drill) -> None:
     drill.closing.enter_context(slow_down_servers(count_server_processes(drill)))
     OpenLoop(program, port, token, "kv/a").measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
+    unserved_count = 0
     for number in drill.rounds():
         burst = BURSTS[number % len(BURSTS)]
         request = ("kv/w{}", "PUT", '{"value": "x"}') if burst.is_write else ("kv/a",)
-        await run_burst(drill, OpenLoop(program, port, token, *request, addresses=burst.addresses), burst)
+        load = OpenLoop(program, port, token, *request, addresses=burst.addresses)
+        unserved_count += await run_burst(drill, load, burst)
+    assert unserved_count, "there was no overload, so the drill has shown nothing"
     await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
     if balancer:
