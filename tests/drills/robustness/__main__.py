@@ -79,6 +79,8 @@ def main() -> int:
     drawn_kinds = {step.kind for steps in draw(options.seed, kinds) for step in steps}
     if not drawn_kinds:
         parser.error("--only needs at least one action, such as step-down")
+    for kind in sorted(set(options.only or ()) - drawn_kinds):
+        print(f"LEFT OUT: {kind}: seed {options.seed} has no round for it; name more actions")
     if isinstance(reason := fetch("haproxy"), str):
         sys.exit(f"HAProxy is missing: {reason}")
     obstacles = find_obstacles(sorted(drawn_kinds))
