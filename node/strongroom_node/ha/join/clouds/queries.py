@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from typing import Final
 
-from strongroom_node.sdk.cloud.aws.partitions import REGION
 from strongroom_node.sdk.errors import BadRequest
 
 _PRINTABLE_KEY: Final = re.compile(r"[a-z_-]{1,32}")
@@ -30,6 +29,8 @@ class AWSQuery:
 
     def __post_init__(self) -> None:
         """Raise BadRequest if the query could never find a node."""
+        from strongroom_node.sdk.cloud.aws.partitions import REGION  # noqa: PLC0415 -- most nodes load no cloud code
+
         if not self.tag_key:
             raise BadRequest("the aws provider of auto_join needs tag_key and tag_value")
         if self.region and not re.fullmatch(REGION, self.region):  # it becomes part of a host name
