@@ -84,10 +84,11 @@ def _parse_pairs(text: str) -> dict[str, str]:
         match = _PAIR.match(text, position)
         if match is None:
             raise BadRequest('auto_join must consist of key=value pairs; write key="a value" if it has spaces')
-        items.append((_unquote_token(match[1]), _unquote_token(match[2].lstrip())))
+        items.append((_unquote_token(match[1]), match[2].lstrip()))
         position = match.end()
-    pairs = dict(items)
-    if pairs.get("provider") in QUERY_TYPES:  # the other providers have always accepted both
+    pairs = {key: _unquote_token(token) for key, token in items}
+    if pairs.get("provider") in QUERY_TYPES:  # the other providers were released without these rules of go-discover
+        pairs = {key: _unquote_go_token(token) for key, token in items}
         if len(pairs) < len(items):
             raise BadRequest("auto_join has the same key twice")
         if not all(map(str.isprintable, pairs.values())):
@@ -96,6 +97,10 @@ def _parse_pairs(text: str) -> dict[str, str]:
 
 
 def _unquote_token(token: str) -> str:
+    return re.sub(r"\\(.)", r"\1", token[1:-1]) if token.startswith('"') else token
+
+
+def _unquote_go_token(token: str) -> str:
     if not token.startswith('"'):
         return token
     from strongroom_node.gotemplate.literals import unquote  # noqa: PLC0415 -- its package is slow to import
@@ -103,7 +108,7 @@ def _unquote_token(token: str) -> str:
     try:
         return unquote(token)
     except ValueError:  # unlike in Go, a backslash may precede any character
-        return re.sub(r"\\(.)", r"\1", token[1:-1])
+        return _unquote_token(token)
 
 
 def _build_pod_query(pairs: dict[str, str]) -> PodQuery:

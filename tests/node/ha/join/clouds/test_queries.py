@@ -72,3 +72,8 @@ def test_key_that_vault_ignores_is_accepted_with_a_warning(tmp_path, text, warni
     (notice,) = [str(notice) for notice in load_config([file], {}).notices if "auto_join" in str(notice)]
     assert warning in notice
     assert "hunter2" not in notice + repr(parse_auto_join(f"provider={text}"))
+
+
+@pytest.mark.parametrize(("provider", "key"), [("dns", "name"), ("k8s", "label_selector")])
+def test_backslash_keeps_its_released_meaning_for_the_other_providers(provider, key):
+    assert getattr(parse_auto_join(rf'provider={provider} {key}="\vault"'), key) == "vault"
