@@ -25,15 +25,30 @@ _PARAMETERS: Final = {
 }
 READERS: Final[SettingReaders] = build_parameter_readers(_PARAMETERS)
 
+_INVALID_STANZA_ADVICE: Final = (
+    "Vault ignores audit stanzas: remove this one to use only the devices from `audit enable`, or correct it in the"
+    ' form audit "file" "main" { options { file_path = "/var/log/strongroom/audit.log" } }'
+)
 
-def decode_audit_device(block: Block, collector: NoticeCollector) -> DeviceDeclaration:
-    """Decode and validate one stanza, without opening its device. Raises HCLError."""
+
+def decode_audit_devices(tree: ObjectValue, collector: NoticeCollector) -> list[DeviceDeclaration]:
+    """Decode and validate a file's stanzas, without opening their devices. Raises HCLError.
+
+    With only a warning, as in Vault, the node would serve requests that its operator believes to be audited.
+    """
+    try:
+        return [_decode_device(block, collector) for block in iter_stanzas(tree, "audit", labels=2)]
+    except HCLError as error:
+        raise HCLError(error.position, error.reason + error.hint, _INVALID_STANZA_ADVICE) from None
+
+
+def _decode_device(block: Block, collector: NoticeCollector) -> DeviceDeclaration:
     settings = dict(zip(("type", "path"), block.labels, strict=False))
     settings |= decode_block(READERS, block.body, collector, ("options",))
     kind = settings.get("type", "")
     path = settings.get("path", "").strip("/")
     if not kind or not path or len(block.labels) > 2:
-        raise HCLError(block.position, 'audit stanza requires a type and a path, such as audit "file" "main"')
+        raise HCLError(block.position, "audit stanza requires a type and a path")
     if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
         raise HCLError(block.position, "audit stanza has an invalid path")
     if kind not in registry.BUILTIN:

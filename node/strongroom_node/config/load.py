@@ -9,7 +9,7 @@ from typing import Any, Final
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.config import availability, values
 from strongroom_node.config.addresses import AddressInvalid, expand_template
-from strongroom_node.config.audit import check_audit_devices, decode_audit_device
+from strongroom_node.config.audit import check_audit_devices, decode_audit_devices
 from strongroom_node.config.decode import Parameter, build_parameter_readers, decode_block, iter_stanzas
 from strongroom_node.config.default_directory import apply_default_storage_path
 from strongroom_node.config.environment import apply_environment
@@ -190,9 +190,7 @@ def _merge_document(merged_settings: _MergedSettings, tree: ObjectValue, collect
     merged_settings.seals += [decode_seal(block, collector) for block in iter_stanzas(tree, "seal")]
     if len(merged_settings.listeners) > LISTENERS_MAX or len(merged_settings.seals) > SEALS_MAX:
         raise HCLError(tree.position, "too many listener or seal stanzas")
-    merged_settings.audit_devices += [
-        decode_audit_device(block, collector) for block in iter_stanzas(tree, "audit", labels=2)
-    ]
+    merged_settings.audit_devices += decode_audit_devices(tree, collector)
     for block in iter_stanzas(tree, "plugin", labels=2):
         if (plugin := decode_plugin(block, collector)) is not None:
             merged_settings.plugins[plugin.kind, plugin.name, plugin.version] = plugin

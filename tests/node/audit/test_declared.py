@@ -191,6 +191,17 @@ def test_invalid_audit_stanza_is_rejected_with_its_location(load, text, message)
         load(text)
 
 
+@pytest.mark.parametrize(
+    "text",
+    ["audit = true", "audit { enabled = true }", 'audit "file" { path = "/a.log" }', 'audit { type = "file" }'],
+)
+def test_audit_stanza_that_vault_ignores_is_rejected_with_an_example_that_loads(load, text):
+    with pytest.raises(ConfigInvalid, match="Vault ignores audit stanzas: remove this one") as error:
+        load(text)
+    (device,) = load(str(error.value).partition("in the form ")[2]).config.audit_devices
+    assert device.type == "file"
+
+
 def test_unknown_audit_stanza_option_causes_a_warning(load):
     notices = load(format_stanza("stdout", options="log_rav = true")).notices
     assert any("log_rav" in str(notice) for notice in notices)
