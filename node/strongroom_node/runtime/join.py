@@ -13,7 +13,7 @@ from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
-from strongroom_node.ha.join.clouds.queries import AWSQuery
+from strongroom_node.ha.join.clouds.queries import AWSQuery, CloudQuery, GCEQuery
 from strongroom_node.ha.join.pending_member import PendingMember
 from strongroom_node.ha.join.queries import list_auto_join_warnings
 from strongroom_node.ha.join.targets import API_PORT, JoinTarget
@@ -31,6 +31,10 @@ REMOVED_MESSAGE: Final = "this node was removed from its cluster; to rejoin, it 
 
 RETRY_INTERVAL_SECONDS: Final = 2.0
 """The delay between join attempts, as in Vault."""
+
+CLOUD_QUERIES_MAX: Final = 8
+"""The different queries that join requests may run. Each has its own cache and backoff, so without a limit, callers
+could exhaust the rate limit of the whole cloud account."""
 
 _RETRYABLE_ERRORS: Final = (
     JoinUnavailable,
@@ -55,6 +59,7 @@ class ClusterJoiner:
         self._is_removed = is_removed
         self._retry_tasks = LoopSupervisor()
         self._log_limiter = LogLimiter(time.monotonic)
+        self._cloud_queries: set[CloudQuery] = set()
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, should_retry: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
@@ -66,24 +71,41 @@ class ClusterJoiner:
             if self._seal_manager.is_sealed and self._is_removed():
                 raise BadRequest(REMOVED_MESSAGE)
             return True
+        uses_cloud = False
         for target in targets:
-            query = target.validate().query
-            # The request has no token, so it must not choose the host that receives this machine's session token.
-            if isinstance(query, AWSQuery) and query.endpoint and not query.has_keys:
-                raise BadRequest(
-                    "endpoint in a join request needs access_key_id and secret_access_key; to use the machine's"
-                    " credentials, set auto_join in retry_join"
-                )
-            for warning in list_auto_join_warnings(target.discovery):
-                _log.warning("join request has a key without effect", warning=warning)
+            if isinstance(query := target.validate().query, CloudQuery):
+                uses_cloud = True
+                self._admit_cloud_query(query)
+                if warnings := list_auto_join_warnings(target.discovery):
+                    self._log_limiter.log(_log.warning, "join request has a key without effect", warning=warnings[0])
         client = self._create_client(targets, non_voter=non_voter)
         try:
             await self._request_and_accept_invitation(client)
         except _RETRYABLE_ERRORS as error:
-            if not should_retry:
+            if should_retry:
+                self.start(targets, non_voter=non_voter)
+            elif uses_cloud:  # the caller has no token, and the cause names the account's machines or this one's role
+                self._log_limiter.log(_log.warning, "join failed", reason=str(error))
+                raise BadRequest("failed to join raft cluster: the node's log has the cause") from error
+            else:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
-            self.start(targets, non_voter=non_voter)
         return True
+
+    def _admit_cloud_query(self, query: CloudQuery) -> None:
+        """Raise BadRequest if a caller without a token must not run a query."""
+        advice = "set auto_join in retry_join"
+        if isinstance(query, AWSQuery) and query.endpoint and not query.has_keys:  # it would get our session token
+            raise BadRequest(
+                "endpoint in a join request needs access_key_id and secret_access_key; to use the machine's"
+                f" credentials, {advice}"
+            )
+        if isinstance(query, GCEQuery) and query.credentials_file:  # it could name any key here, or a pipe that blocks
+            raise BadRequest(f"a join request cannot name a credentials_file; {advice}")
+        if len(self._cloud_queries | {query}) > CLOUD_QUERIES_MAX:
+            raise BadRequest(
+                f"this node has tried {CLOUD_QUERIES_MAX} different cloud queries; restart it, or {advice}"
+            )
+        self._cloud_queries.add(query)
 
     async def handle_join_request(self, body: object) -> dict[str, Any]:
         """Handle `sys/storage/raft/join`. Raises BadRequest or Unavailable."""

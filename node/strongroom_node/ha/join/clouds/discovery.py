@@ -28,7 +28,7 @@ TIMEOUT_SECONDS: Final = 60.0
 """The limit on a login and all pages of one listing, with their retries."""
 
 _QUERIES_MAX: Final = 16
-"""A configuration has one query for each region. Join requests can add others."""
+"""A configuration has one query for each region. Join requests can add eight."""
 
 _AWS_DENIAL_CODES: Final = frozenset({"UnauthorizedOperation", "AccessDenied", "AccessDeniedException"})
 
@@ -80,10 +80,13 @@ class CloudDiscovery:
         self._group_guard = _CallGuard(provider.group_permissions, clock)
         self._cached_listing = MachineListing(())
         self._expires_at = -math.inf
+        self._refresh_lock = asyncio.Lock()
 
     async def find_addresses(self) -> list[str]:
         """Return the addresses of the running machines, from a listing that may be cached."""
-        listing = self._cached_listing if self._clock.monotonic() < self._expires_at else await self.list_machines()
+        async with self._refresh_lock:  # concurrent callers share one listing
+            is_cached = self._clock.monotonic() < self._expires_at
+            listing = self._cached_listing if is_cached else await self.list_machines()
         addresses = [address for machine in listing.machines for address in machine.addresses]
         if not addresses:
             raise OSError(listing.gap or f"{len(listing.machines)} machines match, and none is running with an address")
