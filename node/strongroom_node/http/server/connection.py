@@ -138,6 +138,8 @@ class HTTPConnection(asyncio.Protocol):
         """Register with the listener, or abort if there are too many connections or the certificate has expired."""
         self.transport = transport
         self.output = Output(transport, self.context.outbox, self.context.unsent)
+        # Pause as soon as the kernel's buffer is full. If a handshake's end is unsent, this calls `pause_writing`.
+        transport.set_write_buffer_limits(high=1, low=0)
         if not self.peer[0] and isinstance(peer := transport.get_extra_info("peername"), tuple):
             self.peer = (peer[0], peer[1])
         self._tls_session = transport.get_extra_info("ssl_object")

@@ -25,7 +25,6 @@ class Output(asyncio.Transport):
 
     def __init__(self, transport: asyncio.Transport, outbox: Outbox, budget: UnsentBudget) -> None:
         super().__init__()
-        transport.set_write_buffer_limits(high=1, low=0)  # pause as soon as the kernel's buffer is full
         self._transport = transport
         self._outbox = outbox
         self._budget = budget

@@ -65,6 +65,19 @@ async def test_certificate_with_another_key_type_replaces_the_old_one(tmp_path, 
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("version", ["tls12", "tls13"])
+@pytest.mark.parametrize("requests_certificate", [False, True])
+async def test_unsent_end_of_the_handshake_causes_no_error(tmp_path, ca, caplog, version, requests_certificate):
+    write_certificate(ca.issue_cert("localhost"), tmp_path)
+    tls = build_settings(tmp_path, version_max=version, requests_client_certificate=requests_certificate)
+    async with edge(tls=tls) as node:
+        _, is_served = await connect_and_probe(node, ca)
+        assert is_served
+        assert (await node.connection()).context.unsent.used_bytes == 0
+    assert not [record.message for record in caplog.records if record.levelname == "ERROR"]
+
+
+@pytest.mark.integration
 async def test_reload_replaces_the_client_ca(tmp_path, ca):
     other = trustme.CA()
     write_certificate(ca.issue_cert("localhost"), tmp_path)
