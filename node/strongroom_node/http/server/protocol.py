@@ -17,7 +17,9 @@ from strongroom_storage.library_internals import require_internals
 _NEVER_SECONDS: Final = 1e8
 """The listener closes idle connections itself. To aiohttp, a keep-alive timeout of 0 means immediately."""
 
-require_internals(web.RequestHandler, "_messages", "handle_error", "pause_reading", "resume_reading", "start")
+require_internals(
+    web.RequestHandler, "_messages", "_parser", "handle_error", "pause_reading", "resume_reading", "start"
+)
 
 
 class APIProtocol(web.RequestHandler):
