@@ -370,9 +370,9 @@ def resolve_certificate_decoders(listener: ListenerConfig) -> tuple[str, ...]:
 
 
 def iter_certificate_header_warnings(listener: ListenerConfig) -> Iterator[str]:
-    """Yield a warning if the certificate header admits no client, or is trusted from every address.
+    """Yield a warning if the certificate header admits no client.
 
-    These are no errors, because earlier releases start with any values.
+    It is not an error, because earlier releases start with any values.
     """
     if not (
         listener.x_forwarded_for_client_cert_header
@@ -382,13 +382,6 @@ def iter_certificate_header_warnings(listener: ListenerConfig) -> Iterator[str]:
         return
     if reason := _explain_unusable_header(listener):
         yield f"the listener on {listener.address} accepts no client certificate from a proxy: {reason}"
-    elif not listener.tls_require_and_verify_client_cert and any(
-        network.prefixlen == 0 for network in listener.x_forwarded_for_authorized_addrs
-    ):
-        yield (
-            f"any client that reaches the listener on {listener.address} can log in with another's certificate in "
-            "x_forwarded_for_client_cert_header: limit x_forwarded_for_authorized_addrs to the proxies"
-        )
 
 
 def _list_decoder_settings(listener: ListenerConfig) -> list[tuple[str, ...]]:
@@ -407,9 +400,14 @@ def _explain_unusable_header(listener: ListenerConfig) -> str:
         return "x_forwarded_for_client_cert_header must be the name of a header"
     if listener.type != "tcp" or not listener.x_forwarded_for_authorized_addrs:
         return "x_forwarded_for_client_cert_header needs a tcp listener with x_forwarded_for_authorized_addrs"
+    if any(network.prefixlen == 0 for network in listener.x_forwarded_for_authorized_addrs):
+        return "any peer could log in with another's certificate; list only proxies in x_forwarded_for_authorized_addrs"
     if listener.proxy_protocol_behavior == "use_always":
         return 'proxy_protocol_behavior "use_always" lets any peer claim a proxy\'s address; use "deny_unauthorized"'
-    settings = _list_decoder_settings(listener)
+    return _explain_invalid_decoders(_list_decoder_settings(listener))
+
+
+def _explain_invalid_decoders(settings: list[tuple[str, ...]]) -> str:
     if settings[0] != settings[-1]:
         return "x_forwarded_for_client_cert_header_decoders and x_forwarded_for_client_cert_decoders differ; remove one"
     if unknown_names := [name for name in settings[0] if name not in _CERTIFICATE_DECODERS]:

@@ -142,7 +142,8 @@ async def test_invalid_header_is_rejected_with_its_cause_and_the_connection_stay
         ({"client_cert_header": "X-Cert:"}, "must be the name of a header", []),
         ({"client_cert_header": ""}, "must be the name of a header", PEER),
         ({"authorized_addrs": ""}, "with x_forwarded_for_authorized_addrs", PEER),
-        ({"authorized_addrs": "0.0.0.0/0"}, "can log in with another's certificate", ANN),
+        ({"authorized_addrs": "0.0.0.0/0"}, "could log in with another's certificate", []),
+        ({"authorized_addrs": "127.0.0.1,::/0"}, "could log in with another's certificate", []),
     ],
 )
 async def test_unusable_or_unsafe_setting_causes_a_warning(configure, settings, warning, chain):
