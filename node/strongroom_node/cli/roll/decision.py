@@ -78,11 +78,14 @@ class Roll:
         self.restart: Restart | None = None
         self._timeout_seconds = timeout_seconds
         self._step_downs = 0
+        self._new_instance_ids: dict[str, str] = {}
         self._start_wait(now)
 
     def decide(self, members: Members, now: float) -> Step:
         """Return the next step for a status that has just been read. Call this while nodes are `pending`."""
         self._echoes.observe(members, now)
+        for node_id in members.keys() & self.completed:
+            self._check_for_crash(members[node_id])
         if self.restart is not None:
             return self._check_restart(self.restart, members, now)
         return self._choose_node(members, now)
@@ -120,6 +123,13 @@ class Roll:
         restart.is_proven = True
         self._echoes = EchoCounter()  # only the echoes of the new process count
 
+    def _check_for_crash(self, member: Member) -> None:
+        """Stop if a restarted node's process changes. With auto-unseal, it can return before its status expires."""
+        if not member.is_reachable or not member.instance_id:
+            return
+        if self._new_instance_ids.setdefault(member.node_id, member.instance_id) != member.instance_id:
+            raise RollFailed(f"{member.node_id} restarted a second time, and may be crashing. See its log.")
+
     def _choose_node(self, members: Members, now: float) -> Step:
         if removed := sorted(self.pending - members.keys()):
             raise RollFailed(f"{removed[0]} is no longer a member of the cluster.")
@@ -155,6 +165,7 @@ class Roll:
                 raise RollFailed(f"The program failed for {member.node_id}, with exit code 255 and no restart.")
             cause = "sys/metrics shows no new process" if restart.needs_uptime(member) else "its old process still runs"
             return self.wait(f"{member.node_id} to restart ({cause})", now)
+        self._check_for_crash(member)
         if reason := _explain_incomplete_recovery(restart, member, members):
             return self.wait(reason, now)
         self.pending.remove(restart.node_id)

@@ -34,7 +34,10 @@ def _build_command(template: Sequence[str], member: Member, members: Members) ->
     values = _list_values(member, members)
     for name in PLACEHOLDER.findall(" ".join(template)):
         if not _SAFE_VALUE.fullmatch(values[name]):
-            raise RollFailed(f"{member.node_id!r} reports {values[name]!r} as its {{{name}}}, which is not valid.")
+            raise RollFailed(
+                f"{member.node_id!r} reports {values[name]!r} as its {{{name}}}, which is not valid. "
+                "Use another placeholder, or -skip."
+            )
     command = _replace_placeholders(template, values)
     for other in members.values():
         is_same = _replace_placeholders(template, _list_values(other, members)) == command

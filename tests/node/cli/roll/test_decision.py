@@ -231,3 +231,25 @@ def test_removed_node_stops_the_roll(cluster, is_restarting):
     del cluster.nodes["b"]
     with pytest.raises(RollFailed, match="b is no longer a member"):
         cluster.run()
+
+
+@pytest.mark.parametrize("stage", ["catching up", "completed", "last node"])
+def test_roll_stops_if_a_restarted_node_crashes_and_returns_before_its_status_expires(cluster, stage):
+    cluster.roll.pending = {"b", "c"}
+    cluster.run_program("b")
+    cluster.nodes["b"] |= {"instance_id": "second", "lag_seconds": 9 if stage == "catching up" else 0}
+    cluster.run()
+    if stage == "last node":
+        cluster.run_program("c")
+    cluster.nodes["b"]["instance_id"] = "third"
+    with pytest.raises(RollFailed, match="b restarted a second time"):
+        cluster.run()
+
+
+def test_restarted_node_may_get_its_first_instance_id_from_an_upgraded_active_node():
+    cluster = Simulation(instance_id=None)
+    cluster.run_program("b")
+    cluster.nodes["b"]["version"] = "newer"
+    assert cluster.run() == Step(Action.REPORT_RESTARTED, "b")
+    cluster.nodes["b"]["instance_id"] = "second"
+    assert cluster.run() == Step(Action.RESTART, "c")
