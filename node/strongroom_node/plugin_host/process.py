@@ -24,6 +24,7 @@ from strongroom_node.plugin_host.errors import PluginCallRejected, PluginFailed,
 from strongroom_node.plugin_host.logs import PluginLog
 from strongroom_node.plugin_host.messages import Callbacks, ConnInfo, NumberMessage, StdioData, TextMessage
 from strongroom_node.plugin_host.rpc import CallbackServer, PluginChannel
+from strongroom_node.process.environment import OOM_POLICY_VARIABLE
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import Internal, RequestError
 from strongroom_node.sdk.parsing.protobuf_messages import Empty
@@ -97,7 +98,11 @@ class PluginProcess:
                     stdout=child_sockets[1],
                     stderr=child_sockets[2],
                     pass_fds=(executable,),
-                    env={name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ},
+                    env={
+                        name: os.environ[name]
+                        for name in ("LD_LIBRARY_PATH", OOM_POLICY_VARIABLE)
+                        if name in os.environ
+                    },
                     start_new_session=True,
                 )
                 self._resources = resources.pop_all()

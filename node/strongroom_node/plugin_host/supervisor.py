@@ -51,8 +51,9 @@ def _execute_plugin(executable: int | str, arguments: list[str], environment: di
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         _set_process_option("PR_SET_PDEATHSIG", _PR_SET_PDEATHSIG, signal.SIGKILL)
         # As in `hardening.raise_oom_score`, which this script cannot import.
-        with suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:  # noqa: PTH123 -- as above
-            score.write(b"1000")
+        if os.environ.get("STRONGROOM_OOM_POLICY") == "continue":
+            with suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:  # noqa: PTH123 -- as above
+                score.write(b"1000")
         for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
             signal.signal(number, signal.SIG_DFL)
         os.execve(executable, arguments, environment)  # noqa: S606 -- the descriptor that the node has verified

@@ -3,7 +3,10 @@
 import os
 from typing import Final
 
-_INHERITED_PREFIXES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_")
+OOM_POLICY_VARIABLE: Final = "STRONGROOM_OOM_POLICY"
+"""Repeats the unit's `OOMPolicy`, which systemd does not pass to a service."""
+
+_INHERITED_PREFIXES: Final = ("PYTHON", "LD_LIBRARY_PATH", "HOME", "LANG", "LC_", OOM_POLICY_VARIABLE)
 
 
 def build_child_environment() -> dict[str, str]:

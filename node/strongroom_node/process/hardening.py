@@ -3,11 +3,13 @@
 import asyncio
 import contextlib
 import ctypes
+import os
 import resource
 import signal
 from pathlib import Path
 from typing import Final
 
+from strongroom_node.process.environment import OOM_POLICY_VARIABLE
 from strongroom_storage.process_memory import load_libc, set_process_option
 
 _PR_SET_PDEATHSIG: Final = 1
@@ -63,7 +65,10 @@ def exit_with_parent() -> None:
 def raise_oom_score() -> None:
     """Make the kernel kill this child before the server when memory runs out, because a restart can seal the node.
 
-    Call it before `disable_core_dumps`, after which only root can write the file.
+    The child becomes the first victim of the whole host. By default, systemd and Kubernetes then stop the server too,
+    so the unit must opt in. Call this before `disable_core_dumps`, after which only root can write the file.
     """
+    if os.environ.get(OOM_POLICY_VARIABLE) != "continue":
+        return
     with contextlib.suppress(OSError):  # not every system has the file
         Path("/proc/self/oom_score_adj").write_text("1000")

@@ -72,11 +72,14 @@ async def test_plugin_inherits_no_file_descriptor_and_lacks_cap_sys_ptrace(host,
     assert not int(state.partition("CapEff:")[2].split()[0], 16) & 1 << 19
 
 
-async def test_plugin_is_killed_before_the_server_when_memory_runs_out(host, tmp_path):
-    script = f"#!/bin/sh\ncat /proc/self/oom_score_adj > {tmp_path}/score\n"
+@pytest.mark.parametrize("policy", ["continue", ""])
+async def test_plugin_raises_its_oom_score_only_if_the_server_survives_its_death(host, tmp_path, monkeypatch, policy):
+    monkeypatch.setenv("STRONGROOM_OOM_POLICY", policy)
+    script = f"#!/bin/sh\ncat /proc/self/oom_score_adj /proc/$PPID/oom_score_adj > {tmp_path}/scores\n"
     with pytest.raises(PluginUnavailable):
         await host.open(install_script(tmp_path, script), "mount")
-    assert (tmp_path / "score").read_text() == "1000\n"
+    score, inherited_score = (tmp_path / "scores").read_text().split()
+    assert score == ("1000" if policy else inherited_score)
 
 
 @pytest.mark.parametrize("path", ['$(dirname "$0")/fake.bin', "$0.bin", '$(dirname "$(readlink -f "$0")")/fake.bin'])

@@ -10,6 +10,7 @@ from support.harness.polling import wait_for
 from support.servers.server import running_production
 
 from strongroom_node.process import hardening
+from strongroom_node.process.environment import OOM_POLICY_VARIABLE, build_child_environment
 from strongroom_storage import process_memory
 
 pytestmark = [pytest.mark.integration, pytest.mark.real_exec]
@@ -126,11 +127,23 @@ def test_prctl_call_is_logged_only_if_it_fails(module, constant, call, event):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("module", ["manual", "recovery.verification", "takeover.catch_up"])
-def test_helper_process_is_killed_before_the_server_when_memory_runs_out(tmp_path, module):
+def test_helper_process_is_killed_before_the_server_when_memory_runs_out(tmp_path, monkeypatch, module):
+    monkeypatch.setenv(OOM_POLICY_VARIABLE, "continue")
     command = [sys.executable, "-m", f"strongroom_node.{module}", tmp_path, "0"]
     own_end, child_end = socket.socketpair()
-    with own_end, child_end, subprocess.Popen(command, stdin=child_end, stdout=child_end) as child:
+    with (
+        own_end,
+        child_end,
+        subprocess.Popen(command, stdin=child_end, stdout=child_end, env=build_child_environment()) as child,
+    ):
         try:
             wait_for(lambda: Path(f"/proc/{child.pid}/oom_score_adj").read_text() == "1000\n")
         finally:
             child.kill()
+
+
+def test_oom_score_is_unchanged_where_the_death_of_a_child_may_stop_the_server(monkeypatch):
+    monkeypatch.delenv(OOM_POLICY_VARIABLE, raising=False)
+    score = Path("/proc/self/oom_score_adj").read_text()
+    hardening.raise_oom_score()
+    assert Path("/proc/self/oom_score_adj").read_text() == score
