@@ -106,6 +106,11 @@ def test_diagnose_uses_the_units_command_and_does_not_disturb_the_server(host):
     assert host.run("cat /run/strongroom/pid").strip() == show(host, "MainPID") == pid
 
 
+def test_diagnose_that_cannot_write_its_unit_fails_instead_of_reporting_warnings(host):
+    code, output = host.try_run("(trap '' XFSZ; ulimit -f 0; strongroom-diagnose) 2>&1 | cat")
+    assert (code, "File too large" in output) == (1, True), output
+
+
 def test_status_and_journal_report_a_failed_reload_until_one_succeeds(host):
     pid = restart(host)
     host.run("cp cluster/ca.pem /etc/strongroom/tls.pem; systemctl reload strongroom")
