@@ -472,6 +472,17 @@ def test_renewal_that_gains_no_time_fails_and_no_new_certificate_counts_as_short
     handshake("a", "lb")
 
 
+def test_renewal_succeeds_although_a_recently_added_host_gains_no_time(generate, monkeypatch):
+    flags = write_intermediate(days=200)
+    with monkeypatch.context() as patch:
+        patch.setattr(certificates, "NODE_LIFETIME", timedelta(10))
+        generate(*flags, "old")
+    assert "valid only until" in generate(*flags, "added").err
+    generate(*flags, "-renew", "added", error="gains no time")
+    assert "valid only until" not in generate(*flags, "-renew").err
+    generate(*flags, "-renew", error="gains no time")
+
+
 def write_plain_root():
     pem = certificates.generate_key()
     key = certificates.parse_key(pem, "key")

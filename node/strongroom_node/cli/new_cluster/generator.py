@@ -54,6 +54,7 @@ class ClusterGenerator:
         self.settings = settings
         self.seal = self._load_seal(seal_config)
         self.expiry_by_host: dict[str, datetime] = {}
+        self._is_improved_by_host: dict[str, bool] = {}
         self._ca = stage_ca(directory, settings, ca_request, now)
 
     def stage_files(self, renewed_hosts: Collection[str]) -> None:
@@ -64,6 +65,11 @@ class ClusterGenerator:
         for node in self.settings.nodes:
             self._stage_node(node, stanzas)
             self._stage_certificate(node, is_renewal=node.name in renewed_hosts)
+        if self._is_improved_by_host and not any(self._is_improved_by_host.values()):
+            raise UsageFailed(
+                f"renewing {', '.join(self._is_improved_by_host)} gains no time, because the CA expires on "
+                f"{self._ca.issuer.expiry:%Y-%m-%d}; {certificates.CA_REPLACEMENT_ADVICE}"
+            )
         for name, text in {
             "haproxy.cfg": templates.render_haproxy(_read_template("balancers/haproxy.cfg"), self.settings),
             "prometheus.yml": templates.render_prometheus(_read_template("monitoring/prometheus.yml"), self.settings),
@@ -140,7 +146,9 @@ class ClusterGenerator:
         ):
             pem = self._issue_certificate(node, key)
         elif is_renewal:
-            pem = self._renew_certificate(node, key, pem)
+            old_pem = pem
+            pem = self._issue_certificate(node, key)
+            self._is_improved_by_host[node.name] = self._is_improvement(node, old_pem, pem)
         certificate = certificates.parse_certificates(pem, name)[0]
         if not certificates.has_names(certificate, self.settings.list_names(node)):
             raise UsageFailed(f"the certificate of {node.name} lacks the balancer's name; add -renew, for all hosts")
@@ -166,18 +174,11 @@ class ClusterGenerator:
             )
         return self._ca.issuer.issue_certificate(self._ca.key, key, self.settings.list_names(node), self._now)
 
-    def _renew_certificate(self, node: Host, key: certificates.PrivateKey, old_pem: bytes) -> bytes:
-        """Issue a certificate. Raises UsageFailed if it gains neither time, a name nor another issuer."""
-        pem = self._issue_certificate(node, key)
+    def _is_improvement(self, node: Host, old_pem: bytes, pem: bytes) -> bool:
+        """Check whether a renewed certificate gains time, a name or another issuer."""
         old_certificate, *old_issuers = certificates.parse_certificates(old_pem, node.name)
-        expiry = self._ca.issuer.expiry
-        if (
-            expiry <= old_certificate.not_valid_after_utc
-            and certificates.has_names(old_certificate, self.settings.list_names(node))
-            and certificates.parse_certificates(pem, node.name)[1:] == old_issuers
-        ):
-            raise UsageFailed(
-                f"renewing the certificate of {node.name} gains no time, because the CA expires on "
-                f"{expiry:%Y-%m-%d}; {certificates.CA_REPLACEMENT_ADVICE}"
-            )
-        return pem
+        return (
+            self._ca.issuer.expiry > old_certificate.not_valid_after_utc
+            or not certificates.has_names(old_certificate, self.settings.list_names(node))
+            or certificates.parse_certificates(pem, node.name)[1:] != old_issuers
+        )
