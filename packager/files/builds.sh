@@ -17,7 +17,8 @@ lock_builds() {
 # A server hides its memory map from its own user, but not its command line. The pattern must not be in grep's.
 is_in_use() {
     [ -e /proc/self/cmdline ] || return 0
-    echo "/builds/${1##*/}/" | grep -qsFf - /proc/[0-9]*/cmdline /proc/[0-9]*/maps
+    echo "/builds/${1##*/}/" | grep -qsFf - /proc/[0-9]*/cmdline /proc/[0-9]*/maps ||
+        [ $? -gt 2 ] # grep was killed or did not start; 2 only means that a process has exited or is hidden
 }
 
 remove_unused_builds() {

@@ -1,10 +1,11 @@
 """The checks and the SBOM of `make package`. tests/deploy/test_package.py installs its results."""
 
 import json
+import subprocess
 
 import pytest
 
-from packager.commands import require_programs
+from packager.commands import FILES, require_programs
 from packager.conda import read_lock, select_locked_records
 from packager.sbom import build_sbom
 from packager.tree import write_system_files
@@ -45,3 +46,12 @@ def test_sbom_lists_installed_wheels_and_the_libraries_inside_them(tmp_path):
     assert component["purl"] == "pkg:pypi/some-library@1.0"
     assert component["licenses"] == [{"expression": "MIT"}]
     assert component["components"] == [bundled]
+
+
+@pytest.mark.parametrize(("exit_code", "is_kept"), [(0, True), (1, False), (2, False), (126, True), (137, True)])
+def test_build_is_deleted_only_after_a_complete_search_for_its_processes(tmp_path, exit_code, is_kept):
+    build = tmp_path / "lib/strongroom/builds/1.0-abcdef"
+    build.mkdir(parents=True)
+    script = f'prefix=$0; . "$1"; grep() {{ return {exit_code}; }}; remove_unused_builds'
+    subprocess.run(["sh", "-euc", script, tmp_path, FILES / "builds.sh"], check=True)
+    assert build.exists() == is_kept
