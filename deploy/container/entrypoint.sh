@@ -13,8 +13,13 @@ server() {
     exec vault server "-config=${VAULT_CONFIG_DIR:-/vault/config}" "$@"
 }
 
+# Some of the CLI's commands, such as `read` and `login`, are also programs or builtins. The CLI takes precedence.
+is_other_program() { command -v "$1" >/dev/null 2>&1 && ! vault "$1" -help >/dev/null 2>&1; }
+
 case "${1:-server}" in
+    -h | -help | --help | -v | -version | --version) exec vault "$@" ;;
     -*) server "$@" ;;
     server) [ $# -eq 0 ] || shift; server "$@" ;;
-    *) if command -v "$1" >/dev/null 2>&1; then exec "$@"; else exec vault "$@"; fi ;;
+    vault | strongroom | */*) exec "$@" ;;
+    *) if is_other_program "$1"; then exec "$@"; else exec vault "$@"; fi ;;
 esac

@@ -14,6 +14,7 @@ from strongroom_node.manual.markdown import format_table
 
 # These variables have no flag, and so no declaration.
 CLI_VARIABLES = {
+    "STRONGROOM_ADDRESS_FILE": "A file in which `server` lists its listeners' URLs, for the image's health check.",
     "VAULT_AUTH_GITHUB_TOKEN": "The token for `login -method=github`. It has no `BAO_` form.",
     "VAULT_CACERT_BYTES": "CA certificates as PEM text.",
     "VAULT_CLIENT_TIMEOUT": f"The request timeout; {TIMEOUT_SECONDS_DEFAULT:g}s by default.",

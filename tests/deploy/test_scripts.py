@@ -20,7 +20,9 @@ def programs(tmp_path):
     """Return a directory for the front of PATH, with a fake `vault` that prints its arguments."""
     folder = tmp_path / "bin"
     folder.mkdir()
-    (folder / "vault").write_text('#!/bin/sh\necho "$VAULT_DEV_LISTEN_ADDRESS|vault $*"\nexit "${STATUS:-0}"\n')
+    (folder / "vault").write_text(
+        '#!/bin/sh\n[ "$1" != echo ] || exit 127\necho "$VAULT_DEV_LISTEN_ADDRESS|vault $*"\nexit "${STATUS:-0}"\n'
+    )
     (folder / "vault").chmod(0o755)
     return folder
 
@@ -42,6 +44,10 @@ def run(script, *words, programs, **environment):
         (["-dev", "-log-level=debug"], "vault server -config=/vault/config -dev -log-level=debug"),
         (["vault", "server", "-config=/tmp/storageconfig.hcl"], "vault server -config=/tmp/storageconfig.hcl"),
         (["status", "-format=yaml"], "vault status -format=yaml"),
+        (["read", "secret/a"], "vault read secret/a"),
+        (["login"], "vault login"),
+        (["-version"], "vault -version"),
+        (["--help"], "vault --help"),
     ],
 )
 def test_entrypoint_maps_arguments_like_the_vault_image(programs, words, command):

@@ -15,7 +15,7 @@ FILES_BY_TEST = {
     "deploy/orchestrators/test_helm.py": "helm/values-raft.yml helm/values-postgresql.yml",
     "deploy/orchestrators/test_helm_takeover.py": "helm/values-takeover.yml helm/values-recovery.yml helm/recovery.hcl",
     "deploy/test_host_updates.py": "systemd/needrestart.conf",
-    "deploy/test_image.py": "container/Containerfile container/entrypoint.sh container/healthcheck.sh",
+    "deploy/test_container.py": "container/Containerfile container/entrypoint.sh container/healthcheck.sh",
     "deploy/test_monitoring.py": """
         monitoring/prometheus.yml monitoring/rules.yml monitoring/rules_test.yml monitoring/renamed-log-events.csv
     """,

@@ -39,6 +39,7 @@ from strongroom_node.runtime.cache_sweeper import CacheSweeper
 from strongroom_node.runtime.cluster_backend import Loop
 from strongroom_node.runtime.gauges import UsageCollector, collect_readings_without_scan
 from strongroom_node.runtime.host import HostServices
+from strongroom_node.server.address_file import format_local_address, write_address_file
 from strongroom_node.server.certificate_files import CertificateFileWatcher
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import compute_default_worker_count
@@ -50,7 +51,6 @@ from strongroom_node.server.listeners import (
     log_unusable_certificates,
 )
 from strongroom_node.server.plan import (
-    WILDCARD_HOSTS,
     ServerPlan,
     build_audit_restrictions,
     build_core_config,
@@ -291,6 +291,7 @@ class ServerNode:
                 await register_development_plugins(self.core.components)
         initialize = await self._prepare_self_init()
         await self._start_listeners()
+        write_address_file(self.listeners, os.environ)
         if self.core.cluster.forwarder is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
         log_unusable_certificates(self.listeners, self.core.now())
@@ -389,9 +390,7 @@ class ServerNode:
         api_addr = self.config.api_addr
         if listener.settings.path is not None or (api_addr and self.config.listeners[0].port):
             return api_addr
-        scheme = "http" if listener.settings.tls is None else "https"
-        host = "127.0.0.1" if listener.settings.host in WILDCARD_HOSTS else listener.settings.host
-        return f"{scheme}://{f'[{host}]' if ':' in host else host}:{listener.port}"
+        return format_local_address(listener)
 
     def _build_listener_settings(self, config: ListenerConfig) -> ListenerSettings:
         server_config = self.config

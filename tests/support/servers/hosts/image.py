@@ -8,13 +8,14 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
+from support.servers.hosts.roots import SYSTEM_PATH, build_base_root
+
 PROJECT = Path(__file__).resolve().parents[4]
 CACHE = PROJECT / ".cache" / "image"
 CONTAINERFILE = PROJECT / "deploy" / "container" / "Containerfile"
 BASE = "docker.io/library/debian:13-slim"
-MIRROR = "http://deb.debian.org"
-SOURCES = {"debian": ("trixie", "trixie-updates"), "debian-security": ("trixie-security",)}
-PROGRAMS = ("buildah", "debootstrap", "ip", "nsenter", "unshare")
+MICROMAMBA = "docker.io/mambaorg/micromamba:2"
+PROGRAMS = ("buildah", "debootstrap", "ip", "micromamba", "nsenter", "unshare")
 
 
 def missing():
@@ -31,45 +32,47 @@ def buildah(*words):
     return done.stdout.strip()
 
 
-def _make_base():
-    """Build the Debian base image from Debian's mirror."""
-    root = CACHE / "base"
-    shutil.rmtree(root, ignore_errors=True)
-    subprocess.run(
-        ["debootstrap", "--variant=minbase", "trixie", root, f"{MIRROR}/debian"],
-        check=True,
-        stdout=subprocess.DEVNULL,
-    )
-    lines = [f"deb {MIRROR}/{archive} {suite} main\n" for archive, suites in SOURCES.items() for suite in suites]
-    (root / "etc/apt/sources.list").write_text("".join(lines))
-    container = buildah("from", "scratch")
-    buildah("add", "--quiet", container, root, "/")
-    buildah("config", "--env", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", container)
-    buildah("commit", "--quiet", "--rm", container, BASE)
-    shutil.rmtree(root)
+def _create_base_images():
+    """Create the two images that the Containerfile would pull, from Debian's mirror and this machine's micromamba."""
+    sources = {BASE: (build_base_root("trixie"), "/"), MICROMAMBA: (shutil.which("micromamba"), "/bin/micromamba")}
+    for name, paths in sources.items():
+        if not buildah("images", "--quiet", "--filter", f"reference={name}"):
+            container = buildah("from", "scratch")
+            buildah("add", "--quiet", container, *paths)
+            buildah("config", "--env", f"PATH={SYSTEM_PATH}", container)
+            buildah("commit", "--quiet", "--rm", container, name)
 
 
 def _build_ca_options():
-    """Support a machine whose package index uses a private CA."""
+    """Support a machine whose package indexes use a private CA."""
     if "PIP_CERT" not in os.environ:
         return []
-    (CACHE / "pip.conf").write_text("[global]\ncert = /run/pip.pem\n")
-    return [f"--volume={CACHE}/pip.conf:/etc/pip.conf:ro", f"--volume={os.environ['PIP_CERT']}:/run/pip.pem:ro"]
+    (CACHE / "pip.conf").write_text("[global]\ncert = /run/ca.pem\n")
+    (CACHE / "condarc").write_text("ssl_verify: /run/ca.pem\n")
+    volumes = {
+        CACHE / "pip.conf": "/etc/pip.conf",
+        CACHE / "condarc": "/etc/conda/condarc",
+        os.environ["PIP_CERT"]: "/run/ca.pem",
+    }
+    return [f"--volume={source}:{target}:ro" for source, target in volumes.items()]
+
+
+def read_image_config():
+    """Return the built image's user, variables, entry point, command and health check."""
+    return json.loads(buildah("inspect", "--type", "image", "strongroom"))["Docker"]["config"]
 
 
 @contextmanager
 def built_image():
     """Provide the image's mounted root and its environment."""
     CACHE.mkdir(parents=True, exist_ok=True)
-    if not buildah("images", "--quiet", "--filter", f"reference={BASE}"):
-        _make_base()
+    _create_base_images()
     words = ["--isolation=chroot", "--format=docker", "--pull-never", "--layers", *_build_ca_options()]
     buildah("build", *words, "--file", CONTAINERFILE, "--tag", "strongroom", PROJECT)
-    about = json.loads(buildah("inspect", "--type", "image", "strongroom"))
     container = buildah("from", "--pull-never", "strongroom")
     try:
         root = Path(buildah("mount", container))
-        yield root, dict(line.split("=", 1) for line in about["OCIv1"]["config"]["Env"])
+        yield root, dict(line.split("=", 1) for line in read_image_config()["Env"])
     finally:
         buildah("umount", container)
         buildah("rm", container)
