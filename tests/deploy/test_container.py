@@ -111,6 +111,7 @@ def test_server_starts_if_the_address_file_cannot_be_written(image, tmp_path):
         (["-version"], "(strongroom "),
         (["login", "-help"], "vault login"),
         (["id"], "uid=100(vault) gid=1000(vault)"),
+        (["python3", "-c", "import ssl; print(ssl.OPENSSL_VERSION)"], "OpenSSL"),
         (["/opt/strongroom/bin/pip", "show", "strongroom"], "Name: strongroom"),
         (["sh", "-c", "command -v gcc || command -v micromamba || echo no build tools"], "no build tools"),
     ],
