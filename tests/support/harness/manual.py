@@ -28,15 +28,18 @@ class Step:
     output: str = "..."
 
 
-def read_steps(page: Path) -> list[Step]:
-    """Return the steps of a page in order."""
+def read_steps(page: Path, heading: str = "") -> list[Step]:
+    """Return the steps of a page in order, or only those between a heading and the next one."""
+    content = page.read_text()
+    if heading:
+        content = re.split(r"(?m)^##+ ", content.partition(f"# {heading}\n")[2])[0]
     steps: list[Step] = []
-    for language, text in re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL):
+    for language, text in re.findall(r"^```(\w*)\n(.*?)^```$", content, re.MULTILINE | re.DOTALL):
         if language == "sh":
             steps.append(Step(text))
         elif language == "text":
             steps[-1] = replace(steps[-1], output=text)
-    assert steps, f"{page} has no commands"
+    assert steps, f"{page} {heading} has no commands"
     return steps
 
 

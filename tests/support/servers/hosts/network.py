@@ -26,10 +26,14 @@ echo ready
 while read -r directory; do sh -e "$directory/boot.sh" > "$directory/console.log" 2>&1 & done
 """
 # Without its own cgroup, each systemd would manage the services of all hosts. Exit code 133 requests a reboot.
+# The disk is in memory, because dpkg syncs each of 14,000 files, which takes minutes beside other tests.
 _BOOT = """cd "$(dirname "$0")"
 echo $$ > cgroup/cgroup.procs
-mkdir work root
-mount -n -t overlay overlay -o "lowerdir=$(cat layers),upperdir=files,workdir=work" root
+mkdir disk root
+mount -n -t tmpfs -o size=32G tmpfs disk
+mkdir -p disk/work disk/files/etc
+echo {name} > disk/files/etc/hostname; touch disk/files/etc/resolv.conf
+mount -n -t overlay overlay -o "lowerdir=$(cat layers),upperdir=disk/files,workdir=disk/work" root
 ip netns add {name}
 ip link add port{number} up master lan type veth peer name eth0 netns {name}
 ip -n {name} address add {address}/24 dev eth0
@@ -62,12 +66,9 @@ class Network:
         number = 10 + len(self.hosts)
         host = Host(name, f"192.0.2.{number}", self._cgroup / name)
         directory = self._directory / name
-        for path in (directory / "files", directory / "files/etc", self._cgroup / name):
-            path.mkdir(parents=True)
-            path.chmod(0o755)
+        directory.mkdir()
+        (self._cgroup / name).mkdir()
         (directory / "cgroup").symlink_to(self._cgroup / name)
-        (directory / "files/etc/hostname").write_text(f"{name}\n")
-        (directory / "files/etc/resolv.conf").touch()
         (directory / "layers").write_text(layers)
         (directory / "boot.sh").write_text(_BOOT.format(name=name, number=number, address=host.address))
         print(directory, file=self._holder.stdin, flush=True)

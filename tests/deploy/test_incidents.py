@@ -1,7 +1,7 @@
-"""A scenario of `test_new_cluster.py`, which runs in its own namespaces: `incidents.py all|STEP,... DIRECTORY`.
+"""Incidents of a generated cluster, on hosts with systemd and behind its HAProxy.
 
-A generated cluster runs behind its HAProxy. For each incident, the first line of `operator health` must name the cause,
-and the commands of the runbook that it names must end the incident.
+For each incident, the first line of `operator health` must name the cause, and the commands of the runbook that it
+names must end the incident. `STRONGROOM_INCIDENTS=flood,fill_a_disk` selects incidents.
 """
 
 import datetime as dt
@@ -10,75 +10,55 @@ import json
 import os
 import re
 import shutil
-import signal
 import ssl
-import sys
 import threading
 import time
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler
+from socketserver import TCPServer
 
+import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from new_cluster import Shell
 from support.harness.manual import PROJECT
 from support.harness.polling import wait_for
-from support.harness.problems import MACHINE_CODES
-from support.servers.hosts.namespaces import install_program, start_loopback
-from support.servers.server import BINARY
+from support.servers.hosts.example_site import NODES, WORKSTATION, read_problems, upload_package, wait_until_healthy
+from support.servers.hosts.network import running_network
 
-HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
+DATA = "/var/lib/strongroom"
 DETECTION_SECONDS_MAX = 30
 RUNBOOKS = PROJECT / "deploy/runbooks"
-SYSTEMCTL = """cd "$(dirname "$0")/../cluster/$NODE"
-[ "$1" != reload ] || exec kill -HUP "$(cat pid)"
-[ ! -e pid ] || { kill "$(cat pid)" 2>/dev/null; flock lock true; }
-sh -c 'exec 9> lock; flock 9; echo $$ > pid; exec strongroom server -config=server.hcl' >> "../../$NODE.log" 2>&1 &
-"""
 
 
 class Site:
     """The cluster, with a shell for the administrator and one for the operator on call."""
 
-    def __init__(self, directory):
-        self.directory = directory
-        install_program(directory, "systemctl", SYSTEMCTL)
-        variables = {
-            "PATH": f"{directory}/bin:{BINARY.parent}:{os.environ['PATH']}",
-            "VAULT_ADDR": "https://127.0.0.1:8200",
-            "VAULT_CACERT": f"{directory}/cluster/ca.pem",
-        }
-        self.admin = admin = Shell(directory, **variables)
-        (directory / "seal.hcl").write_text(
+    def __init__(self, network):
+        self.admin = admin = network.boot(WORKSTATION, packages=["haproxy"])
+        self.nodes = {name: network.boot(name) for name in NODES}
+        upload_package(admin)
+        admin.path("/root/seal.hcl").write_text(
             f'seal "static" {{\n  current_key_id = "1"\n  current_key = "{os.urandom(32).hex()}"\n}}\n'
         )
+        export = f"export VAULT_ADDR=https://{WORKSTATION}:8200 VAULT_CACERT=/root/cluster/ca.pem"
         admin.run(
-            f"strongroom operator new-cluster -local -initialize -seal-config=seal.hcl -out=cluster {' '.join(HOSTS)}"
+            f"{export}; dpkg -i *.deb\n"
+            "strongroom operator new-cluster -package *.deb -initialize -seal-config=seal.hcl -out=cluster"
+            f" -balancer={WORKSTATION} -balancer-source={admin.address} {' '.join(NODES)}"
         )
-        for host in HOSTS:
-            admin.run(f"mkdir -p cluster/{host}/data; mount -t tmpfs -o size=4G,mode=700 tmpfs cluster/{host}/data")
-            admin.run(f"NODE={host} systemctl restart strongroom")
+        for node in self.nodes.values():
+            node.run(f"mkdir {DATA}; mount -t tmpfs -o size=4G,mode=700 tmpfs {DATA}")
+        admin.run(f"printf '%s\\n' {' '.join(NODES)} | xargs -P0 -I% sh cluster/%/install.sh root@%")
         admin.run("haproxy -D -f cluster/haproxy.cfg")
         admin.wait("strongroom login -no-print -method=userpass username=admin password=@cluster/admin-password")
         admin.wait_for_voters(3)
-        (directory / "on-call.hcl").write_text(
+        admin.path("/root/on-call.hcl").write_text(
             re.search(r"(?s)```hcl\n(.*?)```", (RUNBOOKS / "README.md").read_text())[1]
         )
         admin.run("strongroom policy write on-call on-call.hcl")
         token = admin.run("strongroom token create -field=token -policy=on-call")
-        (directory / "on-call").mkdir()
-        self.on_call = Shell(directory / "on-call", VAULT_TOKEN=token, **variables)
-
-    def read_entries(self):
-        """Return the lines that `operator health` prints for each problem, without those of a busy machine."""
-        code, output = self.on_call.try_run("strongroom operator health")
-        entries = re.findall(r"(?m)^(?:CRITICAL|WARNING|UNKNOWN).*\n(?: .*\n)+", output)
-        assert code == (4 if "CRITICAL" in output else 3 if entries else 0), output
-        return [entry for entry in entries if entry.split()[1] not in MACHINE_CODES]
-
-    def wait_until_healthy(self):
-        wait_for(lambda: not self.read_entries(), self.read_entries)
+        self.on_call = admin.open_shell("/root/on-call", VAULT_TOKEN=token)
+        self.on_call.run(export)
 
     def detect(self, code, pattern):
         """Wait until the first line has a code and matches a pattern. Return the runbook that the entry names."""
@@ -86,45 +66,49 @@ class Site:
         entries = []
 
         def is_named():
-            entries[:] = self.read_entries()
+            entries[:] = read_problems(self.on_call)
             print(f"{time.monotonic() - started_at:.0f} s:", [entry.split()[1] for entry in entries], flush=True)
             return entries and re.match(rf"\w+ +{code} .*{pattern}", entries[0])
 
         wait_for(is_named, lambda: entries, DETECTION_SECONDS_MAX)
         print(f"=== {code} after {time.monotonic() - started_at:.0f} s\n{''.join(entries)}", flush=True)
-        return Path(re.search(r"Runbook: (.+)", entries[0])[1]).read_text()
+        return self.admin.path(re.search(r"Runbook: (.+)", entries[0])[1]).read_text()
 
     def follow(self, runbook, command, node="", **names):
         """Run one of a runbook's commands as the operator on call, with its placeholders replaced."""
         assert re.search(rf"(?m)(^|`){re.escape(command)}( +#|`|$)", runbook), command
         for name, value in names.items():
             command = command.replace(name, value)
-        return self.on_call.run(f"NODE={node} {command}")
+        return self.on_call.run(f"ssh root@{node} {command}" if node else command)
 
     def list_standbys(self):
         nodes = json.loads(self.admin.try_run("strongroom operator members -format=json")[1])["nodes"]
         return [node["node_id"] for node in nodes if not node["active_node"]]
 
-    def send_signal(self, host, number):
-        os.kill(int((self.directory / "cluster" / host / "pid").read_text()), number)
+    def kill(self, host):
+        """Kill a server, and cancel the restart that systemd schedules."""
+        self.nodes[host].run("kill -KILL $(systemctl show -P MainPID strongroom); systemctl stop strongroom")
 
     def edit_configuration(self, host, old, new):
-        file = self.directory / "cluster" / host / "server.hcl"
+        file = self.nodes[host].path("/etc/strongroom/server.hcl")
         assert old in file.read_text()
         file.write_text(file.read_text().replace(old, new))
 
     @contextmanager
     def read_in_a_loop(self, token):
         def run():
-            context = ssl.create_default_context(cafile=self.directory / "cluster/ca.pem")
-            connection = http.client.HTTPSConnection("127.0.0.1", 8200, context=context)
+            context = ssl.create_default_context(cafile=self.admin.path("/root/cluster/ca.pem"))
+            context.check_hostname = False  # only the hosts resolve the names
+            connection = http.client.HTTPSConnection(self.admin.address, 8200, context=context)
             while not is_over.is_set():
                 connection.request("GET", "/v1/kv/a", headers={"X-Vault-Token": token})
                 connection.getresponse().read()
+            connection.close()
 
         is_over = threading.Event()
         thread = threading.Thread(target=run)
-        thread.start()
+        with self.admin.entered_network():
+            thread.start()
         try:
             yield
         finally:
@@ -147,14 +131,14 @@ def finish_setup(site):
 
 def kill_a_node(site):
     host = site.list_standbys()[0]
-    site.send_signal(host, signal.SIGKILL)
+    site.kill(host)
     site.follow(site.detect("node_unreachable", f"{host} .*refuses connections"), "systemctl restart strongroom", host)
 
 
 def lose_the_quorum(site):
     hosts = site.list_standbys()
     for host in hosts:
-        site.send_signal(host, signal.SIGKILL)
+        site.kill(host)
     runbook = site.detect("quorum_lost", "1 of 3 voters reachable")
     for host in hosts:
         site.follow(runbook, "systemctl restart strongroom", host)
@@ -162,9 +146,9 @@ def lose_the_quorum(site):
 
 def replace_an_audit_file(site):
     host = site.list_standbys()[0]
-    site.admin.run(f"rm -f cluster/{host}/logs/audit.log; mkdir cluster/{host}/logs/audit.log")
+    site.nodes[host].run("cd /var/log/strongroom; rm -f audit.log; mkdir audit.log")
     runbook = site.detect("audit_device_failing", f'{host} .*"main" cannot write')
-    site.edit_configuration(host, "logs/audit.log", "logs/second.log")
+    site.edit_configuration(host, "/audit.log", "/second.log")
     site.follow(runbook, "systemctl reload strongroom", host)
 
 
@@ -175,7 +159,7 @@ def flood(site):
     flooder, bystander = (
         site.admin.run(
             f"strongroom write auth/approle/role/{role} role_id={role} bind_secret_id=false token_policies=read"
-            " token_bound_cidrs=127.0.0.0/8 >/dev/null\n"
+            " token_bound_cidrs=192.0.2.0/24 >/dev/null\n"
             f"strongroom write -field=token auth/approle/login role_id={role}"
         )
         for role in ("loop", "other")
@@ -185,7 +169,7 @@ def flood(site):
         assert "loop" in site.follow(runbook, "strongroom usage callers -since=15m")
         command = "strongroom write sys/quotas/rate-limit/NAME path=MOUNT rate=20 group_by=entity_then_ip"
         site.follow(runbook, command, NAME="flood", MOUNT="kv/")
-        site.wait_until_healthy()
+        wait_until_healthy(site.on_call)
         site.admin.run(f"for _ in 1 2 3 4 5; do VAULT_MAX_RETRIES=0 VAULT_TOKEN={bystander} strongroom read kv/a; done")
     site.follow(runbook, "strongroom delete sys/quotas/rate-limit/NAME", NAME="flood")
 
@@ -198,41 +182,37 @@ def seal_a_node(site):
 
 def lose_a_machine(site):
     # Losing the local snapshot would be a second incident.
-    host = next(
-        each for each in site.list_standbys() if not list(site.directory.glob(f"cluster/{each}/data/snapshots/*/*"))
-    )
-    site.send_signal(host, signal.SIGSTOP)
+    host = next(each for each in site.list_standbys() if not list(site.nodes[each].path(DATA).glob("snapshots/*/*")))
+    site.nodes[host].run("systemctl kill --signal=STOP strongroom")
     runbook = site.detect("node_unreachable", f"{host} .*sends no echo")
-    site.send_signal(host, signal.SIGKILL)
+    site.kill(host)
     site.follow(runbook, "strongroom operator raft remove-peer NODE", NODE=host)
     site.detect("no_failure_tolerance", "2 of 2 voters healthy")
-    site.admin.run(f"rm -r cluster/{host}/data/*; NODE={host} systemctl restart strongroom")
+    site.nodes[host].run(f"rm -r {DATA}/*; systemctl restart strongroom")
 
 
 def fill_a_disk(site):
     host = site.list_standbys()[0]
-    data = site.directory / "cluster" / host / "data"
+    data = site.nodes[host].path(DATA)
     for free_mib, code in ((110, "disk_filling"), (50, "disk_low")):
-        site.admin.run(f"mount -o remount,size={shutil.disk_usage(data).used + (free_mib << 20)} {data}")
-        runbook = site.detect(code, f"{host} .*{data}")
+        site.nodes[host].run(f"mount -o remount,size={shutil.disk_usage(data).used + (free_mib << 20)} {DATA}")
+        runbook = site.detect(code, f"{host} .*{DATA}")
     assert "enlarge the disk" in runbook
-    site.admin.run(f"mount -o remount,size=4G {data}")
+    site.nodes[host].run(f"mount -o remount,size=4G {DATA}")
 
 
 def let_a_certificate_expire(site):
     host = site.list_standbys()[0]
-    cluster = site.directory / "cluster"
-    old = x509.load_pem_x509_certificate((cluster / host / "tls.pem").read_bytes())
+    file = site.nodes[host].path("/etc/strongroom/tls.pem")
+    old = x509.load_pem_x509_certificate(file.read_bytes())
     now = dt.datetime.now(dt.UTC)
     validity = now - dt.timedelta(days=360), now + dt.timedelta(days=5)
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, *validity, list(old.extensions))
-    key = serialization.load_pem_private_key((cluster / "ca.key").read_bytes(), None)
-    (cluster / host / "tls.pem").write_bytes(
-        builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
-    )
-    site.send_signal(host, signal.SIGHUP)
+    key = serialization.load_pem_private_key(site.admin.path("/root/cluster/ca.key").read_bytes(), None)
+    file.write_bytes(builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
+    site.nodes[host].run("systemctl reload strongroom")
     runbook = site.detect("certificate_expiring", f"{host} .*expires in 5 days")
-    (cluster / host / "tls.pem").write_bytes(old.public_bytes(serialization.Encoding.PEM))
+    file.write_bytes(old.public_bytes(serialization.Encoding.PEM))
     site.follow(runbook, "systemctl reload strongroom", host)
 
 
@@ -250,7 +230,7 @@ def let_an_issuer_expire(site):
 def rotate_audit_files_too_fast(site):
     host = site.list_standbys()[0]
     site.edit_configuration(host, '"268435456"', '"2000"')
-    site.send_signal(host, signal.SIGHUP)
+    site.nodes[host].run("systemctl reload strongroom")
     site.admin.run(f"for _ in 1 2 3 4 5 6 7 8; do strongroom read -address=https://{host}:8200 kv/a; done")
     runbook = site.detect("audit_history_short", f"{host} .*instead of 30 days")
     site.edit_configuration(host, '"2000"', '"268435456"')
@@ -276,19 +256,24 @@ def lose_a_webhook_receiver(site):
     )
     runbook = site.detect("webhook_failing", '"chat"')
     assert "refused" in site.follow(runbook, "strongroom read sys/events/webhooks/NAME/status", NAME="chat")
-    threading.Thread(target=HTTPServer(("127.0.0.1", 9000), Receiver).serve_forever, daemon=True).start()
-    site.wait_until_healthy()
-    site.admin.run("strongroom delete sys/events/webhooks/chat")
+    with ExitStack() as stack:
+        for node in site.nodes.values():
+            with node.entered_network():
+                receiver = stack.enter_context(TCPServer(("127.0.0.1", 9000), Receiver))
+            threading.Thread(target=receiver.serve_forever).start()
+            stack.callback(receiver.shutdown)
+        wait_until_healthy(site.on_call)
+        site.admin.run("strongroom delete sys/events/webhooks/chat")
 
 
 def restart_rotate_and_drill(site):
-    for host in HOSTS:
-        site.admin.run(f"NODE={host} systemctl restart strongroom")
+    for host in NODES:
+        site.nodes[host].run("systemctl restart strongroom")
         site.admin.wait(f"strongroom status -address=https://{host}:8200")
-        site.wait_until_healthy()
+        wait_until_healthy(site.on_call)
     site.admin.run("strongroom operator rotate; strongroom write -f sys/storage/raft/authority")
     site.admin.wait('[ "$(strongroom read -format=json sys/storage/raft/authority | grep -c signs)" = 1 ]')
-    site.wait_until_healthy()
+    wait_until_healthy(site.on_call)
     site.admin.wait('[ "$(strongroom read -field=ready sys/drill)" = true ]')
     site.admin.run("strongroom operator drill silence -yes")
 
@@ -299,10 +284,14 @@ STEPS = (
     lose_a_webhook_receiver, restart_rotate_and_drill,
 )  # fmt: skip
 
-if __name__ == "__main__":
-    start_loopback()
-    running_site = Site(Path(sys.argv[2]))
-    for step in STEPS:
-        if step is finish_setup or {step.__name__, "all"} & set(sys.argv[1].split(",")):
-            step(running_site)
-            running_site.wait_until_healthy()
+
+@pytest.mark.slow
+@pytest.mark.timeout(2400)
+def test_health_names_each_incident_and_its_runbook_ends_it():
+    selected = set(os.environ.get("STRONGROOM_INCIDENTS", "all").split(","))
+    with running_network() as network:
+        site = Site(network)
+        for step in STEPS:
+            if step is finish_setup or {step.__name__, "all"} & selected:
+                step(site)
+                wait_until_healthy(site.on_call)
