@@ -45,18 +45,14 @@ class Moto:
                 "Authorization": f"AWS4-HMAC-SHA256 Credential=AK/20260101/{REGION}/kms/aws4_request",
             },
         )
-        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
-            return json.loads(response.read() or b"{}")
+        return json.loads(_send_request(request) or b"{}")
 
     def call(self, service: str, action: str, keys: AWSKeys | None = None, **parameters: str) -> ET.Element:
         """Call a form-encoded API, signed with `keys`. Raises if the call is rejected."""
         body = urllib.parse.urlencode({"Action": action, "Version": VERSIONS[service], **parameters}).encode()
         url = f"https://{service}.{REGION}.amazonaws.com"
         headers = sign_request(keys or self.admin, service, REGION, url, body, time.time())
-        with urllib.request.urlopen(
-            urllib.request.Request(self.address, body, headers), timeout=CALL_SECONDS_MAX
-        ) as response:
-            return ET.fromstring(response.read())
+        return ET.fromstring(_send_request(urllib.request.Request(self.address, body, headers)))
 
     def make_user(self, name: str, path: str = "/") -> AWSKeys:
         """Create a user with an access key."""
@@ -80,8 +76,7 @@ class Moto:
         """Enable AWS's authentication checks. From now on, an administrator signs this class's requests."""
         self.admin = self.make_administrator("admin")
         request = urllib.request.Request(f"{self.address}/moto-api/reset-auth", b"0", {"Content-Type": "text/plain"})
-        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX):
-            pass
+        _send_request(request)
 
     def make_key(self, alias: str = "") -> str:
         """Create a key and return its ARN. An existing alias is pointed at it."""
@@ -140,6 +135,15 @@ def running_moto() -> Iterator[Moto]:
             yield Moto(f"http://127.0.0.1:{port}")
         finally:
             stop(process)
+
+
+def _send_request(request: urllib.request.Request) -> bytes:
+    try:
+        with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
+            return response.read()
+    except urllib.error.HTTPError as error:
+        error.close()
+        raise
 
 
 def _wait(process: subprocess.Popen[bytes], address: str, log: Path) -> None:

@@ -110,7 +110,8 @@ class StrictAWS(FakeVault):
             with urllib.request.urlopen(request, timeout=CALL_SECONDS_MAX) as response:
                 return FakeResponse(response.status, response.read())
         except urllib.error.HTTPError as refused:
-            return FakeResponse(refused.code, refused.read())
+            with refused:
+                return FakeResponse(refused.code, refused.read())
 
 
 @contextmanager
