@@ -142,11 +142,8 @@ class ServerNode:
         self.listeners: list[Listener] = []
         self._clock = NodeClock()
         self._connections_max = self._compute_connections_max()
-        self.metrics = Metrics(
-            build_metrics_settings(self.config.telemetry, get_hostname()),
-            get_cluster_name=self._read_cluster_name,
-            pids=self._list_pids,
-        )
+        metrics_settings = build_metrics_settings(self.config.telemetry, get_hostname())
+        self.metrics = Metrics(metrics_settings, get_cluster_name=self._read_cluster_name, pids=self._list_pids)
         seal, old_seal = create_seals(self.config.seals, self.metrics, defer_errors=True)
         log_deferred_seals(seal)
         self.directory = get_storage_directory(self.config)
