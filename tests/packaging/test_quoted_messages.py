@@ -17,8 +17,13 @@ PACKAGES = (
     "storage/strongroom_storage",
     "client/strongroom_client",
 )
-PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown nc docker helm promtool await async"
-FOREIGN_MESSAGES = {"Hostname mismatch": "OpenSSL", "SSL handshake failure": "HAProxy", "Access denied": "MySQL"}
+PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown nc docker kubectl helm promtool await async"
+FOREIGN_MESSAGES = {
+    "Hostname mismatch": "OpenSSL",
+    "SSL handshake failure": "HAProxy",
+    "Access denied": "MySQL",
+    "Watchdog timeout": "systemd",
+}
 CODE = re.compile(
     r"""
       [{}=|<>\[\]$*]          # a template, a setting or a pattern

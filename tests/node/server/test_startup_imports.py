@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.real_exec]
 IN_USE = {
     "engines": {"registry", "cubbyhole", "identity", "kv"},  # two are always mounted, and tools below sys/ build on KV
     "auth": {"registry"},
-    "seals": {"registry", "metered", "stanza", "deferred", "seal_set", "shamir", "static"},
+    "seals": {"registry", "metered", "stanza", "references", "deferred", "seal_set", "shamir", "static"},
     "storages": {"registry", "member", "raft_settings", "raft", "vault_data"},
 }
 UNUSED = (
