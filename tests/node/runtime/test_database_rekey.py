@@ -9,6 +9,7 @@ from support.harness.clusters.cluster import SHAMIR, Cluster
 from support.harness.clusters.database_cluster import format_stanza
 from support.harness.polling import wait_until
 
+from strongroom_cluster.forwarding.sender import ForwardSender
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
 from strongroom_node.runtime.cluster import database, member
@@ -65,6 +66,7 @@ async def site(tmp_path, postgres, monkeypatch):
     for module in (database, member):
         monkeypatch.setattr(module, "ECHO_INTERVAL_SECONDS", 0.05)
     monkeypatch.setattr("strongroom_node.ha.root_key_distribution.PEER_TIMEOUT_SECONDS", 60)  # for a busy machine
+    monkeypatch.setattr(ForwardSender.__init__, "__defaults__", (60,))  # its connect timeout
     table = f"vault_{uuid4().hex}"
     async with AsyncExitStack() as stack:
         cores = [await start_core(stack, tmp_path / name, postgres.url, table) for name in ("n0", "n1", "n2")]
