@@ -2,6 +2,9 @@
 
 import hashlib
 import re
+import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -15,6 +18,7 @@ def project(tmp_path):
     (tmp_path / "tests/vectors/releases/1.0.0").mkdir(parents=True)
     (tmp_path / "changelog.d").mkdir()
     (tmp_path / "changelog.d/README.md").touch()
+    shutil.copy(PROJECT / "changelog.d/template.md", tmp_path / "changelog.d")
     (tmp_path / "CHANGELOG.md").write_text("## 1.1.10 (2027-01-02)\n\n## 1.0.0\n")
     return tmp_path
 
@@ -49,3 +53,28 @@ def test_each_release_has_a_short_summary_in_the_changelog():
     word_counts = {section.split()[0]: len(section.split()) for section in sections}
     assert word_counts.keys() >= {path.name for path in (PROJECT / "tests/vectors/releases").iterdir()}
     assert max(word_counts.values()) <= 500, word_counts
+
+
+def test_each_upgrade_note_says_who_is_affected_and_few_affect_everyone():
+    notes = {path.name: path.read_text() for path in (PROJECT / "changelog.d").glob("*.upgrade.md")}
+    malformed = [name for name, text in notes.items() if not re.fullmatch(r"### (Everyone|If .+)\n(\n[^#].*\n)+", text)]
+    assert not malformed, "start each with one heading, as changelog.d/README.md shows"
+    assert sum(text.startswith("### Everyone") for text in notes.values()) <= 5
+
+
+@pytest.mark.integration
+def test_release_notes_start_with_the_steps_for_everyone_and_group_the_others(project):
+    fragments = {
+        "a.upgrade": "### If you use Helm\n\nAdd a value.\n\nThen restart.",
+        "b.upgrade": "### Everyone\n\nSave a snapshot.",
+        "c.upgrade": "### If you use Helm\n\nSet a tag.",
+        "d.fixed": "A fix.",
+    }
+    for name, text in fragments.items():
+        (project / f"changelog.d/{name}.md").write_text(text)
+    arguments = ["build", "--draft", "--version=2.0.0", f"--config={PROJECT}/pyproject.toml", f"--dir={project}"]
+    notes = subprocess.check_output([sys.executable, "-m", "towncrier", *arguments], text=True)
+    assert notes.strip() == (
+        "# Strongroom 2.0.0\n\n## Upgrade notes\n\n### Everyone\n\n- Save a snapshot.\n\n"
+        "### If you use Helm\n\n- Add a value.\n\n  Then restart.\n- Set a tag.\n\n## Fixes\n\n- A fix."
+    )
