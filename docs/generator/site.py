@@ -8,7 +8,7 @@ from urllib.parse import unquote, urlsplit
 from docs.generator.references import DOCS, build_pages
 from strongroom_node.cli.manual_links import iter_link_targets, list_manual_files
 from strongroom_node.manual.markdown import ManualInvalid
-from strongroom_node.manual.navigation import UNLISTED_DIRECTORIES, build_navigation
+from strongroom_node.manual.navigation import build_navigation, is_listed
 from strongroom_node.manual.page import render_page
 from strongroom_node.manual.site import format_file_name, render_site
 from strongroom_node.manual.sources import Sources, load_sources
@@ -43,7 +43,7 @@ def check_link_targets(project: Path) -> None:
 def check_navigation(sources: Sources) -> None:
     """Raise ManualInvalid if the navigation lacks a page."""
     listed = {page for entry in build_navigation(sources.pages) for page in entry.list_pages()}
-    missing = (page for page in sources.pages.keys() - listed if page.parent not in UNLISTED_DIRECTORIES)
+    missing = (page for page in sources.pages.keys() - listed if is_listed(page, sources.pages[page]))
     if names := ", ".join(sorted(str(page).lstrip("/") for page in missing)):
         raise ManualInvalid(f"these pages are not in the navigation; link to them in docs/README.md: {names}")
 

@@ -222,8 +222,8 @@ def let_an_issuer_expire(site):
         "strongroom write root/root/generate/internal common_name=a issuer_name=first key_type=ec ttl=240h\n"
         "strongroom write root/roles/web allow_any_name=true ttl=720h"
     )
-    assert "expiring-ca.md" in site.detect("issuer_expiring", 'root/ .*"first" expires in 10 days')
-    page = (PROJECT / "docs/troubleshooting/expiring-ca.md").read_text().partition("## Renew the root CA")[2]
+    runbook = site.detect("issuer_expiring", 'root/ .*"first" expires in 10 days')
+    page = runbook.partition("## Renew the root CA")[2]
     site.admin.run("".join(re.findall(r"(?s)```sh\n(.*?)```", page)))  # only an administrator may change an engine
 
 

@@ -61,7 +61,7 @@ def test_each_alert_has_a_runbook_with_meaning_diagnosis_and_fix():
     for name, rule in rules().items():
         assert rule["annotations"]["runbook"] == f"runbooks/{name}.md"
         text = (RUNBOOKS / f"{name}.md").read_text()
-        assert text.startswith(f"# {name}\n")
+        assert re.match(rf"# ({name}|.+ \({name}\))\n", text)
         for part in ("## Meaning", "## Diagnosis", "## Fix"):
             assert part in text, f"{name}: {part}"
 
@@ -104,7 +104,8 @@ def test_on_call_policy_allows_the_runbook_commands():
         ("operator", "recover"),
         ("print", "token"),
     }
-    typed = "\n".join(file.read_text() for file in RUNBOOKS.glob("Strongroom*.md"))
+    pages = (file.read_text() for file in RUNBOOKS.glob("Strongroom*.md"))
+    typed = "\n".join(page.partition("\n## For an administrator\n")[0] for page in pages)
     tried = 0
     for line in re.findall(r"(?:^|`|\()strongroom ([^#\n`)]+)", typed, re.MULTILINE):
         words = shlex.split(line)

@@ -14,7 +14,10 @@ from packager.conda import PYTHON_VERSION, read_lock
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-INSTALL_STEPS = dict(zip(("deb", "tarball"), read_steps(PROJECT / "docs/operations/install.md"), strict=False))
+INSTALL_STEPS = {
+    kind: read_steps(PROJECT / "docs/operations/install.md", heading)[0]
+    for kind, heading in (("deb", "Install the Debian package"), ("tarball", "Install the tarball"))
+}
 START_NODE = """mkdir /etc/strongroom
 cat > /etc/strongroom/server.hcl <<END
 ui = true

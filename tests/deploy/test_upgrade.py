@@ -76,7 +76,7 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
 def change_root_ca(workstation, nodes, load):
     pids = list_pids(nodes)
     workstation.run("cp cluster/ca.pem old-ca.pem")
-    trust, use, retire = read_steps(PAGE, "Change the root CA")
+    trust, use, retire = read_steps(PAGE.with_name("root-ca.md"))
     for step in (trust, use, retire):
         workstation.run_step(step)
         if step is not use:

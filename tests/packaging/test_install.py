@@ -53,7 +53,7 @@ def test_readme_commands_install_the_package_and_read_a_secret(tmp_path, source)
 
 
 def test_manual_installs_a_clone_with_the_tested_versions(tmp_path):
-    section = (PROJECT / "docs/operations/install.md").read_text().partition("## Install with pip")[2]
+    section = (PROJECT / "docs/reference/installation.md").read_text().partition("## Install with pip")[2]
     script = section.split("```")[1].removeprefix("sh")
     for path, replacement in {
         "/opt/strongroom": tmp_path / "venv",

@@ -62,6 +62,10 @@ def read_page(name: str) -> list[Step]:
     return read_steps(PROJECT / "docs" / f"{name}.md")
 
 
+def read_runbook(alert: str) -> list[Step]:
+    return read_steps(PROJECT / "deploy/runbooks" / f"{alert}.md")
+
+
 def enter_share(step: Step) -> Step:
     """Run a key holder's step on a terminal, and type the key at its prompt."""
     typist = "until grep -q hidden terminal.log; do sleep 0.2; done; cat share"
@@ -110,7 +114,7 @@ ENCODED_TOKEN=$(tr -d '\\r' < terminal.log | awk '$1 == "Encoded" { print $3 }')
 
 
 def test_cluster_unseals_after_its_lost_key_is_replaced(tmp_path):
-    start, submit, save = read_page("troubleshooting/lost-seal-key")
+    start, submit, save = read_runbook("StrongroomSealAway")
     lose = Step("""
 rm old.key
 openssl rand -hex 32 > new.key
@@ -130,11 +134,14 @@ kill $server
 wait $server
 rm -r data
 """)
-    run_steps([START_SERVER, lose, *read_page("troubleshooting/all-nodes-lost"), REQUIRE_SECRET], tmp_path, ENVIRONMENT)
+    *_, activate, recover = read_page("operations/recover")
+    run_steps([START_SERVER, lose, recover, activate, REQUIRE_SECRET], tmp_path, ENVIRONMENT)
 
 
 def test_full_disk_page_measures_the_storage(tmp_path):
-    run_steps([START_SERVER, *read_page("troubleshooting/full-disk")], tmp_path, {**ENVIRONMENT, "DATA": "data"})
+    list_nodes, measure = read_runbook("StrongroomDiskFull")
+    commands = measure.commands.replace("/var/lib/strongroom", "data").replace("/var/log/strongroom", "server.log")
+    run_steps([START_SERVER, list_nodes, Step(commands)], tmp_path, ENVIRONMENT)
 
 
 def test_renewed_cas_chain_to_the_old_root_and_the_new_one(tmp_path):
@@ -148,7 +155,7 @@ jq -r .data.certificate app.json > app.pem
 openssl verify -CAfile root.pem -untrusted chain.pem app.pem
 openssl verify -CAfile next.pem -untrusted chain.pem app.pem
 """)
-    run_steps([*tutorial, *read_page("troubleshooting/expiring-ca"), check, clean_up], tmp_path, ENVIRONMENT)
+    run_steps([*tutorial, *read_runbook("StrongroomIssuerExpiring"), check, clean_up], tmp_path, ENVIRONMENT)
 
 
 def test_pod_reads_a_secret(tmp_path):

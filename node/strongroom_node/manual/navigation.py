@@ -14,8 +14,10 @@ from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.manual.sources import ROOT
 
 INDEX: Final = ROOT / "README.md"
-UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "adr", ROOT / "release-notes"})
+_UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "adr", ROOT / "release-notes"})
 """These pages are built because others link to them, but are in neither the navigation nor the search."""
+_MOVED_PAGE: Final = re.compile(r"# .+\n\nThis page has moved to \[.+\]\(.+\)\.\n")
+"""A page that remains only so that old links and bookmarks lead to its successor."""
 
 
 class Entry(NamedTuple):
@@ -31,9 +33,14 @@ class Entry(NamedTuple):
         return own + [page for child in self.children for page in child.list_pages()]
 
 
+def is_listed(page: Path, content: str) -> bool:
+    """Return whether a page belongs in the navigation and the search."""
+    return page.parent not in _UNLISTED_DIRECTORIES and not _MOVED_PAGE.fullmatch(content)
+
+
 def build_navigation(pages: Mapping[Path, str]) -> list[Entry]:
     """Return the navigation of the pages that the first page leads to. Raises ManualInvalid."""
-    pending = {page for page in pages if page != INDEX and page.parent not in UNLISTED_DIRECTORIES}
+    pending = {page for page, content in pages.items() if page != INDEX and is_listed(page, content)}
     listed = set(iter_link_targets(INDEX, pages[INDEX]))
 
     def list_entries(targets: Iterable[Path]) -> tuple[Entry, ...]:

@@ -8,7 +8,7 @@ from pathlib import Path
 from string import Template
 from typing import Final
 
-from strongroom_node.manual.navigation import UNLISTED_DIRECTORIES, Entry, build_navigation, read_title
+from strongroom_node.manual.navigation import Entry, build_navigation, is_listed, read_title
 from strongroom_node.manual.page import Page, convert_link, render_page
 from strongroom_node.manual.sources import ROOT, Sources
 
@@ -40,7 +40,8 @@ def render_site(sources: Sources, first_name: str = "") -> Iterator[tuple[str, b
             outline=_format_outline(page),
         )
         yield format_file_name(path), html.encode()
-    yield "assets/index.js", _format_search_index(pages, sources.pages.get(_TASKS, "")).encode()
+    listed_pages = {path: page for path, page in pages.items() if is_listed(path, sources.pages[path])}
+    yield "assets/index.js", _format_search_index(listed_pages, sources.pages.get(_TASKS, "")).encode()
 
 
 def format_file_name(path: Path) -> str:
@@ -80,7 +81,7 @@ def _format_search_index(pages: Mapping[Path, Page], tasks: str) -> str:
             "text": " ".join(" ".join(section.texts).split()),
         }
         for path, page in sorted(pages.items())
-        if path.parent not in UNLISTED_DIRECTORIES and path != _TASKS
+        if path != _TASKS
         for section in page.sections
     ]
     section_by_url = {section["url"]: section for section in sections}

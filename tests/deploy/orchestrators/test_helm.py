@@ -24,7 +24,7 @@ def passes_probes(release, node):
 
 def replace_pods(release, directory, variables):
     """Run the command of the upgrade guide, with a `kubectl` that passes its arguments on to the release."""
-    guide = (DEPLOY.parent / "docs/operations/upgrade.md").read_text()
+    guide = (DEPLOY.parent / "docs/reference/upgrades.md").read_text()
     (command,) = re.findall(r"(?m)^strongroom (operator roll .* kubectl .*)", guide)
     (directory / "bin/kubectl").write_text('#!/bin/sh\necho kubectl "$@"\n')
     (directory / "bin/kubectl").chmod(0o755)

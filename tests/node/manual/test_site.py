@@ -60,6 +60,19 @@ def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_
     assert b"Why" not in files["assets/index.js"]
 
 
+def test_moved_page_leads_to_its_successor_and_is_in_neither_the_navigation_nor_the_search(tmp_path):
+    pages = {
+        "README": "# Manual\n## One\n[b](b.md)",
+        "a": "# Former\n\nThis page has moved to [B](b.md).\n",
+        "b": "# B",
+    }
+    sources = stage(tmp_path, {f"docs/{name}.md": text for name, text in pages.items()})
+    check_navigation(sources)
+    files = dict(render_site(sources))
+    assert b'moved to <a href="b.html">' in files["a.html"]
+    assert b"Former" not in files["index.html"] + files["assets/index.js"]
+
+
 def test_page_missing_from_the_navigation_fails_the_build(tmp_path):
     with pytest.raises(ManualInvalid, match=r"not in the navigation.*: a\.md"):
         check_navigation(stage(tmp_path, {"docs/README.md": "# Manual", "docs/a.md": "# A"}))
