@@ -222,7 +222,7 @@ def _register_identity_engine(
             tokens.lookup_access_grant,
             offboarding,
             services.policies,
-            partial(Authorizers.load, weakref.proxy(authorizers)),  # weak, as in `_build_engine_services`
+            weakref.proxy(authorizers),  # weak, as in `_build_engine_services`
             count_scim_problem,
         )
     )

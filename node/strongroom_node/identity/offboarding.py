@@ -9,6 +9,7 @@ from strongroom_node.identity import entities, keys
 from strongroom_node.identity.records import Entity, encode
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
@@ -46,8 +47,11 @@ class Offboarder(Protocol):
     async def build_indexes(self) -> None:
         """Index the tokens and leases by entity, so that an offboarding reads only the person's own."""
 
-    async def find_token_expiry(self, entity_id: str) -> float:
-        """Return when an entity's last valid service token expires: 0 if it has none, and infinity for never."""
+    async def list_distinct_tokens(self, entity_id: str) -> list[TokenEntry]:
+        """Return an entity's valid service tokens: the last to expire for each role and set of policies."""
+
+    def is_token_role_open(self, name: str) -> bool:
+        """Return whether a token role turns its callers' policies into periodic orphans, which offboarding misses."""
 
 
 def get(source: StorageView | Transaction, entity_id: str) -> Offboarding | None:

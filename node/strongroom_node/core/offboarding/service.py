@@ -19,7 +19,9 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.errors import NotFound
 from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.tasks import Task
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.record import decode_entry, is_alive
+from strongroom_node.tokens.roles import ROLES
 from strongroom_storage.transaction import Transaction
 
 TASK_KIND: Final = "offboard"
@@ -106,15 +108,21 @@ class OffboardingService:
             with suppress(NotFound), self._descendants.keep_open(namespace_id) as stores:
                 await search.build_index(stores.scope)
 
-    async def find_token_expiry(self, entity_id: str) -> float:
-        """Return when an entity's last valid service token expires: 0 if it has none, and infinity for never."""
-        expiry = 0.0
+    async def list_distinct_tokens(self, entity_id: str) -> list[TokenEntry]:
+        """Return an entity's valid service tokens: the last to expire for each role and set of policies."""
+        latest: dict[tuple[str, ...], TokenEntry] = {}
         with self._descendants.keep_open(self._namespace.id) as stores:
             async for entry in search.iter_records(stores.scope, "token", [entity_id], decode_entry):
                 is_own = entry.entity_id == entity_id and self._identity.is_current(entity_id, entry.entity_generation)
                 if is_own and is_alive(entry, self._now()):
-                    expiry = max(expiry, entry.expire_time or math.inf)
-        return expiry
+                    key = (entry.role, *entry.policies)
+                    latest[key] = max(entry, latest.get(key, entry), key=lambda each: each.expire_time or math.inf)
+        return list(latest.values())
+
+    def is_token_role_open(self, name: str) -> bool:
+        """Return whether a token role turns its callers' policies into periodic orphans, which offboarding misses."""
+        role = ROLES.get(self._descendants.open(self._namespace.id).tokens.view, name)
+        return role is not None and role.orphan and role.token_period > 0 and not role.restricts_policies
 
     def _build_person(self, entity_id: str, record: Offboarding) -> Person:
         entity_ids = frozenset((entity_id, *record.merged_ids))

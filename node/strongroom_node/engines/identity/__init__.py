@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection
 
 from strongroom_node.engines.identity import entity, entity_alias, group, group_alias, lookup, merge, mfa, scim
-from strongroom_node.engines.identity.engine import FindVaultGrant, IdentityEngine, LoadAuthorizer
+from strongroom_node.engines.identity.engine import AuthorizerSource, FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
 from strongroom_node.identity.offboarding import Offboarder
@@ -37,7 +37,7 @@ def declare_identity_engine(
     find_vault_grant: FindVaultGrant = lambda _token: None,
     offboarder: Offboarder | None = None,
     policies: PolicyStore | None = None,
-    load_authorizer: LoadAuthorizer | None = None,
+    authorizers: AuthorizerSource | None = None,
     count_scim_problem: Callable[[str, str], None] = lambda _client, _problem: None,
 ) -> EngineType:
     """Declare the `identity/` engine on top of a node's identity store.
@@ -56,7 +56,7 @@ def declare_identity_engine(
             find_vault_grant,
             offboarder,
             policies,
-            load_authorizer,
+            authorizers,
             count_scim_problem,
         ),
         paths=PATHS,

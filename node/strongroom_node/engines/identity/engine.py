@@ -1,7 +1,7 @@
 """The identity engine, and the validation and formatting that its paths share."""
 
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final, Protocol
 
 from strongroom_node.identity.keys import encode_name, lowercase_name, unpack_pair
@@ -19,6 +19,7 @@ from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import sanitize_policies
 from strongroom_storage.transaction import Transaction
 
@@ -53,7 +54,14 @@ class EquivalentAuthorizer(Protocol):
         """Raise PolicyDenied if the rules for an equivalent restrict the request."""
 
 
-LoadAuthorizer = Callable[[Request], Awaitable[EquivalentAuthorizer]]
+class AuthorizerSource(Protocol):
+    """The part of the core's `Authorizers` that the identity engine uses."""
+
+    async def load(self, request: Request) -> EquivalentAuthorizer:
+        """Return the authorizer of a request's caller."""
+
+    async def load_for_token(self, entry: TokenEntry, identity_policies: tuple[str, ...]) -> EquivalentAuthorizer:
+        """Return the authorizer of any token."""
 
 
 class IdentityName(Text):
@@ -75,7 +83,7 @@ class IdentityEngine(Engine):
         find_vault_grant: FindVaultGrant,
         offboarder: Offboarder | None,
         policies: PolicyStore | None,
-        load_authorizer: LoadAuthorizer | None,
+        authorizers: AuthorizerSource | None,
         count_scim_problem: Callable[[str, str], None],
     ) -> None:
         """Keep the store and the callbacks that query mounts and tokens."""
@@ -86,14 +94,21 @@ class IdentityEngine(Engine):
         self.find_vault_grant = find_vault_grant
         self._offboarder = offboarder
         self._policies = policies
-        self._load_authorizer = load_authorizer
+        self._authorizers = authorizers
         self.count_scim_problem = count_scim_problem
 
     async def load_authorizer(self, request: Request) -> EquivalentAuthorizer:
         """Return the authorizer of a request's caller."""
-        if self._load_authorizer is None:
+        return await self._require_authorizers().load(request)
+
+    async def load_token_authorizer(self, token: TokenEntry) -> EquivalentAuthorizer:
+        """Return the authorizer of a token that belongs to one of the namespace's entities."""
+        return await self._require_authorizers().load_for_token(token, self.store.get_policies(token.entity_id))
+
+    def _require_authorizers(self) -> AuthorizerSource:
+        if self._authorizers is None:
             raise Internal("the identity engine runs without an authorizer")
-        return await self._load_authorizer(request)
+        return self._authorizers
 
     @property
     def policies(self) -> PolicyStore:

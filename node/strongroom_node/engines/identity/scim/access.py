@@ -15,6 +15,7 @@ from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.policy.query import Query
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME
 from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.sdk.internal._scim import BASE_PATH
 from strongroom_node.sdk.request import Operation, Request
 
 _KINDS: Final[tuple[Kind, ...]] = ("user", "group")
@@ -37,14 +38,14 @@ async def authorize_write(
     """Raise PolicyDenied if the caller's policies restrict this change of a user or group."""
     authorizer = await engine.load_authorizer(request)
     record = _get_record(engine, kind, record_id)
-    await authorizer.require_equivalents(request, _list_writes(client, kind, record, change))
+    await authorizer.require_equivalents(request, list_writes(client, kind, record, change))
 
 
 async def authorize_deletion(engine: IdentityEngine, request: Request, client: SCIMClient, kind: Kind) -> None:
     """Raise PolicyDenied if the caller's policies restrict the deletion of the request's user or group."""
     authorizer = await engine.load_authorizer(request)
     if (record := _get_record(engine, kind, request.fields["id"])) is not None:
-        await authorizer.require_equivalents(request, _list_deletions(client, kind, record))
+        await authorizer.require_equivalents(request, list_deletions(client, kind, record))
 
 
 async def authorize_new_principal(engine: IdentityEngine, request: Request, client: SCIMClient) -> None:
@@ -53,15 +54,15 @@ async def authorize_new_principal(engine: IdentityEngine, request: Request, clie
     Offboarding needs no grant, so that an administrator of `identity/` can replace a provider's entity.
     """
     authorizer = await engine.load_authorizer(request)
-    async for kind, record in _iter_distinct_records(engine, authorizer, client):
+    async for kind, record in iter_distinct_records(engine, authorizer, client):
         await _authorize_management(authorizer, request, client, kind, record)
 
 
 async def _authorize_management(
     authorizer: EquivalentAuthorizer, request: Request, client: SCIMClient, kind: Kind, record: Entity | Group
 ) -> None:
-    await authorizer.require_equivalents(request, _list_writes(client, kind, record, _ANY_CHANGE))
-    removals = [_build_offboarding(record)] if kind == "user" else _list_deletions(client, kind, record)
+    await authorizer.require_equivalents(request, list_writes(client, kind, record, _ANY_CHANGE))
+    removals = [_build_offboarding(record)] if kind == "user" else list_deletions(client, kind, record)
     await authorizer.require_equivalents(request, removals, needs_grants=False)
 
 
@@ -77,7 +78,7 @@ async def authorize_link(
     kind: Kind = "user" if isinstance(record, Entity) else "group"
     path = _list_record_paths(kind, record)[0]
     await require_grant(authorizer, request, Operation.READ, path)
-    for query in _list_writes(client, kind, record, _ANY_CHANGE):
+    for query in list_writes(client, kind, record, _ANY_CHANGE):
         if "/id/" in query.path and "/name/" not in query.path:
             await require_grant(authorizer, request, Operation.UPDATE, query.path, dict(query.parameters))
     await _authorize_management(authorizer, request, client, kind, record)
@@ -111,22 +112,23 @@ async def require_grant(
 async def authorize_release(engine: IdentityEngine, request: Request, client: SCIMClient, *, deletes: bool) -> None:
     """Raise PolicyDenied if the caller's policies restrict the deletion or unlinking of a client's objects."""
     authorizer = await engine.load_authorizer(request)
-    async for kind, record in _iter_distinct_records(engine, authorizer, client):
+    async for kind, record in iter_distinct_records(engine, authorizer, client):
         if not deletes:
-            queries = _list_writes(client, kind, record, Change(record.name, {}))
+            queries = list_writes(client, kind, record, Change(record.name, {}))
         elif kind == "user":
-            queries = [*_list_deletions(client, kind, record), _build_offboarding(record)]
+            queries = [*list_deletions(client, kind, record), _build_offboarding(record)]
         else:
-            queries = _list_deletions(client, kind, record)
+            queries = list_deletions(client, kind, record)
         await authorizer.require_equivalents(request, queries)
 
 
-async def _iter_distinct_records(
+async def iter_distinct_records(
     engine: IdentityEngine, authorizer: EquivalentAuthorizer, client: SCIMClient
 ) -> AsyncIterator[tuple[Kind, Entity | Group]]:
     """Yield a client's entities and groups. If the same rules apply to all of a kind, one stands for the others."""
     for kind in () if authorizer.is_root else _KINDS:
-        has_same_rules = all(map(authorizer.has_same_rules_for_children, _OBJECT_PREFIXES[kind]))
+        prefixes = (*_OBJECT_PREFIXES[kind], f"{BASE_PATH}{kind.title()}s/")
+        has_same_rules = all(map(authorizer.has_same_rules_for_children, prefixes))
         is_represented = False
         async for record_id in iter_names(engine.store.view, scim.build_resource_prefix(client, kind)):
             record = _get_record(engine, kind, record_id)
@@ -141,7 +143,7 @@ def _get_record(engine: IdentityEngine, kind: Kind, record_id: str) -> Entity | 
         return entities.get(tx, record_id) if kind == "user" else groups.get(tx, record_id)
 
 
-def _list_writes(client: SCIMClient, kind: Kind, record: Entity | Group | None, change: Change) -> list[Query]:
+def list_writes(client: SCIMClient, kind: Kind, record: Entity | Group | None, change: Change) -> list[Query]:
     """List the ordinary requests that make a change, on each path that leads to the record."""
     base_path = _BASE_PATHS[kind]
     parameters: dict[str, Any] = {} if record is not None and record.name == change.name else {"name": change.name}
@@ -174,9 +176,10 @@ def _list_alias_writes(
     return {each: {"name": name, "mount_accessor": accessor} for each in paths}
 
 
-def _list_deletions(client: SCIMClient, kind: Kind, record: Entity | Group) -> list[Query]:
+def list_deletions(client: SCIMClient, kind: Kind, record: Entity | Group) -> list[Query]:
+    """List the ordinary requests that equal a client's deletion of a user or group."""
     if kind == "user":  # the entity stays, disabled
-        return _list_writes(client, kind, record, Change(record.name, {}, active=False))
+        return list_writes(client, kind, record, Change(record.name, {}, active=False))
     return [Query((Operation.DELETE,), path) for path in _list_record_paths(kind, record)]
 
 

@@ -61,6 +61,7 @@ async def write_client(engine: IdentityEngine, request: Request) -> Response | N
     with view.transaction() as tx:
         before = scim.get_client(tx, request.fields["client_name"])
         base = before or _build_client(engine, request)
+        _require_same_admission(stored, base)
         if base.deletion:
             raise BadRequest("the SCIM client is being deleted")
         if request.get("alias_mount_accessor", base.alias_mount_accessor) != base.alias_mount_accessor:
@@ -97,10 +98,20 @@ async def _authorize_settings(engine: IdentityEngine, request: Request, base: SC
     client = _apply_settings(engine, request, base)
     if (client.principal, client.alias_attribute) != (base.principal, base.alias_attribute):
         await access.authorize_new_principal(engine, request, base)
-    if client.rejects_unprovisioned_logins and not base.rejects_unprovisioned_logins:
-        # The setting locks out people whom the client does not manage.
-        path = f"sys/{engine.require_auth_mount(client.alias_mount_accessor).path}tune"
-        await access.require_grant(await engine.load_authorizer(request), request, Operation.UPDATE, path)
+    if client.rejects_unprovisioned_logins != base.rejects_unprovisioned_logins:
+        await _authorize_admission_change(engine, request, client)
+
+
+async def _authorize_admission_change(engine: IdentityEngine, request: Request, client: SCIMClient) -> None:
+    """Require the right to tune the client's auth method, because the request changes who can log in there."""
+    if mount_path := engine.get_mount_path(client.alias_mount_accessor):
+        authorizer = await engine.load_authorizer(request)
+        await access.require_grant(authorizer, request, Operation.UPDATE, f"sys/{mount_path}tune")
+
+
+def _require_same_admission(authorized: SCIMClient | None, current: SCIMClient) -> None:
+    if current.rejects_unprovisioned_logins != (authorized is not None and authorized.rejects_unprovisioned_logins):
+        raise BadRequest("the SCIM client was modified concurrently; read it and try again")
 
 
 def _build_client(engine: IdentityEngine, request: Request) -> SCIMClient:
@@ -127,12 +138,16 @@ def _check_principal(tx: Transaction, client: SCIMClient) -> None:
 async def delete_client(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a client. If it has resources, reject its requests from now on and release them in the background."""
     deletion = _parse_deletion(request)
-    if deletion and (stored := scim.get_client(engine.store.view, request.fields["client_name"])):
+    stored = scim.get_client(engine.store.view, request.fields["client_name"])
+    if stored is not None and stored.rejects_unprovisioned_logins:
+        await _authorize_admission_change(engine, request, stored)
+    if stored is not None and deletion:
         await access.authorize_release(engine, request, stored, deletes=deletion == "delete")
     with engine.store.view.transaction() as tx:
         client = scim.get_client(tx, request.fields["client_name"])
         if client is None:
             return None
+        _require_same_admission(stored, client)
         if not _list_batch(tx, client, "user") and not _list_batch(tx, client, "group"):
             scim.delete_client(tx, client)
         elif deletion:

@@ -13,7 +13,7 @@ import msgspec
 import structlog
 
 from strongroom_node.engines.identity.engine import IdentityEngine
-from strongroom_node.engines.identity.scim import groups, logins
+from strongroom_node.engines.identity.scim import groups, logins, permissions
 from strongroom_node.identity import keys, offboarding, scim
 from strongroom_node.identity.scim import Kind, SCIMClient
 from strongroom_node.identity.store import IdentityStore
@@ -51,6 +51,8 @@ class ClientStatus:
 
     last_change_time: float = 0.0
     token_expiry: float = math.inf
+    denied_request: str = ""
+    open_token_roles: list[str] = field(default_factory=list)
     matched_count: int = 0
     """The provisioned users that have logged in."""
     unlinked_ids: list[str] = field(default_factory=list)
@@ -80,12 +82,7 @@ class ClientStatus:
                 f"Deactivations that matched no login: {len(self.unmatched_ids)}. These people may still have access "
                 "through other entities: link or offboard those."
             )
-        if self.is_principal_disabled:
-            problems["token"] = "The provider's entity is disabled, so it cannot deactivate anyone. Enable it."
-        elif self.token_expiry <= now:
-            problems["token"] = "The provider has no valid token, so it cannot deactivate anyone. Give it a new one."
-        elif self.token_expiry < now + _TOKEN_WARNING_SECONDS:
-            problems["token"] = f"The provider's token expires at {format_rfc3339(self.token_expiry)}. Renew it."
+        problems |= self._list_token_problems(now)
         if client.max_silence_seconds and now - self.last_change_time > client.max_silence_seconds:
             since = f"since {format_rfc3339(self.last_change_time)}" if self.last_change_time else "yet"
             problems["silent"] = f"The provider has sent no change {since}. Check its provisioning log."
@@ -102,6 +99,21 @@ class ClientStatus:
                 "Assign them at the provider, or offboard them if they have left."
             )
         return problems | self._list_group_problems(client)
+
+    def _list_token_problems(self, now: float) -> dict[str, str]:
+        problems = {}
+        if self.is_principal_disabled:
+            problems["token"] = "The provider's entity is disabled, so it cannot deactivate anyone. Enable it."
+        elif self.token_expiry <= now:
+            problems["token"] = "The provider has no valid token, so it cannot deactivate anyone. Give it a new one."
+        elif self.token_expiry < now + _TOKEN_WARNING_SECONDS:
+            problems["token"] = f"The provider's token expires at {format_rfc3339(self.token_expiry)}. Renew it."
+        if self.denied_request:
+            problems["permissions"] = (
+                f"The policies of a token of the provider deny {self.denied_request}, so people can keep their access. "
+                "Grant identity/scim/v2/* without restrictions on entities and groups, or revoke that token."
+            )
+        return problems
 
     def _list_group_problems(self, client: SCIMClient) -> dict[str, str]:
         problems = {}
@@ -172,8 +184,13 @@ async def load_status(engine: IdentityEngine, client: SCIMClient) -> ClientStatu
     principal = store.get_entity(client.principal)
     status.is_principal_disabled = principal is not None and principal.disabled
     status.is_mount_missing = bool(client.alias_mount_accessor) and not engine.find_mount(client.alias_mount_accessor)
+    tokens = await engine.offboarder.list_distinct_tokens(client.principal)
     if principal is None or all(alias.mount_type == "token" for alias in principal.aliases):  # it cannot log in again
-        status.token_expiry = await engine.offboarder.find_token_expiry(client.principal)
+        status.token_expiry = max((token.expire_time or math.inf for token in tokens), default=0.0)
+    for token in tokens:
+        status.denied_request = status.denied_request or await permissions.find_denied_request(engine, client, token)
+    role_names = {token.role for token in tokens if token.role}
+    status.open_token_roles = sorted(filter(engine.offboarder.is_token_role_open, role_names))
     await _add_resources(store, client, "user", status)
     await _add_resources(store, client, "group", status)
     await _add_stale_bindings(engine, client, status)
@@ -268,7 +285,12 @@ async def read_status(engine: IdentityEngine, request: Request) -> Response | No
         "unconfirmed_users": status.unconfirmed_ids[:_IDS_MAX],
         "unmatched_deactivations": status.unmatched_ids[:_IDS_MAX],
     }
-    return Response(data=data)
+    warnings = [
+        f"The token role {name} lets people create tokens that outlive their deactivation. Close it: "
+        f"strongroom write auth/token/roles/{name} allowed_entity_aliases= 'disallowed_policies_glob=*'"
+        for name in status.open_token_roles
+    ]
+    return Response(data=data, warnings=warnings)
 
 
 def schedule_tasks(engine: IdentityEngine, tx: Transaction) -> None:
