@@ -147,7 +147,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     leases = LeaseStore(scope, index, tokens, now, secrets, on_deleted=LeaseEventSender(node.event_log, namespace, now))
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, hold=secrets)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
-    support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration)
+    support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration, deps.descendants)
     plugins.register(build_token_engine_type(tokens, support))
     offboarding = _register_identity_engine(node, deps, plugins, services, identity, tokens, authorizers)
     return Components(

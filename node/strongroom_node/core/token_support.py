@@ -6,14 +6,17 @@ import msgspec
 
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.authorizer import Authorizers
+from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.core.rejected_logins import apply_group_report
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.internal._group_report import collect_group_reports
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
@@ -34,6 +37,7 @@ class CoreTokenSupport:
         identity: IdentityStore,
         authorizers: Authorizers,
         expiration: ExpirationWorker,
+        descendants: DescendantAccess,
     ) -> None:
         self._mounts = mounts
         self._router = router
@@ -41,6 +45,7 @@ class CoreTokenSupport:
         self._identity = identity
         self._authorizers = authorizers
         self._expiration = expiration
+        self._descendants = descendants
 
     def is_sudo(self, request: Request) -> bool:
         """Return whether the caller's token is root or has sudo on the request's path."""
@@ -109,7 +114,16 @@ class CoreTokenSupport:
             client_certificate=request.client_certificate,
             client_chain=request.client_chain,
         )
-        response = await route.type.renew_login(route.engine, renewal)
+        with collect_group_reports() as reports:
+            try:
+                response = await route.type.renew_login(route.engine, renewal)
+            except RequestError:  # the token stays valid until it expires
+                for report in reports:
+                    if report.is_complete:
+                        await self._identity.sync_external_groups(route.mount, entry.entity_id, report.groups)
+                    else:
+                        await apply_group_report(self._identity, self._descendants, route.mount, report)
+                raise
         login = None if response is None else response.login
         if login is None:
             return None

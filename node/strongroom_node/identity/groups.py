@@ -150,9 +150,19 @@ def list_ancestors(source: IndexReader, group_ids: Iterable[str]) -> list[str]:
     return sorted(ancestor_ids)
 
 
-def add_member(tx: Transaction, group_id: str, entity_id: str) -> None:
+def get_writer(source: RecordReader, group_id: str, entity_id: str) -> bytes | None:
+    """Return who wrote a membership, `keys.PRESENT` if that was not recorded, or None if the entity is no member."""
+    return source.get(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") if keys.is_id(entity_id) else None
+
+
+def set_writer(tx: Transaction, group_id: str, entity_id: str, writer: bytes) -> None:
+    """Record the writer of an existing membership."""
+    tx.put(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}", writer)
+
+
+def add_member(tx: Transaction, group_id: str, entity_id: str, writer: bytes = keys.PRESENT) -> None:
     """Add an entity to a group."""
-    _write_memberships(tx, group_id, {entity_id: True})
+    _write_memberships(tx, group_id, {entity_id: True}, writer=writer)
 
 
 def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
@@ -161,7 +171,11 @@ def remove_member(tx: Transaction, group_id: str, entity_id: str) -> None:
 
 
 def _write_memberships(
-    tx: Transaction, group_id: str, is_member_by_id: dict[str, bool], markers: dict[str, bytes] | None = None
+    tx: Transaction,
+    group_id: str,
+    is_member_by_id: dict[str, bool],
+    markers: dict[str, bytes] | None = None,
+    writer: bytes = keys.PRESENT,
 ) -> None:
     """Add and remove members of a group, and update its member count once. `markers` are by entity ID."""
     markers = markers or {}
@@ -170,9 +184,9 @@ def _write_memberships(
     if difference := sum(is_member_by_id.values()) - existing_count:
         _adjust_member_count(tx, group_id, difference)
     for entity_id, is_member in is_member_by_id.items():
-        for key in (prefix + entity_id, f"{keys.ENTITY_GROUP}{entity_id}/{group_id}"):
+        for key, value in ((prefix + entity_id, writer), (f"{keys.ENTITY_GROUP}{entity_id}/{group_id}", keys.PRESENT)):
             if is_member:
-                tx.put(key, keys.PRESENT)
+                tx.put(key, value)
             else:
                 tx.delete(key)
         tx.put(keys.ENTITY_MEMBERSHIP_MARKER + entity_id, markers.get(entity_id, keys.PRESENT))
@@ -184,7 +198,9 @@ def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
     for group_id in group_ids:
         member_key = f"{keys.GROUP_MEMBER}{group_id}/{target_id}"
         if tx.get(member_key) is None:
-            tx.put(member_key, keys.PRESENT)
+            # Without a writer, the membership would pass for one that the target's SCIM client wrote.
+            is_from_scim = get_writer(tx, group_id, source_id) == keys.WRITTEN_BY_SCIM
+            tx.put(member_key, keys.WRITTEN_BY_SCIM if is_from_scim else keys.WRITTEN_BY_LOGIN)
             tx.put(f"{keys.ENTITY_GROUP}{target_id}/{group_id}", keys.PRESENT)
         else:
             _adjust_member_count(tx, group_id, -1)
@@ -321,41 +337,6 @@ def _count_ancestors(source: IndexReader, group_ids: list[str], excluded_ids: se
             pending.append((group_id, True))
             pending += [(parent, False) for parent in parents[group_id]]
     return {group_id: lineages[group_id].bit_count() - 1 for group_id in group_ids}
-
-
-def compute_external_changes(
-    source: RecordReader, accessor: str, entity_id: str, names: Iterable[str]
-) -> tuple[list[str], list[str]]:
-    """Return the IDs of the external groups that an entity must join, and of those that it must leave.
-
-    `names` are the group alias names that the auth mount with this `accessor` reports for the entity.
-
-    The entity also leaves external groups that have no alias: no mount reports them any more, and operators cannot
-    remove their members.
-    """
-    desired_ids: set[str] = set()
-    for name in names:
-        index_entry = source.get(f"{keys.GROUP_ALIAS_NAME}{accessor}/{keys.encode_name(name)}")
-        if index_entry is not None:
-            desired_ids.add(keys.unpack_pair(index_entry)[1])
-    current_ids = list_direct_groups(source, entity_id)
-    ids_to_leave = []
-    for group_id in current_ids:
-        group = None if group_id in desired_ids else get(source, group_id)
-        if group is None or group.type != "external":
-            continue
-        if group.alias is None or group.alias.mount_accessor == accessor:
-            ids_to_leave.append(group_id)
-    return sorted(desired_ids.difference(current_ids)), ids_to_leave
-
-
-def set_external_groups(tx: Transaction, accessor: str, entity_id: str, names: Iterable[str]) -> None:
-    """Set an entity's external group memberships for a mount to exactly the groups that the mount reports."""
-    ids_to_join, ids_to_leave = compute_external_changes(tx, accessor, entity_id, names)
-    for group_id in ids_to_leave:
-        remove_member(tx, group_id, entity_id)
-    for group_id in ids_to_join:
-        add_member(tx, group_id, entity_id)
 
 
 def link_child(tx: Transaction, parent: str, child: str) -> None:

@@ -9,7 +9,7 @@ entity/offboarded/<id>              the latest offboarding; it outlives the enti
 alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity; `alias_index.py` hashes some names
 group/id/<id>, group/name/<name>    as for entities
-group/member/<id>/<entity>          the group's member entities
+group/member/<id>/<entity>          the group's member entities; the value may name the membership's writer
 group/size/<id>                     the member count in decimal, if a membership changed in storage format 4 or later
 group/child/<id>/<group>            the group's member groups
 group/parent/<id>/<group>           the group's parent groups
@@ -40,6 +40,9 @@ GROUP_ALIAS_NAME: Final = "group-alias/name/"
 
 PRESENT: Final = b"1"
 """Placeholder value for keys whose existence is all that matters."""
+WRITTEN_BY_LOGIN: Final = b"login"
+WRITTEN_BY_SCIM: Final = b"scim"
+"""Values under `GROUP_MEMBER`. Older nodes check only that the key exists."""
 
 _NAME_BYTES_MAX: Final = 200
 _PLAIN_NAME: Final = re.compile(rf"[\w-][\w.-]{{0,{_NAME_BYTES_MAX - 1}}}", re.ASCII)

@@ -1,7 +1,7 @@
 """Look up entities and their policies for requests, and update them at login."""
 
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -10,7 +10,7 @@ import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import alias_index, entities, groups, keys, offboarding, scim, scim_users
+from strongroom_node.identity import alias_index, entities, groups, keys, memberships, offboarding, scim, scim_users
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
@@ -167,7 +167,7 @@ class IdentityStore:
         mount: Mount,
         alias_name: str,
         metadata: Mapping[str, str] | None = None,
-        group_aliases: Sequence[str] = (),
+        group_aliases: Sequence[str] | None = None,
         *,
         is_user_input: bool = False,
         former_names: Sequence[str] = (),
@@ -208,7 +208,7 @@ class IdentityStore:
             else:
                 self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
-            groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
+            memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
@@ -236,11 +236,21 @@ class IdentityStore:
             return
         with self.view.transaction() as tx:
             if entities.get(tx, entity.id) is not None:
-                groups.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
+                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
         await tx.commit()
 
-    def _has_group_changes(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> bool:
-        return any(groups.compute_external_changes(self.view, mount.accessor, entity_id, group_aliases))
+    async def leave_unreported_groups(
+        self, mount: Mount, entity_id: str, group_aliases: Sequence[str], *, only: Container[str]
+    ) -> None:
+        """Apply the removals of `sync_external_groups` to the groups whose IDs are in `only`."""
+        with self.view.transaction() as tx:
+            for group_id in memberships.compute_external_changes(tx, mount.accessor, entity_id, group_aliases)[1]:
+                if group_id in only:
+                    groups.remove_member(tx, group_id, entity_id)
+        await tx.commit()
+
+    def _has_group_changes(self, mount: Mount, entity_id: str, group_aliases: Sequence[str] | None) -> bool:
+        return any(memberships.compute_external_changes(self.view, mount.accessor, entity_id, group_aliases))
 
     def _rename_alias(
         self, tx: Transaction, mount: Mount, name: str, former_names: Sequence[str], metadata: dict[str, str] | None

@@ -8,7 +8,7 @@ import pytest
 from support.harness.mounted import build_mount
 from support.harness.node import running_node
 
-from strongroom_node.identity import entities, groups
+from strongroom_node.identity import entities, groups, memberships
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
@@ -375,7 +375,7 @@ async def test_login_through_another_mount_keeps_external_group_memberships(iden
         group = groups.get(tx, group_id)
         alias = entities.build_alias(group_id, LDAP.accessor, "ldap", "admins", identity.now())
         groups.put(tx, group, msgspec.structs.replace(group, alias=alias))
-        groups.set_external_groups(tx, LDAP.accessor, entity_id, ["admins"])
+        memberships.set_external_groups(tx, LDAP.accessor, entity_id, ["admins"])
 
     await run_in_transaction(identity, join_through_ldap)
     await identity.ensure_entity(USERPASS, "ann", {"changed": "yes"})

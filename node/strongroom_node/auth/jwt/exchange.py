@@ -5,6 +5,7 @@ Section numbers refer to OpenID Connect Core 1.0.
 
 import hmac
 from collections.abc import Collection
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import structlog
@@ -34,6 +35,16 @@ _CLIENT_REJECTED_TEXTS: Final = ("status 401", "(invalid_client)", "(unauthorize
 """How `request_json` reports that the token endpoint rejected the client (RFC 6749, section 5.2)."""
 
 _log = structlog.get_logger("jwt")
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderClaims:
+    """A user's verified claims, and the access token that came with them."""
+
+    claims: Claims = field(repr=False)
+    access_token: str = field(default="", repr=False)
+    is_complete: bool = False
+    """Whether the provider granted all of the role's scopes, which a user can remove from the authorization URL."""
 
 
 def find_state(engine: JWTEngine, request: Request) -> OAuthState | None:
@@ -77,7 +88,7 @@ async def redeem_code(
         if not posted_token:
             raise BadRequest(f"{LOGIN_FAILED_PREFIX} No code or id_token received.")
         posted_claims = await verify_id_token(engine, issuer, pending_login, role, posted_token)
-        return await build_login(engine, issuer, pending_login, role, posted_claims, "")
+        return await build_login(engine, issuer, pending_login, role, ProviderClaims(posted_claims))
     metadata = await issuer.metadata.get()
     async with issuer.exchange_semaphore:
         try:
@@ -87,8 +98,8 @@ async def redeem_code(
         except WebRequestFailed as error:
             _note_exchange_failure(error)
             raise translate_provider_error(error, f"{LOGIN_FAILED_PREFIX} Error exchanging oidc code") from error
-        id_claims, access_token = await read_claims(engine, issuer, pending_login, role, tokens)
-    return await build_login(engine, issuer, pending_login, role, id_claims, access_token)
+        user = await read_claims(engine, issuer, pending_login, role, tokens)
+    return await build_login(engine, issuer, pending_login, role, user)
 
 
 def _note_exchange_failure(error: WebRequestFailed) -> None:
@@ -101,17 +112,17 @@ def _note_exchange_failure(error: WebRequestFailed) -> None:
 
 
 async def build_login(
-    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, id_claims: Claims, access_token: str
+    engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, user: ProviderClaims
 ) -> Login:
     """Check verified claims against the role, and build the login. Raises BadRequest.
 
     User data from the provider's directory, such as groups, is added to the claims first.
     """
-    id_claims = await issuer.extend_claims(id_claims, role, access_token, is_caller_supplied=False)
+    id_claims = await issuer.extend_claims(user.claims, role, user.access_token, is_caller_supplied=False)
     engine.require_unchanged(issuer, pending_login.role, role)
     if role.verbose_oidc_logging:
         _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))
-    return claims.build_login(id_claims, pending_login.role, role, issuer.config.provider)
+    return claims.build_login(id_claims, pending_login.role, role, issuer.config.provider, is_complete=user.is_complete)
 
 
 async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Login) -> Response:
@@ -125,23 +136,24 @@ async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Lo
 
 async def read_claims(
     engine: JWTEngine, issuer: TokenIssuer, pending_login: OAuthState, role: Role, tokens: dict[str, Any]
-) -> tuple[Claims, str]:
+) -> ProviderClaims:
     """Return the user's claims and the access token from a token endpoint's response. Raises BadRequest."""
     metadata = await issuer.metadata.get()
     id_claims = await verify_id_token(engine, issuer, pending_login, role, str(tokens.get("id_token", "")))
     access_token = str(tokens.get("access_token") or "")
+    has_all_scopes = set(role.scope.split()) <= {"openid", *str(tokens.get("scope", "")).split()}
     if not metadata.userinfo_endpoint or not access_token:
-        return id_claims, access_token
+        return ProviderClaims(id_claims, access_token, has_all_scopes)
     try:
         userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebRequestFailed as error:
         _log.warning(
             "oidc userinfo request failed; using only the ID token's claims", mount=engine.mount.path, reason=str(error)
         )
-        return id_claims, access_token
-    return (
-        {**id_claims, **userinfo} if userinfo.get("sub") == id_claims.get("sub") else id_claims
-    ), access_token  # section 5.3.2
+        return ProviderClaims(id_claims, access_token)
+    if userinfo.get("sub") != id_claims.get("sub"):  # section 5.3.2
+        return ProviderClaims(id_claims, access_token)
+    return ProviderClaims({**id_claims, **userinfo}, access_token, has_all_scopes)
 
 
 async def verify_id_token(

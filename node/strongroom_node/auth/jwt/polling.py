@@ -147,5 +147,5 @@ async def _poll_provider(engine: JWTEngine, issuer: TokenIssuer, pending_login: 
             if error_code in {PENDING, SLOW_DOWN}:
                 raise BadRequest(error_code)
             raise BadRequest(f"authorization failed: {issuer.provider.describe_device_error(error_code)}")
-        id_claims, access_token = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
-    return await exchange.build_login(engine, issuer, pending_login, role, id_claims, access_token)
+        user = await exchange.read_claims(engine, issuer, pending_login, role, tokens)
+    return await exchange.build_login(engine, issuer, pending_login, role, user)

@@ -1,10 +1,16 @@
 """What a test login advises when a bound claim rejects it. The advice keeps the protection that the claim provides."""
 
+from collections.abc import Sequence
 from typing import Final
 
 from strongroom_node.auth.jwt.record import Role
 
 _GROUP_REMEDY: Final = "Add the user to one of the role's groups at the provider. Group names must match in case too."
+_GROUP_PATH_REMEDY: Final = (
+    "The provider sends full paths, so name the group as the claim does, with its leading slash (bound_claims). Keep "
+    "the full paths: without them, a subgroup of the same name is admitted too. If the name is right, test with a "
+    "member."
+)
 _DEFAULT_REMEDY: Final = (
     "Test with a caller that the role is meant for. If this is one, check the role's value for a typing error "
     "(bound_claims). It must match in case too."
@@ -31,6 +37,10 @@ _REMEDIES: Final = {
 }
 
 
-def suggest_claim_remedy(name: str, role: Role) -> str:
-    """Return what to change if the bound claim `name`, which may be a JSON pointer, has no allowed value."""
-    return _GROUP_REMEDY if name == role.groups_claim else _REMEDIES.get(name.removeprefix("/"), _DEFAULT_REMEDY)
+def suggest_claim_remedy(name: str, role: Role, values: Sequence[object]) -> str:
+    """Return what to change if none of the `values` of the bound claim `name`, possibly a JSON pointer, is allowed."""
+    name = name.removeprefix("/")
+    if name != role.groups_claim.removeprefix("/"):
+        return _REMEDIES.get(name, _DEFAULT_REMEDY)
+    has_paths = any(isinstance(value, str) and value.startswith("/") for value in values)
+    return _GROUP_PATH_REMEDY if has_paths else _GROUP_REMEDY

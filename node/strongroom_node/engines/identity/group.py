@@ -106,7 +106,7 @@ def _resolve_group_type(request: Request, before: Group | None) -> str:
         raise BadRequest(f'invalid group type "{group_type[:64]}"')
     if before is not None and group_type != before.type:
         raise BadRequest("group type cannot be changed")
-    if group_type == "external" and request.get("member_entity_ids"):
+    if group_type == "external" and before is None and request.get("member_entity_ids"):
         raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
     if group_type == "external" and request.get("member_group_ids"):
         raise BadRequest("member groups can't be set for external groups")
@@ -130,13 +130,12 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
         has_more_groups = group_type == "internal" and _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
             member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
-            if member_changes and group_type == "external":  # an empty list would remove the members added at login
-                raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
+            if member_changes and group_type == "external":
+                _check_external_removals(tx, request, base, member_changes)
             first_count = _count_first_batch(member_changes)
             groups.change_members(tx, base.id, member_changes[:first_count], engine.store.ancestors)
-        scim.check_group_change(
-            tx, before, after, changes_members=bool(member_changes or request.get("member_group_ids"))
-        )
+        changes_members = group_type == "internal" and bool(member_changes or request.get("member_group_ids"))
+        scim.check_group_change(tx, before, after, changes_members=changes_members)
         written_index = _require_group(tx, base.id).modify_index
     await tx.commit()
     while has_more_groups:
@@ -152,6 +151,20 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
             )
         await tx.commit()
     return None if before is not None else Response(data={"id": base.id, "name": base.name})
+
+
+def _check_external_removals(
+    tx: Transaction, request: Request, group: Group, changes: list[groups.MemberChange]
+) -> None:
+    """Raise BadRequest unless a request only removes members, none of whom the group's SCIM client has added.
+
+    A tool that writes a whole group with an empty list must not remove the members that logins have added.
+    """
+    if request.has("policies") or request.has("metadata") or any(is_added for _, is_added in changes):
+        raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
+    writers = (groups.get_writer(tx, group.id, entity_id) for entity_id, _ in changes)
+    if scim.get_owner(tx, "group", group.id) is not None:
+        scim.check_group_change(tx, group, group, changes_members=keys.WRITTEN_BY_SCIM in writers)
 
 
 def _count_first_batch(changes: list[groups.MemberChange]) -> int:

@@ -5,6 +5,7 @@ import math
 import pytest
 from joserfc.jwk import RSAKey
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
+from support.harness.external_groups import create_external_group, list_identity_policies
 
 from strongroom_node.auth.azure import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed
@@ -300,3 +301,13 @@ async def test_a_workload_identity_does_not_satisfy_a_scale_set_binding(node, az
     token = azure.issue_token(unassigned, xms_az_rid=azure.arm.build_id("web", SCALE_SET, "web"))
     with pytest.raises(BadRequest, match="neither token object id"):
         await log_in(node, token, vmss_name="web")
+
+
+async def test_login_that_bound_groups_reject_ends_external_memberships(node, azure, vm):
+    await create_external_group(node, "azure", "g1")
+    await write_role(node, bound_group_ids="g1")
+    auth = await log_in(node, azure.issue_token(vm, groups=["g1"]))
+    assert auth.identity_policies == ["g1"]
+    with pytest.raises(BadRequest, match="groups not authorized"):
+        await log_in(node, azure.issue_token(vm, groups=["g2"]))
+    assert await list_identity_policies(node, auth) == []

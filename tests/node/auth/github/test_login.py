@@ -2,6 +2,8 @@
 
 import pytest
 from support.fakes.vault import FakeResponse, running_fake
+from support.harness.external_groups import create_external_group, list_identity_policies
+from support.harness.node import running_node
 
 from strongroom_node.auth.github import ENGINE
 from strongroom_node.auth.github import login as login_module
@@ -180,3 +182,22 @@ async def test_login_requests_exactly_the_urls_that_vault_requests(mount, github
         "/user/teams?page=2&per_page=100",
     ]
     assert {request.headers["Accept"] for request in github.requests} == {"application/vnd.github.v3+json"}
+
+
+@pytest.mark.parametrize(("organizations", "is_renewal"), [([], False), ([], True), (["acme"], True)])
+async def test_rejected_login_or_renewal_ends_external_memberships(mount, github, organizations, is_renewal):
+    config = mount.engine.get_config()
+    async with running_node() as node:
+        await node.request("update", "sys/auth/github", type="github")
+        await node.request("update", "auth/github/config", organization="acme", base_url=config.base_url)
+        await node.request("update", "auth/github/map/teams/dev", value="mapped")
+        await create_external_group(node, "github", "dev")
+        token = github.token("ann", ["acme"], {"acme": ["dev"]})
+        auth = (await node.request("update", "auth/github/login", "", token=token)).auth
+        assert auth.identity_policies == ["dev"]
+        github.users[token] = github.users[github.token("ann", organizations)]
+        if is_renewal:
+            await node.expect_error("update", "auth/token/renew-self", auth.client_token)
+        else:
+            await node.expect_error("update", "auth/github/login", "", token=token)
+        assert await list_identity_policies(node, auth) == []

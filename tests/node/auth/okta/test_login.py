@@ -6,6 +6,7 @@ import hvac
 import pytest
 from support.fakes.cloud import CloudProxy
 from support.fakes.okta import API_TOKEN, CODE, CONFIG, NUMBER, PASSWORD, FakeOkta
+from support.harness.external_groups import create_external_group, list_identity_policies
 from support.harness.node import running_node
 from support.servers.server import BINARY, clean_environment, running_dev
 
@@ -176,3 +177,13 @@ async def test_logins_in_flight_are_limited_and_a_failed_one_frees_its_slot(node
     await node.expect_error(*LOGIN, password="wrong")
     assert (await node.request(*LOGIN, password=PASSWORD)).auth
     assert "too many concurrent Okta logins" in str(errors[0])
+
+
+async def test_rejected_renewal_ends_external_memberships(node, okta):
+    await create_external_group(node, "okta", "search")
+    okta.groups = [*okta.groups, "search"]
+    auth = (await node.request(*LOGIN, password=PASSWORD)).auth
+    assert auth.identity_policies == ["search"]
+    okta.groups = ["Shop"]
+    assert "have changed" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
+    assert await list_identity_policies(node, auth) == []

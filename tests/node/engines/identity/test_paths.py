@@ -311,14 +311,18 @@ async def test_group_alias_can_be_created_read_moved_and_deleted(identity):
     assert await identity.body("list", "group-alias/id") == {}
 
 
-async def test_members_of_an_external_group_cannot_be_cleared_manually(identity):
+async def test_members_of_an_external_group_can_only_be_removed_by_a_request_of_its_own(identity):
     group = await create(identity, "group", name="x", type="external", member_entity_ids=[])
     await create(identity, "group-alias", name="admins", mount_accessor=LDAP.accessor, canonical_id=group)
     await identity.request("update", f"group/id/{group}", {"member_entity_ids": [], "policies": ["p"]})
     entity = await identity.engine.store.ensure_entity(LDAP, "ann", group_aliases=["admins"])
-    with pytest.raises(BadRequest, match="member entities can't be set manually for external groups"):
-        await identity.request("update", f"group/id/{group}", {"member_entity_ids": []})
+    other = await identity.engine.store.ensure_entity(LDAP, "bob")
+    for fields in ({"policies": ["p"]}, {"metadata": {"a": "b"}}, {"member_entity_ids": [entity, other]}):
+        with pytest.raises(BadRequest, match="member entities can't be set manually for external groups"):
+            await identity.request("update", f"group/id/{group}", {"member_entity_ids": [], **fields})
     assert (await identity.body("read", f"group/id/{group}"))["member_entity_ids"] == [entity]
+    await identity.request("update", f"group/id/{group}", {"member_entity_ids": []})
+    assert identity.engine.store.get_policies(entity) == ()
 
 
 async def test_lookup_finds_entities_and_groups_by_name_id_or_alias(identity):

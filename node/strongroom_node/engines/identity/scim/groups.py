@@ -36,8 +36,9 @@ def find_linked_group(tx: Transaction, client: SCIMClient, change: Change) -> Gr
     """
     names = (change.attributes.get("externalId", ""), change.name) if client.alias_mount_accessor else ()
     candidates = [_get_by_alias(tx, client, name) for name in names]
-    if (namesake := groups.get_by_name(tx, change.name)) is not None and namesake.type == "internal":
-        candidates.append(namesake)
+    renamed_ids = tx.list_page(scim.build_display_name_prefix(client, change.name), limit=1)
+    namesakes = (groups.get_by_name(tx, change.name), *(groups.get(tx, group_id) for group_id in renamed_ids))
+    candidates += [each for each in namesakes if each is not None and each.type == "internal"]
     return next((each for each in candidates if each and scim.is_unconfirmed(tx, client, "group", each.id)), None)
 
 
@@ -80,8 +81,9 @@ def nest_group_batch(tx: Transaction, client: SCIMClient, group: Group, pushed: 
     groups.set_children(tx, group.id, [*groups.list_children(tx, group.id), pushed.id])
     for entity_id in tx.list_page(f"{keys.GROUP_MEMBER}{group.id}/", limit=MEMBERSHIP_BATCH_SIZE):
         user = scim.get_resource(tx, client, "user", entity_id)
-        if user is None or user.is_unconfirmed:  # the provider has not reported this person's teams
-            groups.add_member(tx, pushed.id, entity_id)
+        is_unreported = user is None or user.is_unconfirmed  # the provider has not reported this person's teams
+        if is_unreported and groups.get_writer(tx, pushed.id, entity_id) is None:
+            groups.add_member(tx, pushed.id, entity_id, keys.WRITTEN_BY_LOGIN)
     if groups.remove_members_batch(tx, group.id, MEMBERSHIP_BATCH_SIZE):
         return False
     alias = msgspec.structs.replace(group.alias, owner=pushed.id, updated=now)
@@ -155,8 +157,28 @@ def list_member_changes(tx: Transaction, group_id: str, change: Change) -> list[
     """Return the memberships to change. The current members are read only if the request replaces all of them."""
     if not change.replaces_members:
         return list(change.members.items())
-    member_ids = (entity_id for entity_id, is_member in change.members.items() if is_member)
-    return groups.compute_member_changes(tx, group_id, member_ids)
+    member_ids = [entity_id for entity_id, is_member in change.members.items() if is_member]
+    changes = dict(groups.compute_member_changes(tx, group_id, member_ids))
+    if (group := groups.get(tx, group_id)) is not None and group.type == "external":
+        changes |= dict.fromkeys(member_ids, True)  # the client becomes the writer of those that logins added
+    return list(changes.items())
+
+
+async def attribute_members_to_logins(store: IdentityStore, client: SCIMClient, group_id: str) -> None:
+    """Record that logins wrote the members of an unconfirmed external group, before the client first writes it."""
+    group = store.get_group(group_id)
+    after = ""
+    while group is not None and group.type == "external":
+        with store.view.transaction() as tx:
+            if not scim.is_unconfirmed(tx, client, "group", group_id):
+                return
+            page = tx.list_page(f"{keys.GROUP_MEMBER}{group_id}/", after, MEMBERSHIP_BATCH_SIZE)
+            for entity_id in page:
+                groups.set_writer(tx, group_id, entity_id, keys.WRITTEN_BY_LOGIN)
+        await tx.commit()
+        if len(page) < MEMBERSHIP_BATCH_SIZE:
+            return
+        after = page[-1]
 
 
 def require_own_user(source: RecordReader, client: SCIMClient, entity_id: str) -> None:
@@ -169,11 +191,31 @@ def require_own_user(source: RecordReader, client: SCIMClient, entity_id: str) -
 def change_members(tx: Transaction, client: SCIMClient, group_id: str, changes: Iterable[MemberChange]) -> None:
     """Add users of the client to its group, and remove members. Removing one that is absent has no effect."""
     for entity_id, is_added in changes:
-        is_member = keys.is_id(entity_id) and tx.get(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") is not None
+        writer = groups.get_writer(tx, group_id, entity_id)
+        is_member = writer is not None
         if is_added and not is_member:
             require_own_user(tx, client, entity_id)
         if is_added != is_member:
             groups.change_members(tx, group_id, [(entity_id, is_added)])
+        if is_added and writer != keys.WRITTEN_BY_SCIM and scim.get_owner(tx, "user", entity_id) is not None:
+            groups.set_writer(tx, group_id, entity_id, keys.WRITTEN_BY_SCIM)
+
+
+def withdraw_group_batch(tx: Transaction, client: SCIMClient, group_id: str, now: int) -> bool:
+    """Apply one batch of a provider's deletion of a group. Return True when done.
+
+    A linked group is emptied and becomes unconfirmed again: its policies, alias and parents are an administrator's.
+    """
+    resource = scim.get_resource(tx, client, "group", group_id)
+    group = groups.get(tx, group_id)
+    if group is None or resource is None or not resource.display_name:
+        return delete_group_batch(tx, client, group_id)
+    if groups.remove_members_batch(tx, group_id, MEMBERSHIP_BATCH_SIZE):
+        return False
+    name = get_claim_name(group, resource)
+    resource = msgspec.structs.replace(resource, attributes={}, updated=now, is_unconfirmed=True, display_name=name)
+    scim.put_resource(tx, client, "group", group_id, resource)
+    return True
 
 
 def delete_group_batch(tx: Transaction, client: SCIMClient, group_id: str) -> bool:

@@ -182,6 +182,7 @@ async def _try_write(directory: Directory, request: Request, build_change: _Buil
     request.stores_input = change.active is False  # a namespace that is at its `max_bytes` must still offboard
     if kind == "group":
         await _precheck_group(directory, resource_id or linked_id, state, change)
+        await groups.attribute_members_to_logins(engine.store, client, resource_id or linked_id)
     with engine.store.view.transaction() as tx:
         _require_same_client(tx, request, client)
         if _find_linked_id(tx, directory, resource_id, change) != linked_id:
@@ -272,7 +273,7 @@ async def delete_resource(kind: Kind, engine: IdentityEngine, request: Request) 
                 limit = groups.MEMBERSHIP_BATCH_SIZE
                 is_deleted = users.delete_user(engine, tx, client, resource_id, limit) < limit
             else:
-                is_deleted = groups.delete_group_batch(tx, client, resource_id)
+                is_deleted = groups.withdraw_group_batch(tx, client, resource_id, engine.store.now())
         await tx.commit()
     if kind == "user":
         await _await_offboarding(engine, resource_id)

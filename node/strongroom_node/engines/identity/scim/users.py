@@ -5,7 +5,7 @@ import msgspec
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.merge import enforce_tenant_limit
 from strongroom_node.engines.identity.scim.messages import Change, build_conflict, is_valid_name
-from strongroom_node.identity import entities, groups, offboarding, scim, scim_users
+from strongroom_node.identity import entities, groups, keys, offboarding, scim, scim_users
 from strongroom_node.identity.keys import lowercase_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
@@ -55,8 +55,17 @@ def put_user(engine: IdentityEngine, tx: Transaction, client: SCIMClient, user_i
         entities.put(tx, before, entity)
     if change.active is False:
         _deactivate(engine, tx, client, entity)
+    if scim.is_unconfirmed(tx, client, "user", entity.id):
+        _attribute_memberships_to_logins(tx, entity.id)
     scim.put_resource(tx, client, "user", entity.id, SCIMResource(attributes=change.attributes, updated=now))
     return entity.id
+
+
+def _attribute_memberships_to_logins(tx: Transaction, entity_id: str) -> None:
+    """Keep the memberships that have no recorded writer from passing for the client's once it confirms the user."""
+    for group_id in groups.list_direct_groups(tx, entity_id):
+        if scim.get_owner(tx, "group", group_id) and groups.get_writer(tx, group_id, entity_id) == keys.PRESENT:
+            groups.set_writer(tx, group_id, entity_id, keys.WRITTEN_BY_LOGIN)
 
 
 def _needs_new_alias(tx: Transaction, client: SCIMClient, entity: Entity, name: str) -> bool:

@@ -1,0 +1,84 @@
+"""A rejected login ends the memberships that the provider no longer reports, but sheds no restriction."""
+
+import pytest
+from support.harness.external_groups import create_external_group
+from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
+from support.harness.node import running_node
+
+from strongroom_node.sdk.errors import BadRequest
+
+ROLE = {**JWT_ROLE, "groups_claim": "groups", "bound_claims": {"groups": "search", "verified": True}}
+DENY = 'path "secret/*" { capabilities = ["deny"] }'
+
+
+async def log_in(node, name="bob", role="ci", **claims):
+    jwt = sign_jwt(name, node.now(), **{"verified": True, **claims})
+    return (await node.request("update", "auth/jwt/login", "", jwt=jwt, role=role)).auth
+
+
+async def reject_and_list_groups(node, bob, **claims):
+    with pytest.raises(BadRequest):
+        await log_in(node, **claims)
+    return {group.name for group in node.core.components.identity.list_groups(bob) if group.type == "external"}
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        await node.request("update", "sys/auth/jwt", type="jwt")
+        await node.request("update", "auth/jwt/config", **JWT_CONFIG)
+        await node.request("update", "auth/jwt/role/ci", **ROLE)
+        await node.request("update", "sys/policies/acl/search", policy=DENY.replace("deny", "read"))
+        for name in ("search", "staff", "other"):
+            await create_external_group(node, "jwt", name)
+        yield node
+
+
+@pytest.fixture
+async def bob(node):
+    return (await log_in(node, groups=["search", "staff"])).entity_id
+
+
+@pytest.mark.parametrize("bound_name", ["groups", "/groups"])
+@pytest.mark.parametrize(
+    ("claims", "remaining"), [({"groups": ["staff", "other"]}, {"staff"}), ({"groups": []}, set()), ({}, set())]
+)
+async def test_rejected_login_leaves_groups_and_joins_none(node, bob, bound_name, claims, remaining):
+    await node.request("update", "auth/jwt/role/ci", **ROLE | {"bound_claims": {bound_name: "search"}})
+    assert await reject_and_list_groups(node, bob, **claims) == remaining
+
+
+async def test_login_that_does_not_prove_the_person_or_their_groups_changes_nothing(node, bob):
+    for claims in (
+        {"groups": [], "verified": False},
+        {"groups": [], "aud": "another"},
+        {"groups": [], "name": "Bob"},
+        {"groups": [], "name": "stranger"},
+        {"groups": [7]},
+        {"_claim_names": {"groups": "source"}},
+        {"hasgroups": True},
+    ):
+        assert await reject_and_list_groups(node, bob, **claims) == {"search", "staff"}, claims
+    assert node.core.components.identity.count_entities() == 1
+
+
+@pytest.mark.parametrize("restriction", ["deny", "parent", "namespace", "mfa"])
+async def test_omitted_claim_or_another_role_sheds_no_restriction(node, bob, restriction):
+    staff_id = (await node.request("read", "identity/group/name/staff")).data["id"]
+    if restriction == "deny":
+        await node.request("update", "sys/policies/acl/staff", policy=DENY)
+    elif restriction == "mfa":
+        accessor = (await node.request("read", "sys/auth/token")).data["accessor"]
+        await node.request("update", "identity/entity-alias", name="bob", canonical_id=bob, mount_accessor=accessor)
+        method_id = (await node.request("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
+        path = "identity/mfa/login-enforcement/staff"
+        await node.request("update", path, mfa_method_ids=method_id, identity_group_ids=staff_id)
+    else:
+        await node.request("update", "sys/namespaces/tenant")
+        prefix = "tenant/" if restriction == "namespace" else ""
+        await node.request("update", f"{prefix}sys/policies/acl/limits", policy=DENY)
+        await node.request("update", f"{prefix}identity/group", policies="limits", member_group_ids=staff_id)
+    await node.request("update", "auth/jwt/role/apps", **JWT_ROLE, groups_claim="apps", bound_claims={"apps": "a"})
+    assert await reject_and_list_groups(node, bob) == {"staff"}
+    assert await reject_and_list_groups(node, bob, role="apps", apps=[], groups=["staff"]) == {"staff"}
+    assert await reject_and_list_groups(node, bob, groups=[]) == set()
