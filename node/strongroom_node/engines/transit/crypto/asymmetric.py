@@ -6,11 +6,13 @@ the barrier guarantees their integrity.
 """
 
 from abc import ABC, abstractmethod
+from contextlib import suppress
 from typing import ClassVar, Final, cast
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
+from nacl.exceptions import BadSignatureError
 
 from strongroom_node.engines.transit.crypto.derivation import derive_key_bytes
 from strongroom_node.engines.transit.crypto.material import (
@@ -30,6 +32,9 @@ from strongroom_storage.crypto.entropy import random_bytes
 
 SEED_BYTES: Final = 32
 MU_BYTES: Final = 64
+_ED25519_SIGNATURE_BYTES: Final = 64
+SODIUM_INPUT_BYTES_MAX: Final = 4096
+"""libsodium's curve arithmetic is faster than OpenSSL's, but its slower SHA-512 dominates for longer inputs."""
 _MLDSA_PREFIX_BYTES: Final = 22
 """Number of bytes before the raw key in an ML-DSA SubjectPublicKeyInfo, in all parameter sets (RFC 9881)."""
 
@@ -338,7 +343,11 @@ _HASHES_BY_COORDINATE_BYTES: Final[dict[int, hashes.HashAlgorithm]] = {
 class Ed25519Version(SigningVersion):
     """Ed25519, which hashes its input internally and supports key derivation."""
 
-    __slots__ = ()
+    __slots__ = ("_sodium_key",)
+
+    def __init__(self, stored: VersionRecord) -> None:
+        super().__init__(stored)
+        self._sodium_key = b""
 
     def _decode_private_key(self) -> PrivateKey:
         return ed25519.Ed25519PrivateKey.from_private_bytes(self.stored.secret[:SEED_BYTES])
@@ -354,12 +363,29 @@ class Ed25519Version(SigningVersion):
 
     def sign(self, data: bytes, options: SignatureOptions) -> bytes:  # noqa: ARG002  -- the hash is fixed
         """Sign the data directly, ignoring the requested hash algorithm."""
-        return cast("ed25519.Ed25519PrivateKey", self.require_private_key()).sign(data)
+        if len(data) > SODIUM_INPUT_BYTES_MAX or not self.has_private:
+            return cast("ed25519.Ed25519PrivateKey", self.require_private_key()).sign(data)
+        from nacl.bindings import crypto_sign, crypto_sign_seed_keypair  # noqa: PLC0415  -- loads libsodium
+
+        if not self._sodium_key:  # from the seed alone: signing with a wrong public half would reveal the key
+            _, self._sodium_key = crypto_sign_seed_keypair(self.stored.secret[:SEED_BYTES])
+        return crypto_sign(data, self._sodium_key)[:_ED25519_SIGNATURE_BYTES]
 
     def verify(self, data: bytes, signature: bytes, options: SignatureOptions) -> bool:  # noqa: ARG002  -- the hash is fixed
-        """Return whether the Ed25519 signature is valid."""
+        """Return whether the Ed25519 signature is valid.
+
+        Only OpenSSL rejects a signature: unlike libsodium, it accepts points of small order and
+        non-canonical public keys.
+        """
+        public_key = cast("ed25519.Ed25519PublicKey", self.get_public_key())
+        if len(data) <= SODIUM_INPUT_BYTES_MAX and len(signature) == _ED25519_SIGNATURE_BYTES:
+            from nacl.bindings import crypto_sign_open  # noqa: PLC0415  -- loads libsodium
+
+            with suppress(BadSignatureError):
+                crypto_sign_open(signature + data, public_key.public_bytes_raw())
+                return True
         try:
-            cast("ed25519.Ed25519PublicKey", self.get_public_key()).verify(signature, data)
+            public_key.verify(signature, data)
         except InvalidSignature:
             return False
         return True
