@@ -20,9 +20,8 @@ from strongroom_client.response import REDIRECTS, RESPONSE_BYTES_MAX, Response, 
 from strongroom_client.retry import compute_retry_delay, is_retryable
 from strongroom_client.settings import Settings, redact_address
 from strongroom_client.transports.connection_errors import describe_failure, is_tls_failure
-from strongroom_client.transports.endpoint import Endpoint, check_token, follow_redirect
-from strongroom_client.transports.sync_transport import describe_peer, open_connection
-from strongroom_client.transports.tls import create_tls_context
+from strongroom_client.transports.endpoint import Endpoint, Target, check_token, follow_redirect
+from strongroom_client.transports.sync_transport import ConnectionPool, PooledConnection, describe_peer
 
 UPLOAD_CHUNK_BYTES = 256 * 1024
 """The chunk size for file uploads."""
@@ -33,8 +32,8 @@ WRAP_TTL_DEFAULT = "5m"
 
 _APPROVAL_REQUIRED_MESSAGE = "the request was not executed: it requires approval, and this command cannot wait for it"
 
-_Connection = tuple[http.client.HTTPConnection, Mapping[str, str] | None]
-"""A connection, and its proxy headers."""
+_NODE_INDEPENDENT_STATUSES = frozenset({200, 204, 400, 403, 404})
+"""After any other status, the next request gets a new connection, for which a load balancer may choose another node."""
 
 
 class DryRun(ClientError):
@@ -53,6 +52,9 @@ class SyncClient:
 
     `on_denied` is called with the client, the request and the response of a 403. It returns the MFA credentials with
     which to send the request once more, or an empty string.
+
+    With a `pool`, reads reuse a connection, and are repeated once if the server closes it without a response. A write
+    always gets a new connection, so reuse can neither repeat it nor leave its result unknown.
     """
 
     def __init__(
@@ -64,6 +66,7 @@ class SyncClient:
         sleep: Callable[[float], None] = time.sleep,
         on_pending: "Callable[[SyncClient, str, Response], Response] | None" = None,
         on_denied: "Callable[[SyncClient, Request, Response], str] | None" = None,
+        pool: ConnectionPool | None = None,
     ) -> None:
         self._on_pending = on_pending
         self._on_denied = on_denied
@@ -71,9 +74,10 @@ class SyncClient:
         self.is_dry_run = is_dry_run
         self._token = token
         self._sleep = sleep
-        self._tls: ssl.SSLContext | None = None
         self._endpoint = Endpoint(settings)
-        self._open_connections: dict[tuple[str, str], _Connection] | None = None
+        self._shared_pool = pool
+        self._pool = pool or ConnectionPool(reuse_seconds=0)
+        self._keep_alive_pool: ConnectionPool | None = None
         check_token(token)
 
     @property
@@ -99,21 +103,21 @@ class SyncClient:
             sleep=self._sleep,
             on_pending=self._on_pending,
             on_denied=self._on_denied,
+            pool=self._shared_pool,
         )
 
     @contextlib.contextmanager
     def keep_alive(self) -> Iterator[None]:
-        """Reuse connections for a quick series of calls on one thread, which saves a TLS handshake for each.
+        """Send a series of calls on one thread over one new connection, and so to one node behind a load balancer.
 
-        A call is repeated if the server closed its connection in the meantime, so each must be safe to repeat.
+        The connection is replaced if the server closes it. A read that is in flight then is repeated; a write fails.
         """
-        connections = self._open_connections = {}
+        pool = self._keep_alive_pool = ConnectionPool(float("inf"), self._pool.tls_contexts)
         try:
             yield
         finally:
-            self._open_connections = None
-            for connection, _ in connections.values():
-                connection.close()
+            self._keep_alive_pool = None
+            pool.close()
 
     def call(
         self,
@@ -221,8 +225,8 @@ class SyncClient:
         while True:
             connection, response = self._connect(request, None, timeout_seconds, "Upgrade")
             if response.status == 101:
-                return connection, response
-            with contextlib.closing(connection):
+                return connection.http, response
+            with contextlib.closing(connection.http):
                 rejection = _read_response(response)
             is_redirect = may_redirect and rejection.status in REDIRECTS
             if not is_redirect or not (redirected := follow_redirect(request, rejection.get_header("Location"))):
@@ -252,12 +256,18 @@ class SyncClient:
         return response if redirected is None else self._exchange(redirected)
 
     def _exchange(self, request: Request) -> Response:
-        if self._open_connections is None:
-            return _read_response(self._open_response(request, None))
-        if self._open_connections:
-            with contextlib.suppress(ConnectionFailed):  # the connection is now closed, and the next use reopens it
-                return _read_response(self._connect(request, None, 0.0, "keep-alive")[1])
-        return _read_response(self._connect(request, None, 0.0, "keep-alive")[1])
+        pool = self._keep_alive_pool or self._pool
+        connection, head = self._connect(request, None, 0.0, "keep-alive" if pool.reuse_seconds else "close")
+        try:
+            response = _read_response(head)
+        except BaseException:
+            connection.http.close()
+            raise
+        if self._keep_alive_pool or response.status in _NODE_INDEPENDENT_STATUSES:
+            pool.release(connection)
+        else:
+            connection.http.close()
+        return response
 
     def _open_response(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float = 0.0
@@ -266,7 +276,7 @@ class SyncClient:
 
     def _connect(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float, connection_option: str
-    ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
+    ) -> tuple[PooledConnection, http.client.HTTPResponse]:
         """Send a request, and repeat it while the server rejects it for overload and the delays fit the timeout."""
         failures = 0
         remaining_seconds = self.settings.timeout_seconds
@@ -282,7 +292,7 @@ class SyncClient:
             if delay is None or failures > self.settings.overload_retries_max:
                 return connection, response
             response.close()
-            connection.close()
+            connection.http.close()
             if upload is not None:
                 upload.seek(0)
             remaining_seconds -= delay
@@ -290,46 +300,54 @@ class SyncClient:
 
     def _connect_once(
         self, request: Request, upload: BinaryIO | None, timeout_seconds: float, connection_option: str
-    ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
+    ) -> tuple[PooledConnection, http.client.HTTPResponse]:
         settings = self.settings
         if timeout_seconds > settings.timeout_seconds:
             settings = settings._replace(timeout_seconds=timeout_seconds)
         target = self._endpoint.resolve_target(request)
-        connections = (
-            {} if self._open_connections is None or connection_option != "keep-alive" else self._open_connections
-        )
-        origin = (target.url.scheme, target.url.netloc)
-        if origin not in connections:
-            connections[origin] = open_connection(target, settings, self._load_tls)
-        connection, proxy_headers = connections[origin]
-        request_target = target.origin_form if proxy_headers is None else request.url
-        headers = {
-            **self._endpoint.build_auth_headers(target),
-            **request.headers,
-            **(proxy_headers or {}),
-            "Connection": connection_option,
-        }
+        headers = {**self._endpoint.build_auth_headers(target), **request.headers, "Connection": connection_option}
+        is_read = _is_read(request)
+        may_reuse = connection_option == "keep-alive" and (is_read or self._keep_alive_pool is not None)
+        pool = self._keep_alive_pool if may_reuse and self._keep_alive_pool else self._pool
+        connection = pool.acquire(target, settings, may_reuse=may_reuse)
         try:
-            if upload is None:
-                connection.request(request.method, request_target, body=request.body, headers=headers)
-            else:
-                _upload(connection, request.method, request_target, upload, headers)
-            return connection, connection.getresponse()
-        except (OSError, http.client.HTTPException) as error:
-            connection.close()
-            is_tls_error = is_tls_failure(error)
-            is_eof = isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead)
-            reason = describe_failure(EOFError() if is_eof else error, request.url, describe_peer(connection))
-            raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_tls_error) from error
-        except ValueError as error:
-            connection.close()
-            raise ConnectionFailed(request.method, request.url, "malformed request", is_retryable=False) from error
+            return connection, _send_on(connection, target, request, upload, headers)
+        except ConnectionFailed as error:
+            was_reused = connection.expires_at is not None
+            was_closed = isinstance(error.__cause__, ConnectionError | ssl.SSLError)
+            if not (is_read and was_reused and was_closed):
+                raise
+        connection = pool.acquire(target, settings, may_reuse=False)
+        return connection, _send_on(connection, target, request, upload, headers)
 
-    def _load_tls(self, settings: Settings) -> ssl.SSLContext:
-        """Load the CAs and the client certificate once; the system's CAs take longer to load than a request."""
-        if self._tls is None:
-            self._tls = create_tls_context(settings)
-        return self._tls
+
+def _is_read(request: Request) -> bool:
+    """Return whether a request is safe to repeat. Wrapping creates a token, and MFA consumes a passcode."""
+    return request.method in {"GET", "HEAD", "LIST"} and {"X-Vault-Wrap-TTL", "X-Vault-MFA"}.isdisjoint(request.headers)
+
+
+def _send_on(
+    pooled: PooledConnection, target: Target, request: Request, upload: BinaryIO | None, headers: Mapping[str, str]
+) -> http.client.HTTPResponse:
+    """Send a request once, and return the unread response. Raises ConnectionFailed, and closes the connection."""
+    connection = pooled.http
+    request_target = target.origin_form if pooled.proxy_headers is None else request.url
+    headers = {**headers, **(pooled.proxy_headers or {})}
+    try:
+        if upload is None:
+            connection.request(request.method, request_target, body=request.body, headers=headers)
+        else:
+            _upload(connection, request.method, request_target, upload, headers)
+        return connection.getresponse()
+    except (OSError, http.client.HTTPException) as error:
+        connection.close()
+        is_tls_error = is_tls_failure(error)
+        is_eof = isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead)
+        reason = describe_failure(EOFError() if is_eof else error, request.url, describe_peer(connection))
+        raise ConnectionFailed(request.method, request.url, reason, is_retryable=not is_tls_error) from error
+    except ValueError as error:
+        connection.close()
+        raise ConnectionFailed(request.method, request.url, "malformed request", is_retryable=False) from error
 
 
 def build_api_error(request: Request, response: Response) -> APIError:

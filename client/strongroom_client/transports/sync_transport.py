@@ -1,13 +1,22 @@
-"""Blocking connections: plaintext, TLS, Unix socket, or through a proxy."""
+"""Blocking connections and their pool: plaintext, TLS, Unix socket, or through a proxy."""
 
 import http.client
 import socket
 import ssl
-from collections.abc import Callable, Mapping
+import time
+from collections.abc import Callable, Hashable, Mapping
+from functools import partial
+from typing import Final, NamedTuple
 
 from strongroom_client.settings import Settings
 from strongroom_client.transports.endpoint import PORTS, Target, build_basic_auth, find_proxy
-from strongroom_client.transports.tls import create_tls_context
+from strongroom_client.transports.tls import TLSContextCache, create_tls_context, select_tls_settings
+
+REUSE_SECONDS: Final = 1.0
+"""How long a connection is reused after its first response.
+
+This is below any usual idle timeout, and lets a load balancer choose another node for a command that polls.
+"""
 
 
 class UnixConnection(http.client.HTTPConnection):
@@ -33,23 +42,47 @@ def describe_peer(connection: http.client.HTTPConnection) -> str:
 
 
 class TLSConnection(http.client.HTTPConnection):
-    """HTTP over TLS, with a server name that may differ from the host."""
+    """HTTP over TLS, with a server name that may differ from the host.
+
+    If the certificate cannot be verified and `load_fallback` returns another context, that one is tried too.
+    """
 
     default_port = 443
 
-    def __init__(self, host: str, port: int, timeout_seconds: float, context: ssl.SSLContext, name: str) -> None:
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        timeout_seconds: float,
+        context: ssl.SSLContext,
+        name: str,
+        *,
+        load_fallback: Callable[[], ssl.SSLContext] | None = None,
+    ) -> None:
         super().__init__(host, port, timeout=timeout_seconds)
         self._context = context
         self._server_name = name or host
+        self._load_fallback = load_fallback
 
     def connect(self) -> None:
         """Open the socket and perform the TLS handshake."""
+        try:
+            self._connect_with(self._context)
+        except ssl.SSLCertVerificationError:
+            if self._load_fallback is None or (fallback := self._load_fallback()) is self._context:
+                raise
+            self._connect_with(fallback)
+
+    def _connect_with(self, context: ssl.SSLContext) -> None:
         super().connect()
-        self.sock = self._context.wrap_socket(self.sock, server_hostname=self._server_name)
+        self.sock = context.wrap_socket(self.sock, server_hostname=self._server_name)
 
 
 def open_connection(
-    target: Target, settings: Settings, load_tls: Callable[[Settings], ssl.SSLContext] = create_tls_context
+    target: Target,
+    settings: Settings,
+    load_tls: Callable[[Settings], ssl.SSLContext] = create_tls_context,
+    load_fallback: Callable[[], ssl.SSLContext] | None = None,
 ) -> tuple[http.client.HTTPConnection, Mapping[str, str] | None]:
     """Create a connection to the target, and return it with the proxy headers.
 
@@ -61,14 +94,72 @@ def open_connection(
     scheme, host = target.url.scheme, target.url.hostname or ""
     port = target.url.port or PORTS[scheme]
     proxy = find_proxy(settings, target.url)
+    server_name = settings.tls_server_name or host
     if proxy is None:
         if scheme == "http":
             return http.client.HTTPConnection(host, port, timeout=timeout), None
-        return TLSConnection(host, port, timeout, load_tls(settings), settings.tls_server_name), None
+        return TLSConnection(host, port, timeout, load_tls(settings), server_name, load_fallback=load_fallback), None
     proxy_host, proxy_port = proxy.hostname or "", proxy.port or PORTS.get(proxy.scheme, 80)
     headers = {"Proxy-Authorization": build_basic_auth(proxy)} if proxy.username is not None else {}
     if scheme == "http":
         return http.client.HTTPConnection(proxy_host, proxy_port, timeout=timeout), headers
-    tunnel = TLSConnection(proxy_host, proxy_port, timeout, load_tls(settings), settings.tls_server_name or host)
+    tunnel = TLSConnection(
+        proxy_host, proxy_port, timeout, load_tls(settings), server_name, load_fallback=load_fallback
+    )
     tunnel.set_tunnel(host, port, headers)
     return tunnel, None
+
+
+class PooledConnection(NamedTuple):
+    """A connection with the proxy headers of `open_connection`. `expires_at` is None until its first response."""
+
+    key: Hashable
+    http: http.client.HTTPConnection
+    proxy_headers: Mapping[str, str] | None
+    expires_at: float | None = None
+
+
+class ConnectionPool:
+    """Holds one idle connection for each server. Threads may share it: a connection in use is not in the pool."""
+
+    def __init__(self, reuse_seconds: float, tls_contexts: TLSContextCache | None = None) -> None:
+        self.reuse_seconds = reuse_seconds
+        self.tls_contexts = tls_contexts or TLSContextCache()
+        self._idle: dict[Hashable, PooledConnection] = {}
+
+    def acquire(self, target: Target, settings: Settings, *, may_reuse: bool) -> PooledConnection:
+        """Return the target's idle connection, or replace it with a new one. Raises SettingsInvalid."""
+        route = target.url.scheme, target.url.netloc, target.socket_path, settings.proxy
+        key = route, select_tls_settings(settings), settings.tls_server_name, settings.timeout_seconds
+        if idle := self._idle.pop(key, None):
+            if may_reuse and time.monotonic() < (idle.expires_at or 0) and _is_usable(idle.http):
+                return idle
+            idle.http.close()
+        load_fallback = partial(self.tls_contexts.load_with_bundle, settings)
+        return PooledConnection(key, *open_connection(target, settings, self.tls_contexts.load, load_fallback))
+
+    def release(self, connection: PooledConnection) -> None:
+        """Take back a connection whose response has been read completely."""
+        if connection.expires_at is None:
+            connection = connection._replace(expires_at=time.monotonic() + self.reuse_seconds)
+        is_reusable = self.reuse_seconds and connection.http.sock is not None
+        if not is_reusable or self._idle.setdefault(connection.key, connection) is not connection:
+            connection.http.close()
+
+    def close(self) -> None:
+        """Close the idle connections. From now on, each request gets a new connection."""
+        self.reuse_seconds = 0.0
+        for key in list(self._idle):
+            if idle := self._idle.pop(key, None):
+                idle.http.close()
+
+
+def _is_usable(connection: http.client.HTTPConnection) -> bool:
+    """Return whether the server has neither closed an idle connection nor sent anything on it, such as a 408."""
+    connection.sock.settimeout(0)
+    try:
+        connection.sock.recv(1)
+    except OSError as error:
+        connection.sock.settimeout(connection.timeout)
+        return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+    return False

@@ -27,6 +27,63 @@ def create_tls_context(settings: Settings) -> ssl.SSLContext:
     return context
 
 
+def select_tls_settings(settings: Settings) -> Settings:
+    """Return only the settings that a TLS context depends on."""
+    return Settings(
+        ca_cert=settings.ca_cert,
+        ca_cert_pem=settings.ca_cert_pem,
+        ca_path=settings.ca_path,
+        client_cert=settings.client_cert,
+        client_key=settings.client_key,
+        skip_verify=settings.skip_verify,
+    )
+
+
+class TLSContextCache:
+    """Creates each TLS context once, and parses the system's CA bundle only if needed.
+
+    OpenSSL trusts a bundle and a hashed directory, which usually have the same CAs. Parsing the bundle takes longer
+    than most commands, while only the needed CA is read from the directory.
+    """
+
+    def __init__(self) -> None:
+        self._contexts: dict[Settings, ssl.SSLContext] = {}
+        self._directory_context: ssl.SSLContext | None = None
+
+    def load(self, settings: Settings) -> ssl.SSLContext:
+        """Return a context that may lack the bundle. If verification fails with it, try `load_with_bundle`."""
+        key = select_tls_settings(settings)
+        if key in self._contexts or key != Settings():
+            return self.load_with_bundle(settings)
+        if self._directory_context is None and (directory := _find_hashed_directory()):
+            context = create_client_context(Verification.FULL, has_own_cas=True)
+            context.load_verify_locations(capath=directory)
+            self._directory_context = context
+        return self._directory_context or self.load_with_bundle(settings)
+
+    def load_with_bundle(self, settings: Settings) -> ssl.SSLContext:
+        """Return the context of `create_tls_context`. Raises SettingsInvalid."""
+        key = select_tls_settings(settings)
+        if key not in self._contexts:
+            self._contexts[key] = create_tls_context(key)
+        return self._contexts[key]
+
+
+def _find_hashed_directory() -> str | None:
+    """Return the system's CA directory if it contains the bundle, which shows that one tool maintains both."""
+    bundle, directory, *_ = ssl.get_default_verify_paths()
+    if not bundle or not directory:
+        return None
+    if os.path.dirname(os.path.realpath(bundle)) != os.path.realpath(directory):  # noqa: PTH120  -- pathlib costs 5 ms
+        return None
+    try:
+        is_hashed = any(name.endswith(".0") for name in os.listdir(directory))  # noqa: PTH208
+        may_distrust_cas = b"TRUSTED CERTIFICATE" in _read_file(bundle)  # such an entry overrides the directory
+    except (OSError, SettingsInvalid):
+        return None
+    return directory if is_hashed and not may_distrust_cas else None
+
+
 def _load_cas(context: ssl.SSLContext, settings: Settings) -> None:
     if settings.ca_cert:
         _load_ca_file(context, settings.ca_cert)

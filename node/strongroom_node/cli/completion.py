@@ -13,7 +13,7 @@ from typing import Final
 from strongroom_client.common.files import write_atomically
 from strongroom_node.cli.command import Command, CommandEntry, CommandGroup
 from strongroom_node.cli.commands.completion_names import list_names
-from strongroom_node.cli.context import PROGRAM, Context
+from strongroom_node.cli.context import PROGRAM, ClientCache, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, UsageFailed
 from strongroom_node.cli.flags import BOOLEAN_KINDS, Completion, Flag, parse_flags
 from strongroom_node.cli.lookup import find_command, load_command
@@ -79,7 +79,9 @@ def _complete_value(line: str, environment: Mapping[str, str], streams: Streams)
         parsed = parse_flags(command.list_flags(), words, completion_environment)
     except UsageFailed:
         return []
-    context = Context(PROGRAM, parsed.arguments, parsed.flags, streams, completion_environment, is_completion=True)
+    context = Context(
+        PROGRAM, parsed.arguments, parsed.flags, streams, completion_environment, ClientCache(), is_completion=True
+    )
     completion = flag.completion if flag else _select_argument_completion(command, len(parsed.arguments))
     if completion == "files":
         values = complete_file(current_word)
@@ -87,6 +89,7 @@ def _complete_value(line: str, environment: Mapping[str, str], streams: Streams)
         values = complete_path(context, current_word, is_kv_command=match.name.startswith("kv "))
     else:
         values = _filter_by_prefix(list(set(list_names(context, completion))), current_word) if completion else []
+    context.client_cache.stop_reusing_connections()
     return [flag_prefix + value for value in values]
 
 

@@ -9,6 +9,7 @@ from strongroom_client.errors import ClientError, ContentInvalid
 from strongroom_client.request import Query, Request
 from strongroom_client.response import Response
 from strongroom_client.sync_client import DryRun, SyncClient
+from strongroom_client.transports.sync_transport import REUSE_SECONDS, ConnectionPool
 from strongroom_node.cli.errors import SERVER_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flags
 from strongroom_node.cli.http_flags import build_client_settings
@@ -19,6 +20,24 @@ PROGRAM: Final = "strongroom"
 """The program's name, unless it was started as `vault` or `bao`."""
 
 
+class ClientCache:
+    """What the clients of one command share: connections, TLS contexts, and the token from the token helper."""
+
+    def __init__(self) -> None:
+        self.pool = ConnectionPool(REUSE_SECONDS)
+        self.helper_token: str | None = None
+
+    def invalidate(self) -> None:
+        """Make the next client load the token and the TLS files again, which may have been renewed."""
+        self.pool.close()
+        self.pool = ConnectionPool(REUSE_SECONDS)
+        self.helper_token = None
+
+    def stop_reusing_connections(self) -> None:
+        """Close the idle connections. Each later request then gets a new one, and no read is repeated."""
+        self.pool.close()
+
+
 class Context(NamedTuple):
     """The inputs and streams of a running command. `program` is the name to use in messages that suggest a command."""
 
@@ -27,6 +46,7 @@ class Context(NamedTuple):
     flags: Flags
     streams: Streams
     environment: Mapping[str, str]
+    client_cache: ClientCache
     is_completion: bool = False
     """Whether this is tab completion, which neither reports an approval request nor waits for one."""
 
@@ -46,9 +66,11 @@ class Context(NamedTuple):
 
     def resolve_token(self) -> str:
         """Return the token from `-dr-token`, the environment, or else the token helper."""
-        if self.dr_operation_token:
-            return self.dr_operation_token
-        return get_variable(self.environment, "TOKEN") or self.load_token_helper().get()
+        if token := self.dr_operation_token or get_variable(self.environment, "TOKEN"):
+            return token
+        if self.client_cache.helper_token is None:
+            self.client_cache.helper_token = self.load_token_helper().get()
+        return self.client_cache.helper_token
 
     def create_client(self, *, use_token: bool = True) -> SyncClient:
         """Create a client with this command's settings. Raises CommandFailed."""
@@ -58,7 +80,10 @@ class Context(NamedTuple):
             is_dry_run = self.flags.get_bool("output-curl-string") or self.flags.get_bool("output-policy")
             on_pending = None if self.is_completion else self._handle_pending_request
             on_denied = None if self.is_completion else self._sign_denied_request
-            return SyncClient(settings, token, is_dry_run=is_dry_run, on_pending=on_pending, on_denied=on_denied)
+            pool = self.client_cache.pool
+            return SyncClient(
+                settings, token, is_dry_run=is_dry_run, on_pending=on_pending, on_denied=on_denied, pool=pool
+            )
         except ClientError as error:
             raise CommandFailed(str(error), SERVER_ERROR) from error
 

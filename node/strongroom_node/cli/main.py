@@ -1,5 +1,6 @@
 """The CLI entry point: finds the command, parses its flags, runs it, and maps errors to messages and exit codes."""
 
+import gc
 import os
 import sys
 from collections.abc import Mapping, Sequence
@@ -8,7 +9,7 @@ from itertools import takewhile
 from strongroom_client.errors import ClientError
 from strongroom_client.sync_client import DryRun
 from strongroom_node.cli.command import UNLIMITED, Command, CommandEntry, CommandGroup
-from strongroom_node.cli.context import PROGRAM, Context
+from strongroom_node.cli.context import PROGRAM, ClientCache, Context
 from strongroom_node.cli.errors import OK, USAGE_ERROR, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import parse_flags, separate_arguments
 from strongroom_node.cli.lookup import CommandMatch, find_command, load_command, suggest_commands
@@ -28,6 +29,7 @@ AUTOCOMPLETE_FLAGS = frozenset({"-autocomplete-install", "-autocomplete-uninstal
 
 def main() -> int:
     """Run with the process's arguments, environment and streams. The console script's entry point."""
+    gc.freeze()  # the collections at exit then skip the imported modules
     name = os.path.basename(sys.argv[0])  # noqa: PTH119  -- pathlib costs 5 ms at each start
     program = name if name in PROGRAM_NAMES else PROGRAM
     streams = _open_standard_streams()
@@ -171,6 +173,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
         streams.print_stderr(
             f'WARNING! "{program} {match.legacy_name}" is deprecated. Please use "{program} {match.name}" instead.\n'
         )
+    client_cache = ClientCache()
     try:
         parsed = parse_flags(flags, words, invocation.environment, forwards_arguments=command.forwards_arguments)
         if parsed.unparsed:
@@ -178,7 +181,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
                 "Command flags must be provided before positional arguments. "
                 f"The following arguments will not be parsed as flags: [{','.join(parsed.unparsed)}]",
             )
-        context = Context(program, parsed.arguments, parsed.flags, streams, invocation.environment)
+        context = Context(program, parsed.arguments, parsed.flags, streams, invocation.environment, client_cache)
         _check_usage(command, context)
         return command.run(context)
     except DryRun as dry_run:
@@ -194,6 +197,8 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
     except ClientError as error:
         streams.print_stderr(str(error))
         return 2
+    finally:
+        client_cache.stop_reusing_connections()
 
 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:

@@ -6,7 +6,7 @@ import threading
 import pytest
 from support.harness.clocks import FakeClock
 
-from strongroom_node.cli.context import Context
+from strongroom_node.cli.context import ClientCache, Context
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.http_flags import HTTP_FLAGS
 from strongroom_node.cli.progress import ProgressLine, track_upload
@@ -120,7 +120,12 @@ def test_slow_request_shows_a_waiting_indicator_unless_the_command_shows_its_pro
     monkeypatch.setattr("strongroom_node.cli.progress.LONG_WAIT_THRESHOLD_SECONDS", 0)
     terminal = Terminal()
     context = Context(
-        "vault", [], parse_flags(HTTP_FLAGS, [], {}).flags, Streams(io.BytesIO(), io.StringIO(), terminal), {}
+        "vault",
+        [],
+        parse_flags(HTTP_FLAGS, [], {}).flags,
+        Streams(io.BytesIO(), io.StringIO(), terminal),
+        {},
+        ClientCache(),
     )
     with ProgressLine(terminal):
         context.run_request("", lambda: None)

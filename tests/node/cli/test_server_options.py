@@ -7,7 +7,7 @@ import types
 import pytest
 
 from strongroom_node.cli.commands.server import SERVER, build_server_options
-from strongroom_node.cli.context import Context
+from strongroom_node.cli.context import ClientCache, Context
 from strongroom_node.cli.errors import UsageFailed
 from strongroom_node.cli.flags import parse_flags
 from strongroom_node.cli.streams import Streams
@@ -17,7 +17,7 @@ from strongroom_node.config.options import ServerOptions
 def parse_options(*words: str, **environment: str) -> ServerOptions:
     parsed = parse_flags(SERVER.flags, words, environment)
     streams = Streams(io.BytesIO(), io.StringIO(), io.StringIO())
-    return build_server_options(Context("vault", parsed.arguments, parsed.flags, streams, environment))
+    return build_server_options(Context("vault", parsed.arguments, parsed.flags, streams, environment, ClientCache()))
 
 
 def test_config_and_log_flags_become_options() -> None:

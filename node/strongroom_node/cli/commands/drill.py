@@ -93,6 +93,7 @@ def _run_drill(context: Context) -> int:
     if context.flags.get_bool("output-policy"):
         context.streams.print_line(recovery_drill.POLICY if is_recovery else POLICY)
         return OK
+    context.client_cache.stop_reusing_connections()  # a load balancer must choose a node for each request
     try:
         client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry_run:

@@ -136,6 +136,7 @@ def _run_health(context: Context) -> int:
                 context.streams.flush()
                 printed = current
             time.sleep(WATCH_INTERVAL_SECONDS)
+            context.client_cache.invalidate()
             entries = _fetch_once(context)
     except KeyboardInterrupt:
         return _select_exit_code(entries)

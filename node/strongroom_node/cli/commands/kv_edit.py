@@ -89,6 +89,7 @@ class _EditSession:
                 code = subprocess.call(command, env=self._context.environment)  # noqa: S603  -- the user's editor
         except OSError as error:
             raise UsageFailed(f"Error starting {self._editor[0]}: {error.strerror}. Set VISUAL or EDITOR.") from error
+        self._context.client_cache.invalidate()  # the user may have logged in again meanwhile
         if code:
             raise UsageFailed(f"Nothing was saved: {self._editor[0]} exited with {code}.")
 

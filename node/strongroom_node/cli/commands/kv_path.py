@@ -72,11 +72,14 @@ def find_kv_mount(context: Context, path: str) -> tuple[str, int]:
         data = context.call("", "GET", f"sys/internal/ui/mounts/{path}", ignore_dry_run=True, is_wrapped=False).data()
     except CommandFailed as error:
         if error.status == 404:
+            context.client_cache.stop_reusing_connections()
             return "", 1
         hint = suggest_mount(path, list_visible_engines(context, "")) if error.status == 403 else ""
         if hint:
             raise CommandFailed(f"{error}\n\n{hint}") from None
         raise
+    if data.get("type") not in ("kv", "generic"):  # in another engine, a read may create credentials
+        context.client_cache.stop_reusing_connections()
     options = data.get("options")
     version = options.get("version") if isinstance(options, dict) else None
     mount = data.get("path")

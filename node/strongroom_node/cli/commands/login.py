@@ -109,6 +109,7 @@ def _store_token(context: Context, secret: ResponseEnvelope) -> bool:
         return True
     try:
         context.load_token_helper().store(token)
+        context.client_cache.invalidate()
     except ClientError as error:
         token_notice = "" if context.flags.get_bool("no-print") else TOKEN_DISPLAYED_NOTICE
         context.streams.print_stderr(

@@ -44,7 +44,8 @@ class SiteClient:
         # Replication belongs to the root namespace, and a wrapped response could not be read.
         settings = settings._replace(address=address or settings.address, namespace="", wrap_ttl="")
         is_dry_run = flags.get_bool("output-curl-string") or flags.get_bool("output-policy")
-        self._client = SyncClient(settings, context.resolve_token() if token is None else token, is_dry_run=is_dry_run)
+        token = context.resolve_token() if token is None else token
+        self._client = SyncClient(settings, token, is_dry_run=is_dry_run, pool=context.client_cache.pool)
         self.address = redact_address(settings.address)
 
     def read(self, action: str, path: str, *, ignore_dry_run: bool = False) -> Body:

@@ -68,6 +68,7 @@ def _run_roll(context: Context) -> int:
 
 
 def _plan_and_run(context: Context, timeout_seconds: float) -> int:
+    context.client_cache.stop_reusing_connections()  # a load balancer must choose a node for each request
     client = context.create_client().with_settings(wrap_ttl="")
     status = context.run_request("Error listing the nodes", lambda: client.call("GET", "sys/ha-status")).data()
     seal = context.run_request("Error reading the seal status", lambda: client.call("GET", "sys/seal-status")).data()

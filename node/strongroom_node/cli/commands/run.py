@@ -67,9 +67,9 @@ def _run_program(context: Context) -> int:
     mounts = [reader.find_mount(source) for source in sources]
     needs_renewals = flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
     if not needs_renewals and not flags.get_bool("watch") and not is_windows:
-        with client.keep_alive():
-            layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
+        layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
         program.replace_process(builder.build(layers))
+    context.client_cache.stop_reusing_connections()  # repeating the read of a dynamic secret would create another
     from strongroom_client.session import Session
     from strongroom_node.cli.launcher.supervisor import Launch, supervise
 
