@@ -88,7 +88,7 @@ RULES = (
     # The gate opens every page of the web UI, and tests its secrets and its isolation.
     Rule("ui", ANY, "ui/test_all_pages.py ui/test_origin.py ui/test_secrets.py ui/test_units.py"),
     Rule("site", SLOW, "node/manual"),
-    Rule("jobs", ANY, "ui/jobs"),
+    Rule("jobs", ANY, "jobs ui/jobs"),
     Rule("pages", ANY, "ui"),
     Rule("replays", ANY, "compat/test_conformance.py"),
     Rule("install", SLOW, "packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),

@@ -21,15 +21,15 @@ BACKENDS = ("nodes", "fallback")
 
 
 class Balancer:
-    def __init__(self, log: Path) -> None:
+    def __init__(self, log: Path, port: int = 0) -> None:
         self.log = log
-        self.port = free_port()
+        self.port = port or free_port()
         self.address = f"https://127.0.0.1:{self.port}"
 
 
 class HAProxy(Balancer):
-    def __init__(self, log: Path, server_count: int) -> None:
-        super().__init__(log)
+    def __init__(self, log: Path, server_count: int, port: int = 0) -> None:
+        super().__init__(log, port)
         self.admin_port = free_port()
         self.server_names = [*SERVER_NAMES, *map(str, range(len(SERVER_NAMES) + 1, server_count + 1))][:server_count]
 
@@ -62,13 +62,15 @@ def running_haproxy(
     replacements: Mapping[str, str] | None = None,
     instances: int = 1,
     prefix: Sequence[str] = (),
+    port: int = 0,
 ) -> Iterator[HAProxy]:
     """Run HAProxy with an admin socket. `endpoints` are the nodes' `host:port`, unless the file already has them.
 
     Several `instances` share all ports, so an admin command reaches only one. `prefix` is prepended to their command.
     """
-    balancer = HAProxy(directory / "haproxy.log", len(endpoints or SERVER_NAMES))
+    balancer = HAProxy(directory / "haproxy.log", len(endpoints or SERVER_NAMES), port)
     text = configuration.read_text().replace("127.0.0.1:8405", f"127.0.0.1:{free_port()}")
+    text = text.replace("bind 127.0.0.1:8200", "bind :8200")  # from `operator new-cluster -local`
     if endpoints:
         # Every backend has the same lines.
         ((lines, options),) = set(re.findall(r"(    server one +\S+ +(.*)\n(?:    server .*\n)*)", text))
