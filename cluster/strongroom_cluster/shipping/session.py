@@ -1,4 +1,4 @@
-"""Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations (ADR 0068).
+"""Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations (ADR 0047).
 
 A link is the connection between two sites, which are clusters that take part in replication.
 

@@ -1,1 +1,1 @@
-"""The `aws`, `azure` and `gce` providers of `auto_join` (ADR 0132)."""
+"""The `aws`, `azure` and `gce` providers of `auto_join` (ADR 0064)."""
