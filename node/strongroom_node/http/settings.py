@@ -146,14 +146,6 @@ class ListenerSettings:
         return self.tls is not None or self.proxy_protocol is not None
 
     @property
-    def tls_timeouts(self) -> tuple[float | None, float | None]:
-        """Return the TLS handshake and shutdown timeouts, or None for both without TLS.
-
-        The shutdown includes flushing what the client has not read yet.
-        """
-        return (None, None) if self.tls is None else (self.timeouts.tls_handshake, self.timeouts.write or None)
-
-    @property
     def label(self) -> str:
         """Return the address for the startup banner and logs."""
         return f"unix:{self.path}" if self.path is not None else f"{self.host}:{self.port}"

@@ -55,9 +55,6 @@ class RecordingTransport:
     def set_write_buffer_limits(self, high, low):
         pass
 
-    def can_write_eof(self):
-        return True
-
     def write_eof(self):
         self.is_half = True
 

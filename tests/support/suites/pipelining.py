@@ -19,27 +19,35 @@ def encode_chunked(chunks, trailers=b""):
 
 
 @st.composite
-def pipelines(draw, headers=()):
-    """Return the method, target and body of some requests, and their bytes in segments."""
+def encoded_requests(draw, headers=(), padding_bytes=0):
+    """Return the method, target and body of some requests, each with its bytes. Some bodies have padding."""
+    fragments = [*FRAGMENTS, bytes(padding_bytes)] if padding_bytes else FRAGMENTS
     requests = []
-    stream = b""
     for number in range(draw(st.integers(1, 6))):
         method = draw(st.sampled_from(METHODS))
         target = f"/v1/{number}"
         header = draw(st.sampled_from(["X-Note: LIST /", "X-Empty:", *headers]))
-        chunks = draw(st.lists(st.sampled_from(FRAGMENTS) | st.binary(min_size=1, max_size=4), max_size=5))
+        chunks = draw(st.lists(st.sampled_from(fragments) | st.binary(min_size=1, max_size=4), max_size=5))
         if draw(st.booleans()):
-            stream += message(method, target, header, body=b"".join(chunks))
+            encoded = message(method, target, header, body=b"".join(chunks))
         else:
             trailers = draw(st.sampled_from([b"", b"X-Trailer: LIST /\r\n"]))
-            stream += message(method, target, header, "Transfer-Encoding: chunked") + encode_chunked(chunks, trailers)
-        requests.append((method, target, b"".join(chunks)))
+            encoded = message(method, target, header, "Transfer-Encoding: chunked") + encode_chunked(chunks, trailers)
+        requests.append(((method, target, b"".join(chunks)), encoded))
+    return requests
+
+
+@st.composite
+def pipelines(draw, headers=()):
+    """Return the method, target and body of some requests, and their bytes in segments."""
+    requests, encodings = zip(*draw(encoded_requests(headers)), strict=True)
+    stream = b"".join(encodings)
     cuts = sorted(draw(st.sets(st.integers(0, len(stream)), max_size=20)) | {0, len(stream)})
     return requests, [stream[start:end] for start, end in pairwise(cuts)]
 
 
 @asynccontextmanager
-async def recording_edge():
+async def recording_edge(**settings):
     """Yield a listener that responds with each request's target, and the list of its heads and bodies."""
     received = []
 
@@ -47,7 +55,7 @@ async def recording_edge():
         received.append((head, body))
         return EncodedResponse(200, head.target.encode())
 
-    async with edge() as node:
+    async with edge(**settings) as node:
         node.listener.responder.start_response = record
         yield node, received
 

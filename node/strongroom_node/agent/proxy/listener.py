@@ -15,6 +15,7 @@ from strongroom_node.agent.errors import AgentFailed, describe_error
 from strongroom_node.agent.proxy.connection import ClientConnection, Handler
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.http.server.sockets import BACKLOG, UnixSocket, bind_tcp
+from strongroom_node.http.server.tls_transport import TLSTransport
 from strongroom_node.http.settings import ListenerSettings, TLSSettings
 from strongroom_node.telemetry.log_format import format_exception
 
@@ -48,15 +49,13 @@ class Listener:
 
     async def run(self) -> None:
         """Serve connections until cancelled."""
-        timeout = None if self._tls is None else HANDSHAKE_TIMEOUT_SECONDS
+        loop = asyncio.get_running_loop()
+        create_server = loop.create_server if self._config.type == "tcp" else loop.create_unix_server
         async with asyncio.TaskGroup() as tasks:
+            create_protocol = partial(self._create_protocol, tasks)
             with ExitStack() as servers:
                 for bound_socket in self._sockets:
-                    start = asyncio.start_server if self._config.type == "tcp" else asyncio.start_unix_server
-                    accept = partial(self._accept, tasks)
-                    server = await start(
-                        accept, sock=bound_socket, backlog=BACKLOG, ssl=self._tls, ssl_handshake_timeout=timeout
-                    )
+                    server = await create_server(create_protocol, sock=bound_socket, backlog=BACKLOG)
                     servers.callback(server.close)
                 _log.info("listening", type=self._config.type, address=self._config.address, tls=self._tls is not None)
                 await asyncio.Event().wait()
@@ -68,6 +67,14 @@ class Listener:
 
             with self._translate_errors():
                 reload_certificates(self._tls, _build_tls_settings(self._config))
+
+    def _create_protocol(self, tasks: asyncio.TaskGroup) -> asyncio.BaseProtocol:
+        def create_streams() -> asyncio.Protocol:
+            return asyncio.StreamReaderProtocol(asyncio.StreamReader(), partial(self._accept, tasks))
+
+        if self._tls is None:
+            return create_streams()
+        return TLSTransport(self._tls, create_streams, HANDSHAKE_TIMEOUT_SECONDS)
 
     def _accept(self, tasks: asyncio.TaskGroup, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         was_full, self._is_full = self._is_full, len(self._connections) >= CONNECTIONS_MAX

@@ -18,7 +18,7 @@ from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.server.context import ListenerContext
 from strongroom_node.http.server.handshakes import ClientAddress, HandshakeQueue
 from strongroom_node.http.server.sockets import BACKLOG
-from strongroom_node.http.server.tls_buffer import accept_tls
+from strongroom_node.http.server.tls_transport import TLSTransport
 from strongroom_node.http.settings import ProxyProtocol
 from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderInvalid, parse_proxy_header
 
@@ -250,11 +250,20 @@ class Acceptor:
     async def _connect(
         self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None
     ) -> None:
-        connection = self._listener.create_connection(peer, relayed_certificates or ())
+        loop = self._context.loop
+        create_connection = partial(self._listener.create_connection, peer, relayed_certificates or ())
         if relayed_certificates is not None or (tls_context := self._listener.tls_context) is None:
-            await self._context.loop.connect_accepted_socket(lambda: connection, client)
-        else:
-            await accept_tls(client, connection, tls_context, self._context.settings)
+            await loop.connect_accepted_socket(create_connection, client)
+            return
+        tls = TLSTransport(tls_context, create_connection, self._context.settings.timeouts.tls_handshake)
+        await loop.connect_accepted_socket(lambda: tls, client)
+        try:
+            error = await tls.handshake
+        except asyncio.CancelledError:
+            tls.abort()
+            raise
+        if error is not None:
+            _log_rejection(error, peer)
 
     def _finish_connecting(self, client: socket.socket, peer: ClientAddress, task: asyncio.Task[None]) -> None:
         self._pending.pop(task, None)

@@ -74,7 +74,6 @@ class HTTPConnection(asyncio.Protocol):
         "_owner",
         "_parser",
         "_task",
-        "_tls_session",
         "body_bytes",
         "buffer",
         "certificates",
@@ -142,12 +141,10 @@ class HTTPConnection(asyncio.Protocol):
         transport.set_write_buffer_limits(high=1, low=0)
         if not self.peer[0] and isinstance(peer := transport.get_extra_info("peername"), tuple):
             self.peer = (peer[0], peer[1])
-        self._tls_session = transport.get_extra_info("ssl_object")
-        if self._tls_session is not None:
-            self.certificates = get_peer_certificates(self._tls_session)
-            self._tls_session.transport = transport  # see `half_close.py`
+        if (tls_session := transport.get_extra_info("ssl_object")) is not None:
+            self.certificates = get_peer_certificates(tls_session)
         self.set_deadline(self.context.settings.timeouts.head)
-        is_expired = bool(self.certificates) and is_required_certificate_expired(self._tls_session, self.context.now())
+        is_expired = bool(self.certificates) and is_required_certificate_expired(tls_session, self.context.now())
         if is_expired or not self._owner.register_connection(self):
             self.is_closing = True
             transport.abort()
@@ -179,7 +176,7 @@ class HTTPConnection(asyncio.Protocol):
             self.output.flush()
         elif is_first_report:
             self._owner.record_impatient_client(self.peer[0], may_be_half_close=self._may_be_half_closed())
-        return self.is_busy and is_first_report  # TLS reports again when it shuts down
+        return self.is_busy
 
     def _may_be_half_closed(self) -> bool:
         """Return whether the client sent all its requests and its EOF at once, and so may still be reading."""
@@ -192,8 +189,6 @@ class HTTPConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 -- the protocol's signature
         """Unregister, once the request in flight has finished."""
         self.is_lost = True
-        if self._tls_session is not None:
-            self._tls_session.transport = None
         self.output.resume()
         self.eof_received()
         if not self.is_busy:
@@ -302,7 +297,8 @@ class HTTPConnection(asyncio.Protocol):
             return
         self.set_deadline(_LINGER_SECONDS)
         self._resume_reading()
-        if self.transport.can_write_eof():
+        # After `close_notify`, asyncio's clients fail their pending writes, and so never read the response.
+        if self.transport.get_extra_info("ssl_object") is None:
             self.transport.write_eof()
 
     # --- input ---------------------------------------------------------------------------------------

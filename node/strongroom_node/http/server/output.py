@@ -11,9 +11,6 @@ from strongroom_node.http.server.outbox import Outbox
 SLICE_BYTES: Final = 32 << 10
 """Larger bodies are written in slices of two TLS records, so that no buffer holds a copy of a whole body."""
 
-_TLS_HIDDEN_BYTES: Final = (64 << 10) + SLICE_BYTES
-"""A TLS transport does not report the buffer of the TCP transport below it: its high-water mark and one write."""
-
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 _TCP_INFO: Final = struct.Struct("44xI96xI")  # Linux's `tcpi_last_data_sent` and `tcpi_notsent_bytes`
 
@@ -58,8 +55,7 @@ class Output(asyncio.Transport):
         """Record that the client is not reading, while this connection retains `body`."""
         self.is_paused = True
         self._writable.clear()
-        hidden_bytes = 0 if self._transport.can_write_eof() else _TLS_HIDDEN_BYTES
-        buffered_bytes = self._transport.get_write_buffer_size() + hidden_bytes
+        buffered_bytes = self._transport.get_write_buffer_size()
         self._budget.charge(self, buffered_bytes, body, asyncio.get_running_loop().time())
 
     def resume(self) -> None:

@@ -25,14 +25,14 @@ class _RelayEnd(asyncio.Protocol):
         self.other.transport.write(data)
 
     def eof_received(self) -> bool:
-        """Propagate a half-close. With TLS, or once both sides have sent EOF, close both transports."""
+        """Propagate a half-close. Once both sides have sent EOF, close both transports."""
         self.eof.set()
         other = self.other.transport
-        if self.other.eof.is_set() or not other.can_write_eof():
+        if self.other.eof.is_set():
             return False
         if not other.is_closing():
             other.write_eof()
-        return self.transport.get_extra_info("sslcontext") is None
+        return True
 
     def pause_writing(self) -> None:
         self.other.transport.pause_reading()

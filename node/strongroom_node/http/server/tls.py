@@ -13,7 +13,6 @@ from strongroom_node.http.server.client_certificates import (
     request_client_certificate,
     set_key_exchange_groups,
 )
-from strongroom_node.http.server.half_close import HalfClosableSession
 from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.crypto.certificates import load_certificate_files, trust_file
 
@@ -41,8 +40,6 @@ class ServerContext(ssl.SSLContext):
     current: ssl.SSLContext
     validity: tuple[float, float] | None
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
-
-    sslobject_class = HalfClosableSession
 
 
 def create_tls_context(settings: TLSSettings) -> ServerContext:

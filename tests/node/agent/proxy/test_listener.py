@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import ssl
 import stat
 import tracemalloc
 
@@ -10,6 +11,7 @@ import trustme
 from aiohttp import WSServerHandshakeError
 from support.fakes.scripted_http import respond
 from support.harness.clients.agents import running_agent
+from support.harness.clients.manual_tls import ManualTLSClient
 from support.harness.clients.subscriber import subscribe
 from support.harness.edge import Client, FakeCore, edge, message
 from support.harness.node import running_node
@@ -254,6 +256,27 @@ async def test_idle_connection_retains_neither_its_request_nor_its_response(app)
             for client in (first, last, *clients):
                 client.writer.close()
     assert retained_bytes < 50_000 * len(clients)
+
+
+async def test_tls_connection_takes_little_memory_and_responds_after_a_half_close(app, tmp_path):
+    ca = trustme.CA()
+    ca.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(pair := tmp_path / "pair")
+    context = ssl.create_default_context(cadata=ca.cert_pem.bytes().decode())
+    port = free_port()
+    block = f'listener "tcp" {{\n address = "127.0.0.1:{port}"\n tls_cert_file = "{pair}"\n tls_key_file = "{pair}"\n}}'
+    async with running_agent(app.configure(block)):
+        tracemalloc.start()
+        try:
+            clients = [Client(*await asyncio.open_connection("127.0.0.1", port)) for _ in range(10)]
+            sessions = [await ManualTLSClient(client, context).shake_hands() for client in clients]
+            retained_bytes = tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+        for session in sessions:
+            session.client.send(session.encrypt(message("GET", "/v1/sys/health")) + session.build_close_notify())
+            assert (await session.read_to_end()).startswith(b"HTTP/1.1 200 ")
+            session.client.writer.close()
+    assert retained_bytes < 50_000 * len(sessions)
 
 
 async def test_bodies_in_flight_share_a_budget(app, monkeypatch):

@@ -4,6 +4,7 @@ import asyncio
 import select
 import socket
 import ssl
+import struct
 from collections import Counter
 from contextlib import ExitStack
 
@@ -192,6 +193,9 @@ async def test_listener_distinguishes_timeouts_from_possible_half_closes(
                 await client.reply()
         await server.until(lambda: any(request.path == "slow" for request in server.core.requests))
         (await server.connection()).last_active_at -= waited_seconds  # negative: no wait, however busy the host is
+        if is_reset:
+            client_socket = client.writer.get_extra_info("socket")
+            client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         (client.writer.transport.abort if is_reset else client.writer.close)()
         await server.until(lambda: reports)
     assert reports == [{"may_be_half_close": may_be_half_close}]

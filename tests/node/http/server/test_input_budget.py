@@ -1,25 +1,20 @@
-"""The memory that heads, unread input and TLS buffers may take, while idle and in flight."""
+"""The memory that heads and unread input may take, while idle and in flight."""
 
 import asyncio
 import gc
-import mmap
-import ssl
 import tracemalloc
 from contextlib import asynccontextmanager
 
 import pytest
-import trustme
 from support.harness.edge import FakeCore, edge, message
 
-from strongroom_node.http.server import budgets, tls_buffer
+from strongroom_node.http.server import budgets
 from strongroom_node.http.server.output import Output
-from strongroom_node.http.settings import TLSSettings
 from strongroom_node.sdk.response import EncodedResponse, Response
 
 LARGE_HEADER = "A: " + "a" * 78_000 + "\U0001f600"
 BUDGET_BYTES = 600_000
 """Room for one request with `LARGE_HEADER`."""
-TLS_READ_BYTES_MAX = 16 << 10
 CHUNKED_HEAD = message("POST", "/v1/a", "Transfer-Encoding: chunked")
 UPLOAD_PATH = "/v1/sys/storage/raft/snapshot"
 
@@ -225,67 +220,3 @@ def test_search_for_an_evictable_connection_is_bounded(monkeypatch):
         checks.clear()
         assert budget.charge(Running(), 20_000)
     assert 0 < len(checks) <= 64
-
-
-@pytest.fixture(scope="module")
-def tls(tmp_path_factory):
-    ca = trustme.CA()
-    file = tmp_path_factory.mktemp("tls") / "server.pem"
-    ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(file)
-    return TLSSettings(file, file), ssl.create_default_context(cadata=ca.cert_pem.bytes().decode())
-
-
-def get_read_buffer(connection):
-    return connection.transport.get_extra_info("uvloop.sslproto").get_buffer(0)
-
-
-def count_used_bytes(buffer):
-    return len(buffer) - bytes(buffer).count(0)
-
-
-@pytest.mark.parametrize(
-    ("request_bytes", "record_bytes"),
-    [
-        pytest.param(message("GET", "/v1/a", LARGE_HEADER), 16_384, id="header"),
-        pytest.param(message("POST", "/v1/a", body=b"{" + b" " * 100_000), 16_384, id="body"),
-        pytest.param(message("POST", "/v1/a", body=b"{" + b" " * 3000), 1, id="tiny records"),
-    ],
-)
-async def test_no_request_enlarges_the_buffers_of_a_tls_connection_or_closes_it(tls, request_bytes, record_bytes):
-    async with run_node(tls=tls[0]) as node:
-        client, connection = await connect(node, ssl=tls[1])
-        for start in range(0, len(request_bytes), record_bytes):
-            client.send(request_bytes[start : start + record_bytes])
-        reply = await client.reply()
-        assert (reply.status, "Connection" in reply) == (200, False)
-        assert count_used_bytes(get_read_buffer(connection)) <= TLS_READ_BYTES_MAX + 2 * mmap.PAGESIZE
-
-
-async def test_paused_tls_connection_leaves_further_input_in_its_socket(tls):
-    async with run_node(tls=tls[0]) as node:
-        client, connection = await connect(node, ssl=tls[1])
-        client.send(message("GET", "/v1/held"))
-        await node.until(lambda: node.core.requests)
-        for _ in range(8):  # the first request's handling of half-closes has ended
-            await asyncio.sleep(0)
-        client.send(message("POST", "/v1/a", body=b"{" + b" " * 1_000_000))
-        await node.until(connection.transport.get_read_buffer_size)
-        assert await (await node.connect(ssl=tls[1])).is_alive()
-        assert connection.transport.get_read_buffer_size() <= TLS_READ_BYTES_MAX
-        node.release.set()
-        assert [(await client.reply()).status for _ in range(2)] == [200, 200]
-
-
-async def test_new_tls_connection_returns_the_used_pages_of_its_read_buffer(tls, monkeypatch):
-    release_pages = tls_buffer._release_pages
-    released_buffers = []
-
-    def use_pages_first(buffer):
-        buffer[:] = b"a" * len(buffer)
-        release_pages(buffer)
-        released_buffers.append(bytes(buffer))
-
-    monkeypatch.setattr(tls_buffer, "_release_pages", use_pages_first)
-    async with run_node(tls=tls[0]) as node:
-        assert (await (await node.connect(ssl=tls[1])).get("/v1/a", LARGE_HEADER)).status == 200
-    assert count_used_bytes(released_buffers.pop()) <= 2 * mmap.PAGESIZE

@@ -68,7 +68,6 @@ async def test_relayed_connection_with_a_large_head_can_be_evicted(monkeypatch):
 
 
 async def test_relay_returns_if_the_client_is_already_disconnected(sockets):
-    """With TLS, the close can arrive together with the request."""
     loop = asyncio.get_running_loop()
     _, connection, relay_socket, upstream_socket = sockets
     connection.transport.abort()

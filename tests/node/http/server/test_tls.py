@@ -147,37 +147,6 @@ async def test_client_that_attempts_tls_session_resumption_is_served_until_its_c
             await asyncio.to_thread(send_request, address, session)
 
 
-@pytest.mark.integration
-@pytest.mark.parametrize("close", ["close_notify", "close_notify and FIN", "FIN"])
-@pytest.mark.parametrize("path", ["/v1/sys/health", "/v1/a"])
-async def test_request_sent_together_with_a_half_close_gets_a_response(tmp_path, ca, path, close):
-    """Once the listener has processed `close_notify`, TLS accepts no more writes."""
-    write_certificate(ca.issue_cert("localhost"), tmp_path)
-    context = ssl.create_default_context()
-    ca.configure_trust(context)
-    async with edge(tls=build_settings(tmp_path)) as node:
-        client = await node.connect()
-        received, sent = ssl.MemoryBIO(), ssl.MemoryBIO()
-        tls = context.wrap_bio(received, sent, server_hostname="localhost")
-        while True:
-            try:
-                tls.do_handshake()
-                break
-            except ssl.SSLWantReadError:
-                client.send(sent.read())
-                received.write(await client.reader.read(1 << 16))
-        tls.write(message("GET", path))
-        if "close_notify" in close:
-            with pytest.raises(ssl.SSLWantReadError):
-                tls.unwrap()
-        client.send(sent.read())
-        if "FIN" in close:
-            client.writer.write_eof()
-        received.write(await client.rest())
-        await node.until(lambda: not node.listener.connections)
-        assert tls.read(1 << 16).startswith(b"HTTP/1.1 200 ")
-
-
 @pytest.mark.parametrize(
     ("name", "content", "reason"),
     [

@@ -205,12 +205,6 @@ async def test_closed_tls_connection_is_released(ca, tls):
         await node.until(lambda: not node.listener.connections)
 
 
-async def test_tls_shutdown_timeout_equals_the_write_timeout(tls):
-    """The shutdown first flushes unsent data, which is lost when the timeout expires."""
-    async with edge(tls=tls, timeouts=Timeouts(write=7)) as node:
-        assert node.listener.settings.tls_timeouts == (10, 7)
-
-
 @pytest.mark.integration
 @pytest.mark.parametrize("dispatch", [None, lambda _client, _peer: False])
 async def test_stalled_tls_handshakes_use_bounded_descriptors_and_do_not_block_other_clients(ca, tls, dispatch):
