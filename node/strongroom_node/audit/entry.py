@@ -53,6 +53,8 @@ class ShareEvent(msgspec.Struct, frozen=True):
     path: str
     shared_by: str
     shared_at: str
+    mount_point: str = ""
+    mount_accessor: str = ""
 
 
 class _CallerMountPart(msgspec.Struct, frozen=True, array_like=True):

@@ -104,6 +104,7 @@ class AuditManager:
         self.table = DeviceTable(barrier)
         self.declared = DeclaredDevices(self.table, restrictions.declared)
         self.anchors = AnchorStore(barrier, now)
+        self.start_time = now()
         self._barrier = barrier
         self._send_links_to_active = send_links
         self._is_temporary = directory is None

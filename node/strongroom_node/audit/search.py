@@ -27,6 +27,12 @@ from strongroom_storage.files import open_subdirectory
 NAMESPACE_DEPTH_MAX: Final = 8
 """Maximum nesting depth of namespaces, as in `namespaces/names.py`."""
 
+MOUNT_DEPTH_MAX: Final = NAMESPACE_DEPTH_MAX + 8
+"""How many leading segments of a path are tried as the path of a former mount."""
+
+CANDIDATES_MAX: Final = 1000
+"""How many share links of an unknown mount a page returns in addition to its matches."""
+
 
 class SearchQuery(msgspec.Struct, frozen=True):
     """One node's search criteria. A path that ends with `*` is a prefix. Times are Unix seconds, or 0 for no limit."""
@@ -38,8 +44,12 @@ class SearchQuery(msgspec.Struct, frozen=True):
     limit: int
     position: ScanPosition | None = None
     """Where to continue; None starts at the end of the log. Only the node that returned a position interprets it."""
-    entity_ids: tuple[str, ...] = ()
-    """If set, only records that mention one of these IDs are searched. The caller checks `Access.entity_id`."""
+    keywords: tuple[str, ...] = msgspec.field(name="entity_ids", default=())
+    """If set, only records that contain one of these strings are searched. The caller checks the entries."""
+    mount_points: dict[str, str] = {}
+    """Current mount paths by accessor. A record of such a mount also matches under that path."""
+    reports_start: bool = True
+    """Whether the period before the node's first record is uncovered. False if the caller compares all nodes' logs."""
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -63,6 +73,33 @@ class Access(msgspec.Struct, frozen=True):
     shared_by: str = ""
     shared_at: str = ""
     username: str = ""
+    mount_point: str = ""
+    mount_accessor: str = ""
+
+    @property
+    def is_share_without_mount(self) -> bool:
+        """Whether this is an operation on a link of release 0.6.0, which did not record the secret's mount."""
+        return bool(self.shared_at) and not self.mount_accessor
+
+    def rebase_path(self, mount_point: str) -> str:
+        """Return the path that the request would have if its mount were at `mount_point`."""
+        if self.path.startswith(self.mount_point):
+            return mount_point + self.path.removeprefix(self.mount_point)
+        return mount_point.removesuffix("/") if f"{self.path}/" == self.mount_point else self.path
+
+    def iter_possible_moves(self, mount_point: str) -> Iterator[tuple[str, str]]:
+        """Yield each leading part of the path, and the path that results if that part has moved to `mount_point`."""
+        segments = self.path.split("/", MOUNT_DEPTH_MAX)
+        for depth in range(1, len(segments)):
+            yield "/".join(segments[:depth]) + "/", mount_point + "/".join(segments[depth:])
+
+
+class LogOrigin(msgspec.Struct, frozen=True):
+    """The oldest record in a node's files, the chain that the node writes now, and when its process started."""
+
+    first: RecordStamp
+    current_chain: str = ""
+    process_start_time: float = 0.0
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -77,6 +114,10 @@ class SearchResult(msgspec.Struct, frozen=True):
     uncovered: tuple[UncoveredPeriod, ...] | None = None
     """None if the search failed, or if the node runs release 0.5.0, which searches only its current file."""
     remaining_bytes: int = 0
+    origin: LogOrigin | None = None
+    """None if the search failed, or if the node runs release 0.6.0, which also ignores `mount_points`."""
+    candidates: tuple[Access, ...] = ()
+    """Operations on share links that match only if their unknown mount is one of `mount_points`."""
 
 
 class _PolicyResults(msgspec.Struct):
@@ -101,6 +142,8 @@ class _Request(msgspec.Struct):
     path: str = ""
     remote_address: str = ""
     namespace: _Namespace = _Namespace()
+    mount_point: str = ""
+    mount_accessor: str = ""
 
     @property
     def full_path(self) -> str:
@@ -162,41 +205,47 @@ def search_device(
 
 
 def _search_files(file_set: LogFileSet, prefix: bytes, query: SearchQuery, latest: RecordStamp | None) -> SearchResult:
-    needles = {entity_id.encode() for entity_id in query.entity_ids} or {
-        needle for path in query.paths for needle in _build_needles(path)
-    }
+    needles = {keyword.encode() for keyword in query.keywords} or set(_build_needles(query))
     accesses: list[Access] = []
+    candidates: list[Access] = []  # these do not count toward the limit, or the cursor would reveal denied names
 
     def search_block(block: bytes) -> int | None:
         for line_start, line in _select_lines(block, needles):
-            record = _decode_record(line, prefix)
-            if record is not None and (access := _match_record(record, query)) is not None:
+            entries = _list_entries(_decode_record(line, prefix), query)
+            if access := next((entry for entry in entries if _matches_query(entry, query)), None):
                 accesses.append(access)
-                if len(accesses) == query.limit:
-                    return line_start
+            else:
+                candidates.extend(entry for entry in entries if _is_candidate(entry, query))
+            if len(accesses) == query.limit or len(candidates) == CANDIDATES_MAX:
+                return line_start
         return None
 
     scan = BackwardScan(file_set, query.start_time, search_block)
     scan.run(query.position, latest)
+    start_periods = [scan.start_period] if scan.start_period and query.reports_start else []
     return SearchResult(
         tuple(accesses),
         format_time(scan.oldest_time),
         scan.position,
-        uncovered=clip_periods(scan.uncovered, query.start_time, query.end_time),
+        uncovered=clip_periods(scan.uncovered + start_periods, query.start_time, query.end_time),
         remaining_bytes=scan.remaining_bytes,
+        origin=LogOrigin(scan.first),
+        candidates=tuple(candidates),
     )
 
 
-def _build_needles(path: str) -> Iterator[bytes]:
-    """Yield search strings. Every record for the path, with or without a trailing slash, contains at least one.
+def _build_needles(query: SearchQuery) -> Iterator[bytes]:
+    """Yield search strings, of which every matching record contains at least one.
 
-    A record holds its namespace's path and the rest of the path in separate fields. The namespace may have been
-    deleted since, so every leading part of the path is a candidate.
+    Only a path's last segment is certain: a record has its namespace in another field, and its mount may have moved.
     """
-    yield b'"path":' + msgspec.json.encode(path.removesuffix("*").removesuffix("/"))[:-1]
-    segments = path.split("/", NAMESPACE_DEPTH_MAX)
-    for depth in range(1, len(segments)):
-        yield b'"path":' + msgspec.json.encode("/".join(segments[:depth]) + "/")
+    for path in query.paths:
+        stem = path.removesuffix("*").rstrip("/")
+        segment = msgspec.json.encode(stem.rpartition("/")[2])[1:-1]
+        yield from (b'"path":"' + segment, b"/" + segment)
+        if any(mount_point.startswith(stem) for mount_point in query.mount_points.values()):
+            accessor = next(iter(query.mount_points)) if len(query.mount_points) == 1 else ""
+            yield from (b'"mount_accessor":"' + accessor.encode(), b'"shared_at":')
 
 
 def _select_lines(block: bytes, needles: set[bytes]) -> list[tuple[int, bytes]]:
@@ -221,15 +270,30 @@ def _decode_record(line: bytes, prefix: bytes) -> _Record | None:
         return None
 
 
-def _match_record(record: _Record, query: SearchQuery) -> Access | None:
-    """Return a record's entry if it matches. Only response records can, because they hold both request and outcome."""
+def _list_entries(record: _Record | None, query: SearchQuery) -> list[Access]:
+    """Return the entries that a record can be reported as. Only a response record holds both request and outcome."""
+    if record is None or record.type != "response":
+        return []
     time = record.time.timestamp()
-    if record.type != "response" or time < query.start_time or 0 < query.end_time < time:
-        return None
+    if time < query.start_time or 0 < query.end_time < time:
+        return []
+    access = _build_access(record)
     # A search for `sys/wrapping/` does not reveal the secret: the caller's policies may deny its path.
-    if (share := record.response.share) is not None and matches_any(share.path, query.paths):
-        return msgspec.structs.replace(_build_access(record), **msgspec.structs.asdict(share))
-    return _build_access(record) if matches_any(record.request.full_path, query.paths) else None
+    share = record.response.share
+    return [access] if share is None else [msgspec.structs.replace(access, **msgspec.structs.asdict(share)), access]
+
+
+def _matches_query(access: Access, query: SearchQuery) -> bool:
+    mount_point = query.mount_points.get(access.mount_accessor, access.mount_point)
+    return any(matches_any(path, query.paths) for path in {access.path, access.rebase_path(mount_point)})
+
+
+def _is_candidate(access: Access, query: SearchQuery) -> bool:
+    return access.is_share_without_mount and any(
+        matches_any(path, query.paths)
+        for mount_point in query.mount_points.values()
+        for _, path in access.iter_possible_moves(mount_point)
+    )
 
 
 def matches_any(path: str, patterns: tuple[str, ...]) -> bool:
@@ -257,4 +321,6 @@ def _build_access(record: _Record) -> Access:
         policies=auth.policies,
         namespace=request.namespace.path,
         username=username,
+        mount_point=request.mount_point,
+        mount_accessor=request.mount_accessor,
     )

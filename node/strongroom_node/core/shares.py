@@ -28,10 +28,14 @@ class Share(msgspec.Struct, frozen=True):
     sender: str
     shared_by: str
     shared_at: float
+    mount_point: str = ""
+    mount_accessor: str = ""
+    """Identifies the secret's mount after it has moved. Both fields are empty in a link of release 0.6.0."""
 
     def build_event(self, operation: str) -> ShareEvent:
         """Build what the audit record of an operation on the link says about it."""
-        return ShareEvent(operation, self.path, self.shared_by, format_rfc3339(self.shared_at))
+        shared_at = format_rfc3339(self.shared_at)
+        return ShareEvent(operation, self.path, self.shared_by, shared_at, self.mount_point, self.mount_accessor)
 
 
 class ShareIndex:

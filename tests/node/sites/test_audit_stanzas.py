@@ -33,3 +33,16 @@ async def test_secondary_writes_its_own_audit_file_and_applies_its_own_stanza_on
     await east.dr("primary/demote")
     await west.dr("secondary/promote", force=True)
     await pair.until(lambda: set(west.core.audit_manager.table.all()) == {"main/", "extra/"})
+
+
+async def test_search_reports_that_it_does_not_cover_the_other_site(pair):
+    async def mentions_sites(site):
+        rows = (await site.request("update", "sys/audit-find", path="kv/*")).data["uncovered"]
+        return any("each site" in row["reason"] for row in rows)
+
+    declare_devices(pair.east, "main")
+    await pair.until(pair.east.core.audit_manager.table.all)
+    assert not await mentions_sites(pair.east)
+    await pair.link()
+    declare_devices(pair.west, "main")
+    assert [await mentions_sites(site) for site in pair.sites] == [True, True]

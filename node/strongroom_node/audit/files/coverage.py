@@ -11,6 +11,8 @@ from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
 EARLIER_FILES_MISSING: Final = "earlier files were deleted or moved"
 _TIME_PREFIX: Final = b'{"time":"'
+_SELF_INIT_END: Final = b'"path":"auth/token/revoke-self","remote_address":"127.0.0.1","remote_port":0,"namespace":'
+"""Part of the last request of a self-initialization, which has no connection and so no port."""
 
 
 class UncoveredPeriod(msgspec.Struct, frozen=True):
@@ -87,11 +89,20 @@ def iter_chain_starts(block: bytes, offset: int) -> Iterator[tuple[int, RecordSt
             yield end, stamp
 
 
-def find_interruption(last: RecordStamp, first: RecordStamp) -> UncoveredPeriod | None:
-    """Return the period between a chain's last record and the first of a new chain, which no sequence number covers."""
+def find_interruption(last_line: bytes, first: RecordStamp) -> UncoveredPeriod | None:
+    """Return the period between a chain's last line and the first of a new chain, which no sequence number covers."""
+    last = parse_stamp(last_line)
     if not last.chain or last.time >= first.time:  # another server's log, or concatenated logs
         return None
-    return build_period(last.time, first.time, "a new hash chain starts, so the device may have been disabled")
+    if _SELF_INIT_END in last_line and b'"token_policies":["root"]' in last_line:
+        return None  # up to release 0.6.0, a self-initialization had a chain of its own
+    reason = "a new hash chain starts, so the device may have been disabled, or the node's storage replaced"
+    return build_period(last.time, first.time, reason)
+
+
+def build_start_period(first_time: float) -> UncoveredPeriod:
+    """Return the period before a log's first record. `first_time` is 0 if the log is empty."""
+    return build_period(0, first_time, "it has no earlier records" if first_time else "it has no records")
 
 
 def build_period(start: float, end: float, reason: str) -> UncoveredPeriod:

@@ -9,6 +9,7 @@ from strongroom_node.audit.files.coverage import (
     RecordStamp,
     UncoveredPeriod,
     build_period,
+    build_start_period,
     find_gap,
     find_interruption,
     find_last_stamp,
@@ -73,6 +74,10 @@ class BackwardScan:
         if not files or (files[-1].rotated_name is None and files[-1].error):
             self._require_current_file(has_rotated_files=len(files) > 1)
         self._files = [file for file in files if file.fingerprint or (file.error and file.rotated_name)]
+        self.first = next((file.first for file in self._files if file.fingerprint), RecordStamp())
+        """The log's oldest record."""
+        self.start_period: UncoveredPeriod | None = None
+        """The period before that record, if no records are missing there and the scan was asked for earlier ones."""
 
     def _require_current_file(self, *, has_rotated_files: bool) -> None:
         try:
@@ -187,9 +192,10 @@ class BackwardScan:
                 self._chain_start = first
 
     def _report_interruption(self, block: bytes, line_start: int, first: RecordStamp) -> None:
-        previous = parse_stamp(block[block.rfind(b"\n", 0, line_start - 1) + 1 : line_start])
+        previous_line = block[block.rfind(b"\n", 0, line_start - 1) + 1 : line_start]
+        previous = parse_stamp(previous_line)
         is_continued = find_last_stamp(block, previous.chain) != previous  # in a file that nodes share
-        if not is_continued and (period := find_interruption(previous, first)):
+        if not is_continued and (period := find_interruption(previous_line, first)):
             self.uncovered.append(period)
 
     def _find_predecessors(self, block: bytes) -> None:
@@ -208,14 +214,11 @@ class BackwardScan:
 
     def _report_start(self) -> None:
         """Report what precedes the oldest file."""
-        first = next((file.first for file in self._files if file.fingerprint), RecordStamp())
-        start_time = first.time or self.oldest_time
-        gaps = [gap for stamp in (*self._successors.values(), first) if (gap := find_gap(RecordStamp(), stamp))]
+        gaps = [gap for stamp in (*self._successors.values(), self.first) if (gap := find_gap(RecordStamp(), stamp))]
         if gaps:
             self.uncovered.append(gaps[0])
         elif self._start_time:
-            reason = "it has no earlier records" if start_time else "it has no records"
-            self.uncovered.append(build_period(0, start_time, reason))
+            self.start_period = build_start_period(self.first.time or self.oldest_time)
 
 
 def _get_file_id(file: LogFile) -> int:

@@ -32,8 +32,8 @@ from strongroom_node.audit.files.file_set import (
     describe_error,
     sort_files,
 )
-from strongroom_node.audit.files.manifest import read_manifest
-from strongroom_node.audit.files.names import NamingScheme, find_log_name, is_manifest_name
+from strongroom_node.audit.files.manifest import Manifest, read_manifest
+from strongroom_node.audit.files.names import NamingScheme, find_log_name, is_manifest_name, select_device_names
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.progress import ProgressLine
@@ -70,12 +70,14 @@ class LogReader:
         self.errors: list[str] = []
         """Why files that the device rotated could not be read."""
         self.optional_file = ""
-        """The path of the file being read, if another tool rotated it and the command does not name it."""
+        """The path of the file being read, if the command does not name it and it precedes the device's own files."""
         self.fingerprints: set[str] = set()
         self.file_starts: list[tuple[int, str]] = []
         """For each file that was read, the number of lines before it, and its path."""
         self._stdin = stdin
         self._requires_chain = requires_chain
+        self._rotated_chains: set[str] = set()
+        """The chains that were read from a file that the device rotated, which loses no record."""
         self._line_count = 0
         self._last_line = b""
         self._last_records: dict[str, tuple[int, bytes]] = {}
@@ -112,10 +114,16 @@ class LogReader:
     def _read_log(self, log: LocalLog, progress: ProgressLine, phase: str) -> Iterator[bytes]:
         self._last_line = b""
         read_numbers = {chain: number for chain, (number, _) in self._last_records.items()}
+        retained = set(_read_unverified_manifest(log).retained.values())  # these files may have been renamed
+        has_device_rotated = False
         for index, file in enumerate(_follow_rotations(log)):
             path = str(log.directory / file.name)
             is_discovered = file.name not in log.named
-            self.optional_file = path if is_discovered and not file.sequence else ""
+            has_device_name = file.sequence or select_device_names(find_log_name(file.name), [file.name])
+            if has_device_name or file.fingerprint in retained or file.first.chain in self._rotated_chains:
+                has_device_rotated = True
+                self._rotated_chains |= {file.first.chain} - {""}
+            self.optional_file = path if is_discovered and not has_device_rotated else ""
             if is_discovered and 0 < file.first.number <= read_numbers.get(file.first.chain, 0):
                 continue  # an earlier argument named a copy or a later file
             next_time = log.files[index + 1].first.time if index + 1 < len(log.files) else 0.0
@@ -160,10 +168,9 @@ class LogReader:
         self._last_line = line
         if (record := parse_chain_fields(line[:-1])) is None:
             return
-        if record.link.number == 1 and len(self._interruptions) < PERIODS_MAX:
-            previous = parse_stamp(previous_line)
-            if period := find_interruption(previous, parse_stamp(line)):
-                self._interruptions[previous.chain] = period
+        may_report = record.link.number == 1 and len(self._interruptions) < PERIODS_MAX
+        if may_report and (period := find_interruption(previous_line, parse_stamp(line))):
+            self._interruptions[parse_stamp(previous_line).chain] = period
         self._interruptions.pop(record.chain, None)
         last_number, last_line = self._last_records.get(record.chain, (0, b""))
         if record.link.number > last_number + 1 and len(self.uncovered) < PERIODS_MAX:
@@ -219,11 +226,15 @@ def _lacks_latest_file(log: LocalLog) -> bool:
         return False
     if latest.rotated_name.scheme is NamingScheme.NUMBERED:
         return abs(latest.rotated_name.sequence) > 1
-    try:
-        signed = read_manifest(log.file_set)
-    except (OSError, ValueError):
-        return False
-    return signed is not None and 0 < latest.sequence < signed.manifest.last_sequence
+    return 0 < latest.sequence < _read_unverified_manifest(log).last_sequence
+
+
+def _read_unverified_manifest(log: LocalLog) -> Manifest:
+    """Return the log's manifest, or an empty one. `check_retention` reports one that is unreadable or forged."""
+    with suppress(OSError, ValueError):
+        if signed := read_manifest(log.file_set):
+            return signed.manifest
+    return Manifest()
 
 
 def _follow_rotations(log: LocalLog) -> Iterator[LogFile]:

@@ -136,7 +136,7 @@ VERIFY: Final = Command(
 A log's current file stands for all its rotated and compressed files, unless some are named too. Pass files from
 other directories in chronological order; "-" is standard input. If the device rotates its file, a missing
 file is a fault unless retention deleted it. Otherwise the log may start at any record, and a gap after a file
-that is not named is only a warning. The log must include the latest record.
+that is not named is only a warning, unless the device rotated an earlier file. The log must include the latest record.
 With -archive it may end earlier, and truncation cannot be detected. "Known To"
 is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,

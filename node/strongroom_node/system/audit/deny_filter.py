@@ -4,14 +4,15 @@ A caller must not be able to guess a denied name letter by letter from the numbe
 The nodes therefore never search a denied path, and search a prefix only up to its last slash.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from strongroom_node.audit.search import Access, matches_any
+from strongroom_node.audit.search import Access
 from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.policy.visibility import WILDCARD_ONLY_NAME, get_folder
 from strongroom_node.sdk.errors import PermissionDenied
 from strongroom_node.sdk.request import Request
+from strongroom_node.system.audit.patterns import SearchPatterns
 from strongroom_node.system.usage.query import iter_cooperatively
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ _KV_TOOL_PATHS: Final = ("sys/move", "sys/undo", "sys/undo/snapshot")
 class AuditFilter:
     """The filter of one request. An `Access` is an audit entry. All paths are relative to the root namespace."""
 
-    def __init__(self, engine: "SystemEngine", request: Request, patterns: tuple[str, ...]) -> None:
+    def __init__(self, engine: "SystemEngine", request: Request, patterns: SearchPatterns) -> None:
         """Set up the filter for the patterns of the request."""
         self.denied_patterns: list[str] = []
         self.hidden_count = 0
@@ -42,33 +43,38 @@ class AuditFilter:
         """Return the patterns for the nodes to search. Raises PermissionDenied if every pattern is denied."""
         self._is_root = (await self._engine.components.authorizers.load(self._request)).is_root
         if self._is_root:
-            return self._patterns
+            return self._patterns.list_all()
         # Test a prefix pattern against the ACL with a placeholder name that only a wildcard rule can match.
         probe_paths = {
             pattern: pattern[:-1] + WILDCARD_ONLY_NAME if pattern.endswith("*") else pattern
-            for pattern in self._patterns
+            for pattern in self._patterns.list_all()
         }
         denied_paths = await self._find_denied(probe_paths.values())
-        self.denied_patterns = [pattern for pattern, probe_path in probe_paths.items() if probe_path in denied_paths]
+        reported_patterns = self._patterns.current if self._patterns.is_versioned else probe_paths
+        self.denied_patterns = [pattern for pattern in reported_patterns if probe_paths[pattern] in denied_paths]
         allowed_patterns = [pattern for pattern, probe_path in probe_paths.items() if probe_path not in denied_paths]
-        if not allowed_patterns:
+        if set(self._patterns.current).isdisjoint(allowed_patterns):
             self._request.is_allowed = False
-            raise PermissionDenied(f'permission denied: the token has "deny" on {self._patterns[0]}')
+            raise PermissionDenied(f'permission denied: the token has "deny" on {self._patterns.current[0]}')
         return tuple(
             dict.fromkeys(
                 get_folder(pattern) + "*" if pattern.endswith("*") else pattern for pattern in allowed_patterns
             )
         )
 
-    async def filter_audit_entries(self, accesses: list[Access]) -> list[Access]:
-        """Return the entries that match the caller's patterns, and count the denied ones whether or not they match."""
-        denied_paths = await self._find_denied({access.path for access in accesses})
-        self.hidden_count = sum(access.path in denied_paths for access in accesses)
-        return [
-            access
-            for access in accesses
-            if access.path not in denied_paths and matches_any(access.path, self._patterns)
-        ]
+    async def filter_audit_entries(self, current_paths: Mapping[Access, str]) -> list[Access]:
+        """Return the entries that match the caller's patterns, and count the denied ones whether or not they match.
+
+        A `deny` on the recorded or on the current path hides an entry, so that moving a mount reveals nothing.
+        """
+        denied_paths = await self._find_denied({*(access.path for access in current_paths), *current_paths.values()})
+        accesses = []
+        async for access, current_path in iter_cooperatively(self._engine, current_paths.items()):
+            if access.path in denied_paths or current_path in denied_paths:
+                self.hidden_count += 1
+            elif self._patterns.matches(access, current_path):
+                accesses.append(access)
+        return accesses
 
     def redact_error(self, access: Access) -> str:
         """Return the error of an entry, unless it may contain the path of a denied secret."""

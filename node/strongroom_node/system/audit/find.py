@@ -13,9 +13,15 @@ import msgspec
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_node.audit.files.coverage import UncoveredPeriod, build_period, clip_periods
-from strongroom_node.audit.search import Access, SearchQuery, SearchResult, get_searchable_file_path, search_device
+from strongroom_node.audit.search import (
+    Access,
+    LogOrigin,
+    SearchQuery,
+    SearchResult,
+    get_searchable_file_path,
+    search_device,
+)
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.engines.kv.catalog import VERSIONED_PREFIXES, is_versioned_mount
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
@@ -27,6 +33,8 @@ from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
+from strongroom_node.system.audit.patterns import CurrentPaths, SearchPatterns, build_patterns
+from strongroom_node.system.audit.uncovered import list_cluster_periods
 from strongroom_node.system.usage.query import iter_cooperatively
 from strongroom_storage.errors import StorageError
 
@@ -38,18 +46,21 @@ PEER_REQUEST_KIND: Final = "audit-find"
 PEER_TIMEOUT_SECONDS: Final = 10.0
 ENTRIES_DEFAULT: Final = 100
 ENTRIES_MAX: Final = 1000
-UNANCHORED_SECONDS: Final = 10.0
-"""How long after its last anchor a node may have served requests: two anchor intervals."""
+
+_OTHER_SITES: Final = "each site has its own files; also search any other that serves reads or has been the primary"
 
 _Positions = dict[str, tuple[int, int]]
 """The content of a cursor: for each node whose search is incomplete, the position in its audit log file."""
 
 
-async def find_entries(engine: "SystemEngine", request: Request, entity_ids: tuple[str, ...] = ()) -> Response:
-    """Search the audit logs of all nodes, and merge the results. `entity_ids` selects the requests of entities."""
+async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple[str, ...] = ()) -> Response:
+    """Search the audit logs of all nodes, and merge the results. `keywords` selects the records that contain one."""
     core, query = engine.core, _parse_query(engine, request)
-    audit_filter = AuditFilter(engine, request, query.paths)
-    query = msgspec.structs.replace(query, paths=await audit_filter.select_patterns(), entity_ids=entity_ids)
+    patterns = build_patterns(engine.components.descendants, query.paths[0])
+    audit_filter = AuditFilter(engine, request, patterns)
+    query = msgspec.structs.replace(
+        query, paths=await audit_filter.select_patterns(), keywords=keywords, mount_points=patterns.mount_points
+    )
     own_id, peers = core.cluster.node_id, core.cluster.list_peers()
     positions = _decode_cursor(request.get("after")) if request.get("after") else dict.fromkeys([own_id, *peers])
 
@@ -63,14 +74,18 @@ async def find_entries(engine: "SystemEngine", request: Request, entity_ids: tup
 
     node_ids = sorted(positions)
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
-    data = await _merge_results(engine, results, audit_filter)
-    data["uncovered"] = [
-        {"node_id": node_id, **msgspec.to_builtins(period)}
-        for node_id, result in results.items()
-        for period in _list_uncovered(result, query)
-    ]
+    data = await _merge_results(engine, results, patterns, audit_filter)
+    periods = [(node_id, period) for node_id, result in results.items() for period in _list_uncovered(result, query)]
     if not request.get("after"):
-        data["uncovered"] += _list_former_member_periods(core, query, node_ids)
+        secret = None if audit_filter.denied_patterns else patterns.secret
+        periods += list_cluster_periods(query, results, core.audit_manager.anchors.list_chains(), secret)
+        if any(link.peer_keys for link in core.replication.store.state.links.values()):
+            periods.append(("", build_period(0, 0, _OTHER_SITES)))
+    data["uncovered"] = [
+        {"node_id": node_id, **msgspec.to_builtins(clipped)}
+        for node_id, period in periods
+        for clipped in clip_periods([period], query.start_time, query.end_time)
+    ]
     warnings = [
         f'{pattern} was not searched, because the token has "deny" on it.' for pattern in audit_filter.denied_patterns
     ]
@@ -95,23 +110,12 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     device, directories = resolve_device(devices[query.device])
     device_files = [get_searchable_file_path(resolve_device(each)[0]) for each in devices.values()]
     latest = core.audit_manager.find_latest_record(device)
-    return await core.components.long_work_pool.run(search_device, device, directories, query, device_files, latest)
-
-
-def _list_former_member_periods(core: "Core", query: SearchQuery, member_ids: list[str]) -> list[dict[str, Any]]:
-    """Return `uncovered` rows for the nodes that have anchored records, but can no longer be queried."""
-    anchors = sorted(core.audit_manager.anchors.list_chains().values(), key=lambda anchor: anchor.time)
-    reason = "the node is not a member of this cluster, so its files were not searched"
-    periods = {
-        anchor.node: build_period(0, anchor.time + UNANCHORED_SECONDS, reason)
-        for anchor in anchors
-        if anchor.node not in member_ids
-    }
-    return [
-        {"node_id": node_id, **msgspec.to_builtins(clipped)}
-        for node_id, period in periods.items()
-        for clipped in clip_periods([period], query.start_time, query.end_time)
-    ]
+    result = await core.components.long_work_pool.run(search_device, device, directories, query, device_files, latest)
+    if result.origin is None:
+        return result
+    head = core.audit_manager.spool.heads.get(device.uuid)
+    origin = LogOrigin(result.origin.first, head.id if head else "", core.audit_manager.start_time)
+    return msgspec.structs.replace(result, origin=origin)
 
 
 def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:
@@ -135,19 +139,27 @@ async def _search_peer(peer: Peer, query: SearchQuery) -> SearchResult:
 
 
 async def _merge_results(
-    engine: "SystemEngine", results: dict[str, SearchResult], audit_filter: AuditFilter
+    engine: "SystemEngine", results: dict[str, SearchResult], patterns: SearchPatterns, audit_filter: AuditFilter
 ) -> dict[str, Any]:
     """Merge the nodes' entries. Nodes that share a file return the same entries, which are reported once."""
     node_ids_by_access = {
-        access: node_id for node_id, result in reversed(results.items()) for access in result.accesses
+        access: node_id
+        for node_id, result in reversed(results.items())
+        for access in (*result.accesses, *result.candidates)
     }
-    accesses = sorted(
-        await audit_filter.filter_audit_entries(list(node_ids_by_access)), key=lambda access: access.time, reverse=True
-    )
+    candidates = {access for result in results.values() for access in result.candidates}
+    locator = CurrentPaths(engine.components.descendants, patterns, list(node_ids_by_access))
+    current_paths = {
+        access: path
+        async for access in iter_cooperatively(engine, node_ids_by_access)
+        if (path := locator.find(access)) != access.path or access not in candidates
+    }
+    accesses = sorted(await audit_filter.filter_audit_entries(current_paths), key=lambda each: each.time, reverse=True)
     positions = {node_id: result.position for node_id, result in results.items() if result.position}
     entries = [
         {
             **msgspec.structs.asdict(access),
+            "current_path": "" if current_paths[access] == access.path else current_paths[access],
             "error": audit_filter.redact_error(access),
             "caller": _describe_caller(engine, access) or ("link holder" if access.shared_at else ""),
             "node_id": node_ids_by_access[access],
@@ -209,7 +221,7 @@ def _parse_query(engine: "SystemEngine", request: Request) -> SearchQuery:
     start_time, end_time = _parse_time(request, "from"), _parse_time(request, "to")
     if 0 < end_time < start_time:
         raise BadRequest('"from" is later than "to"')
-    return SearchQuery(_select_device(engine, request), _expand_kv_v2_path(engine, path), start_time, end_time, limit)
+    return SearchQuery(_select_device(engine, request), (path,), start_time, end_time, limit, reports_start=False)
 
 
 def _parse_time(request: Request, name: str) -> float:
@@ -233,19 +245,6 @@ def _select_device(engine: "SystemEngine", request: Request) -> str:
     if name and name + "/" not in devices:
         raise BadRequest(f"device must be an audit device that writes to a file: {', '.join(devices)}")
     return name + "/" if name else devices[0]
-
-
-def _expand_kv_v2_path(engine: "SystemEngine", path: str) -> tuple[str, ...]:
-    """Return the path and, if it names a KV v2 secret as the `kv` commands do, that secret's API paths."""
-    namespace_id, relative = engine.components.descendants.locate(path)
-    with suppress(NotFound), engine.components.descendants.keep_open(namespace_id) as components:
-        for mount in components.mounts.all().values():
-            name = relative.removeprefix(mount.path)
-            if name != relative and is_versioned_mount(mount) and name.partition("/")[0] not in VERSIONED_PREFIXES:
-                return path, *(
-                    f"{components.namespace.path}{mount.path}{prefix}/{name}" for prefix in VERSIONED_PREFIXES
-                )
-    return (path,)
 
 
 PATHS: Final = (

@@ -9,6 +9,7 @@ from strongroom_node.core.wrapping import WRAP_PATH
 from strongroom_node.engines.kv.catalog import is_kv_mount, is_versioned_mount
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, AnyValue, Duration, Map, Text
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path, allow_in_namespaces
@@ -25,12 +26,11 @@ def _identify_sender(components: Components, request: Request) -> str:
     return (request.auth and request.auth.entity_id) or components.tokens.compute_key(request.token)
 
 
-async def _may_read_secret(authorizer: Authorizer, path: str) -> bool:
+async def _may_read_secret(authorizer: Authorizer, mount: Mount, path: str) -> bool:
     """Return whether a path has a KV secret's values, and the caller may read it without approval or MFA."""
-    route = authorizer.find_route(path)
-    if route is None or not is_kv_mount(route.mount) or path.endswith("/"):
+    if not is_kv_mount(mount) or path.endswith("/"):
         return False
-    if is_versioned_mount(route.mount) and not path.startswith(f"{route.mount.path}data/"):
+    if is_versioned_mount(mount) and not path.startswith(f"{mount.path}data/"):
         return False
     return (await authorizer.load_decision(Operation.READ, path)).allowed
 
@@ -54,13 +54,16 @@ async def create_share(engine: "SystemEngine", request: Request) -> Response:
     path, data, ttl = request.get("path", ""), request.get("data"), request.get("ttl")
     if not path or not data or ttl < 1:
         raise BadRequest("path and data are required, and ttl must be at least one second")
-    if not await _may_read_secret(authorizer, path) or not await _may_wrap(authorizer, request):
+    route = authorizer.find_route(path)
+    if not (route and await _may_read_secret(authorizer, route.mount, path) and await _may_wrap(authorizer, request)):
         raise deny_request(request)
     share = Share(
         components.namespace.path + path,
         _identify_sender(components, request),
         request.auth.display_name if request.auth else "",
         engine.system.now(),
+        components.namespace.path + route.mount.path,
+        route.mount.accessor,
     )
     info = await components.wrapping.create_share(request, Response(data=data), share, ttl)
     return Response(wrap_info=info, source=share.build_event("share"))

@@ -165,3 +165,11 @@ def test_pages_do_not_decompress_a_gzip_file_from_its_start_again(tmp_path, monk
     monkeypatch.setattr(compression.Decompressor, "read", lambda *call: chunks.append(read(*call)) or chunks[-1])
     assert len(find(tmp_path)[0]) == 1000
     assert sum(map(len, chunks)) < 3 * len(content)
+
+
+@pytest.mark.parametrize(("port", "policy", "count"), [(0, b"root", 0), (4711, b"root", 1), (0, b"app", 1)])
+def test_chain_of_an_older_self_initialization_is_followed_by_no_interruption(tmp_path, port, policy, count):
+    request = b'"auth/token/revoke-self","remote_address":"127.0.0.1","remote_port":%d,"namespace":{}' % port
+    last = RECORDS[0].replace(b'"kv/a"', request).replace(b'"policies":["app"]', b'"token_policies":["%b"]' % policy)
+    write_files(tmp_path, "audit.log", [last, *build_records([1], "cd" * 8)])
+    assert len(find(tmp_path)[1]) == count

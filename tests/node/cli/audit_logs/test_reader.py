@@ -179,3 +179,33 @@ def test_audit_find_warns_of_an_uncovered_period_or_an_older_server_and_succeeds
     outcome = strongroom("audit", "find", "kv/a")
     assert (outcome.code, "incomplete" in outcome.out, outcome.err.startswith("WARNING!")) == (0, True, True)
     assert len(json.loads(strongroom("audit", "find", "-format=json", "kv/a").out)["uncovered"]) == 1
+
+
+@pytest.mark.parametrize("name", ["audit.log.1", "audit.log.1.gz", "audit.log-20231114", "audit.1.log"])
+@pytest.mark.parametrize("own_file", ["unchanged", "renamed", "archived"])
+def test_file_with_a_name_of_logrotate_hides_no_gap_after_the_device_has_rotated(verify, log, name, own_file):
+    deliver(log, RECORDS[:4], **OPTIONS)
+    [rotated] = list_rotated(log)
+    content = log.read_bytes()
+    log.with_name(name).write_bytes(gzip.compress(content) if name.endswith(".gz") else content)
+    log.write_bytes(b"".join(RECORDS[8:12]))
+    if own_file == "renamed":
+        rotated.rename(f"{log}.2")
+    archived = [rotated.rename(log.parent.parent / rotated.name)] if own_file == "archived" else []
+    assert verify(*archived, log)["faults"] == [f"{log}:1: records 5 to 8 are missing"]
+
+
+def test_gap_between_earlier_files_of_logrotate_and_those_of_the_device_is_no_fault(verify, log):
+    Path(f"{log}.1").write_bytes(RECORDS[0])
+    deliver(log, RECORDS[1:12], **OPTIONS)
+    assert verify(log)["faults"] == []
+
+
+@pytest.mark.parametrize(("path", "is_warned"), [("kv/db", True), ("moved/db", False), ("*", False)])
+def test_audit_find_names_the_current_path_of_a_mount_that_has_moved_away(strongroom, vault, path, is_warned):
+    entry = dict.fromkeys(("time", "request_id", "operation", "display_name", "remote_address", "allowed"), "")
+    entry |= {"path": "kv/data/db", "mount_point": "kv/", "current_path": "moved/data/db"}
+    vault.add_response(
+        "PUT", "sys/audit-find", {"data": {"entries": [entry], "nodes": [], "next": "", "uncovered": []}}
+    )
+    assert ("kv/ has moved. Search below moved/ " in strongroom("audit", "find", path).err) == is_warned
