@@ -50,6 +50,10 @@ class Access:
         """Return whether the caller may count the leases of each entity."""
         return self._may_use_tool(Operation.LIST, "sys/leases/owners/")
 
+    def may_list_namespaces(self) -> bool:
+        """Return whether the caller may see which child namespaces exist."""
+        return self._may_use_tool(Operation.LIST, "sys/namespaces/")
+
     def may_list_leases(self, owner: Owner) -> bool:
         """Return whether the caller may list the lease IDs of an owner."""
         return self._may_use_tool(Operation.READ, f"sys/leases/owners/{owner.id}")

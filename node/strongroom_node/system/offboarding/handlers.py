@@ -95,12 +95,16 @@ async def _authorize_revocation(home: Access, request: Request, entity: Entity) 
         raise _deny(request, "offboarding revokes tokens and leases, and needs sudo on sys/leases/revoke-owner/*")
     person = _build_person(home.components, entity)
     excluded_ids = []
-    warnings = [_PARTIAL_ACCESS_WARNING]  # unconditional, or it would reveal that such a namespace exists
+    warnings = []
+    may_be_partial = False
     async with aclosing(iter_subtree_access(home.components, request)) as subtree:
         async for access in subtree:
             namespace = access.components.namespace
             holdings = await find_holdings(access.components, person)
+            # Otherwise, the warning would tell a caller who may not list namespaces that one exists.
+            may_be_partial |= not access.may_list_namespaces()
             if not access.may_revoke_owner(owner):
+                may_be_partial = True
                 excluded_ids.append(namespace.id)
             elif not await access.may_revoke(holdings):
                 if namespace == home.components.namespace:
@@ -109,7 +113,7 @@ async def _authorize_revocation(home: Access, request: Request, entity: Entity) 
                 warnings.append(
                     f"The namespace {namespace.path} was skipped: your policies deny revoking a lease there."
                 )
-    return excluded_ids, warnings
+    return excluded_ids, [_PARTIAL_ACCESS_WARNING, *warnings] if may_be_partial else warnings
 
 
 def _deny(request: Request, reason: str) -> PermissionDenied:

@@ -41,6 +41,9 @@ _WILDCARD: Final = "*"
 
 _HARMLESS: Final = frozenset({Exposure.NOTHING, Exposure.LEASE, Exposure.TRANSIENT})
 
+_OPEN_SHARE: Final = "open-share"
+_LINK_STATUS: Final = "opened by a link holder; check"
+
 _AUDIT_SEARCH_TIMEOUT: Final = "the search reached its time limit"
 _MOVE_SEARCH_TIMEOUT: Final = "The search for moved and copied secrets reached its time limit."
 
@@ -59,6 +62,8 @@ class Report:
         self._person = person
         self._last_times: dict[tuple[str, str], int] = {}
         """The Unix time of the last request, by path and operation. It has only paths that the caller may see."""
+        self._link_times: dict[tuple[str, str], int] = {}
+        """The same for the share links that were opened without an entity, as the UI opens all of them."""
         self._limitations: list[str] = []
         self._uncovered: list[dict[str, Any]] = []
         self._secrets: dict[str, dict[str, Any]] = {}
@@ -69,7 +74,9 @@ class Report:
         """Return the report's fields of the response."""
         await self._load_usage()
         await self._load_audit_log()
-        await self._classify_requests()
+        deadline = time.monotonic() + MOVE_SEARCH_SECONDS
+        await self._classify_requests(self._last_times, deadline)
+        await self._classify_links(deadline)
         if not (plan.is_traced and plan.counts):
             self._limitations.append(
                 "Listing the tokens that the person created needs sys/leases/owners and sys/audit-find."
@@ -134,15 +141,13 @@ class Report:
             fields = {**AUDIT_SEARCH_PARAMETERS, "limit": ENTRIES_MAX, "after": cursor}
             search = msgspec.structs.replace(self._request, fields=fields)
             try:
-                page = (await find_entries(self._engine, search, tuple(self._person.entity_ids))).data or {}
+                page = (await find_entries(self._engine, search, (*self._person.entity_ids, _OPEN_SHARE))).data or {}
             except (BadRequest, PermissionDenied) as error:
                 self._skip_audit_log(str(error))
                 return
             for entry in page["entries"]:
-                if entry["entity_id"] in self._person.entity_ids and entry["allowed"] and not entry["error"]:
-                    self._add_request(
-                        entry["path"], entry["operation"], int(datetime.fromisoformat(entry["time"]).timestamp())
-                    )
+                if entry["allowed"] and not entry["error"]:
+                    self._add_audit_entry(entry)
             nodes |= {node["node_id"]: node for node in page["nodes"]}
             self._uncovered += [row for row in page["uncovered"] if row not in self._uncovered]
             cursor = page["next"]
@@ -154,18 +159,37 @@ class Report:
             self._uncovered.append({"node_id": "", "from": None, "to": reached, "reason": _AUDIT_SEARCH_TIMEOUT})
         self._limitations += _describe_audit_coverage(nodes)
 
+    def _add_audit_entry(self, entry: dict[str, Any]) -> None:
+        path = entry["current_path"] or entry["path"]
+        # A link has the values of the time at which it was created.
+        known_time = int(datetime.fromisoformat(entry["shared_at"] or entry["time"]).timestamp())
+        operation = Operation.READ.value if entry["operation"] in {"share", _OPEN_SHARE} else entry["operation"]
+        if entry["entity_id"] in self._person.entity_ids:
+            self._add_request(path, operation, known_time)
+        elif entry["operation"] == _OPEN_SHARE and not entry["entity_id"]:
+            self._link_times[path, operation] = max(known_time, self._link_times.get((path, operation), 0))
+
     def _skip_audit_log(self, reason: str) -> None:
         self._limitations.append(f"The audit log was not searched: {reason}.")
         self._uncovered.append({"node_id": "", "from": None, "to": None, "reason": f"it was not searched ({reason})"})
 
-    async def _classify_requests(self) -> None:
+    async def _classify_links(self, deadline: float) -> None:
+        """Add the secrets that an unknown holder of a link has seen, unless the person is known to have seen them."""
+        own_secrets = self._secrets
+        self._secrets = {}
+        own_count = len(self._unclassified)
+        await self._classify_requests(self._link_times, deadline)
+        self._secrets = {path: row | {"status": _LINK_STATUS} for path, row in self._secrets.items()} | own_secrets
+        for row in self._unclassified[own_count:]:
+            row["operation"] = _OPEN_SHARE
+
+    async def _classify_requests(self, last_times: dict[tuple[str, str], int], deadline: float) -> None:
         descendants = self._home.components.descendants
         requests_by_namespace: dict[str, list[tuple[str, str, str, int]]] = {}
-        by_time = sorted(self._last_times.items(), key=lambda item: item[1])  # a later request replaces an earlier one
+        by_time = sorted(last_times.items(), key=lambda item: item[1])  # a later request replaces an earlier one
         async for (path, operation), last_time in iter_cooperatively(self._engine, by_time):
             namespace_id, relative_path = descendants.locate(path)
             requests_by_namespace.setdefault(namespace_id, []).append((path, relative_path, operation, last_time))
-        deadline = time.monotonic() + MOVE_SEARCH_SECONDS
         for namespace_id, requests in requests_by_namespace.items():
             with suppress(NotFound), descendants.keep_open(namespace_id) as components:
                 access = await Access.load(components, self._request)
@@ -234,9 +258,11 @@ def _describe_secret(path: str, last_time: int, state: SecretState) -> dict[str,
 
 def _list_next_steps(secrets: list[dict[str, Any]], credential_count: int, request_count: int) -> list[str]:
     known_count = sum(row["status"] in {"unknown", "unchanged", "partly changed"} for row in secrets)
+    link_count = sum(row["status"] == _LINK_STATUS for row in secrets)
     steps = (
         (known_count, "Rotate {} secret{} that they know."),
-        (len(secrets) - known_count, "Check {} changed or moved secret{} for values that they know."),
+        (len(secrets) - known_count - link_count, "Check {} changed or moved secret{} for values that they know."),
+        (link_count, "Check whether they received the links to {} shared secret{}; audit find names the senders."),
         (credential_count, "Revoke or replace {} credential{} that they created."),
         (
             request_count,

@@ -212,3 +212,18 @@ async def test_surviving_token_can_be_revoked_by_the_lease_id_in_the_report(peop
     [row] = (await read_plan(people))["surviving_credentials"]
     await people.write("sys/leases/revoke", lease_id=row["lease_id"], sync=True)
     assert not await people.is_valid(orphan)
+
+
+@pytest.mark.parametrize(
+    ("rules", "prefix", "is_warned"),
+    [
+        ({"*": "read list update sudo"}, "", False),
+        (REVOKER | {"sys/namespaces/": "list"}, "team/", False),
+        (REVOKER | {"sys/namespaces/": "list", "team/sys/namespaces/": "list"}, "", True),
+        (REVOKER, "team/", True),  # the caller may not learn that `team/` has no children
+    ],
+)
+async def test_warning_about_child_namespaces_is_omitted_if_none_was_skipped(people, rules, prefix, is_warned):
+    token = await create_token(people.node, {prefix + path: rule for path, rule in rules.items()})
+    response = await people.offboard(await people.log_in("cy", prefix), token, prefix)
+    assert ["child namespaces" in warning for warning in response.warnings] == [True] * is_warned

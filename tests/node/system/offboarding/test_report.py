@@ -275,3 +275,39 @@ async def test_copy_in_a_child_namespace_is_listed_unless_the_namespace_is_locke
 def test_password_inside_a_longer_value_is_not_rotated(value):
     current = b'{"a": "%s", "b": "hunter23"}' % value
     assert known_values.compare_versions(current, [b'{"a": "hunter22"}']) == ([], ["a"])
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize(
+    ("opener", "status"), [("ann", "unchanged"), ("link", "opened by a link holder; check"), ("bob", None), ("", None)]
+)
+async def test_secret_of_an_opened_link_is_listed_unless_another_entity_opened_it(tmp_path, prefix, opener, status):
+    async with run_audited_node(tmp_path) as node:
+        people = await People(node).set_up()
+        link = await people.share(people.bob.client_token, prefix)
+        tokens = {"ann": people.ann.client_token, "bob": people.bob.client_token, "link": link}
+        if opener:
+            await people.write("sys/wrapping/unwrap", tokens[opener], **{"token": link} if opener != "link" else {})
+        await people.write(f"{prefix}sys/remount", **{"from": "kv", "to": "moved"})
+        await wait_for_entries(node, tmp_path)
+        path = f"{prefix}moved/data/db"
+        rows = (await read_report(people))["secrets_to_rotate"]
+        assert {row["path"]: row["status"] for row in rows} == ({path: status} if status else {})
+        assert await list_secrets(people, AUDIT | {path: "deny"}) == []
+        node.time += 60
+        await people.write(path, data={"password": "new"})
+        assert await list_secrets(people) == []
+
+
+async def test_link_exposes_the_values_that_the_secret_had_when_it_was_shared(tmp_path):
+    async with run_audited_node(tmp_path) as node:
+        people = await People(node).set_up()
+        link = await people.share(people.bob.client_token)
+        node.time += 60
+        await people.write("kv/data/db", data={"password": "new"})
+        await people.write("sys/wrapping/unwrap", people.ann.client_token, token=link)
+        await wait_for_entries(node, tmp_path)
+        assert await list_secrets(people) == []
+        await people.write("sys/wrapping/unwrap", await people.share(people.bob.client_token))
+        await wait_for_entries(node, tmp_path)
+        assert "the links to 1 shared secret;" in (await read_report(people))["next_steps"][0]
