@@ -36,6 +36,8 @@ from strongroom_cluster.stalls.notices import HEARTBEAT_INTERVAL_SECONDS, STALL_
 
 TIMINGS = RaftTimings(tick_interval_seconds=0.025)
 NEVER = 1e9
+# Liveness needs bounded delays: a heartbeat interval, a tick and a round trip must fit into the quorum timeout.
+HEALED_DELAY_SECONDS_MAX = TIMINGS.quorum_timeout_seconds / 3
 
 
 # The combinations of disk areas that can be full at the same time.
@@ -514,6 +516,7 @@ class World:
             if self.is_hostile and rng.random() < plan.delay_long:
                 delay = rng.uniform(0, plan.delay_seconds_max)
             if self._last_arrivals is not None:
+                delay = min(delay, HEALED_DELAY_SECONDS_MAX)
                 delay = max(delay, self._last_arrivals[source, target] - self.clock + 1e-9)
                 self._last_arrivals[source, target] = self.clock + delay
             self.at(delay, lambda: self._deliver(source, target, handle))
