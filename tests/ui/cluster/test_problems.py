@@ -96,6 +96,19 @@ def test_problems_are_requested_and_shown_only_if_the_token_may_read_them(tab, a
     tab.expect_text("cannot write")
 
 
+def test_poll_in_flight_does_not_continue_with_the_next_users_token(tab, api):
+    tab.page.evaluate(REFRESH)
+    held = []
+    tab.page.route(f"{PROBLEMS}/public", lambda route: held.append(route), times=1)  # noqa: PLW0108 -- Playwright sets an attribute on it
+    with tab.page.expect_request(f"{PROBLEMS}/public"):
+        tab.page.evaluate(f"() => {{ window.poll = {REFRESH}; }}")
+    sent = record_requests(tab)
+    tab.switch_token(api.create_token("# nothing"))
+    held[0].continue_()
+    tab.page.evaluate("window.poll")
+    assert not sent
+
+
 def test_lost_quorum_is_shown_on_the_login_page_and_on_a_page_that_fails(open_tab, api):
     tab = open_tab(bypass_csp=True)
     tab.allow("status of 503")

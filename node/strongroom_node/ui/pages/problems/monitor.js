@@ -66,13 +66,14 @@ function reportUnknown(publicProblems, reason, flags = {}) {
 
 /** @returns {Promise<Health>} */
 async function loadHealth(mayRead) {
+	const { token } = session;
 	const publicProblems = await loadPublicProblems();
 	const reportDenial = () =>
 		reportUnknown(publicProblems, `your token needs "read" on ${PROBLEMS_PATH}`, { isDenied: true });
 	if (publicProblems.some(({ code }) => code === "node_sealed")) refreshSeal().catch(() => {});
 	if (publicProblems.some(({ code }) => NO_TOKEN_CHECK.includes(code)))
 		return reportUnknown(publicProblems, "this node cannot check a token", { isTransient: true });
-	if (!mayRead) return reportDenial();
+	if (!mayRead || session.token !== token) return reportDenial();
 	try {
 		const body = await send({
 			method: "GET",
