@@ -186,6 +186,7 @@ def test_an_ldap_password_is_masked_and_an_account_is_checked_out(tab, api, slap
     assert api.read(f"{mount}/static-cred/app")["password"] not in tab.page.content()
     tab.go(f"{mount}/library/desk")
     tab.click("Check out")
+    tab.expect_title("Check out")
     tab.click("Check out")
     expect(main.locator("dl")).to_contain_text("desk1")
     api.write(f"{mount}/library/manage/desk/check-in")
