@@ -10,13 +10,14 @@ import structlog
 
 from strongroom_node.core.denied_objects import find_denied_paths
 from strongroom_node.expiration.tasks import HOLD_RECHECK_SECONDS
+from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import BadRequest, NotFound
-from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.fields import MountPath
 from strongroom_node.sdk.mount import Mount
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.sites.object_names import list_named_paths
@@ -91,6 +92,9 @@ async def activate_mount(engine: "SystemEngine", request: Request) -> None:
 
 async def start_trial(engine: "SystemEngine", request: Request) -> None:
     """Let the external plugin of a mount on hold serve reads and logins."""
+    authorizer = await engine.components.authorizers.load(request)
+    activation = Query((Operation.UPDATE,), f"sys/takeover/activate/{request.get('mount')}")
+    await authorizer.require_equivalents(request, [activation], needs_grants=False)
     mount, path = _find_mount(engine, request)
     if not mount.is_external:
         raise BadRequest(f"{path} has no external plugin; a built-in engine issues new credentials on hold anyway")
@@ -100,7 +104,7 @@ async def start_trial(engine: "SystemEngine", request: Request) -> None:
 
 def _find_mount(engine: "SystemEngine", request: Request) -> tuple[Mount, str]:
     """Return the mount that a request names, and its path including the namespace."""
-    path = request.get("mount", "").strip("/") + "/"
+    path = request.get("mount", "") + "/"
     descendants = engine.components.descendants
     namespace_id, relative_path = descendants.locate(path)
     mount = descendants.open(namespace_id).mounts.all().get(relative_path)
@@ -117,7 +121,8 @@ async def _resume_paused_work(engine: "SystemEngine") -> None:
     await engine.core.namespaces.ledger.advance_due_times(HOLD_RECHECK_SECONDS)
 
 
-_MOUNT_FIELDS: Final = {"mount": Text("Path of the mount, with its namespace and, for an auth method, `auth/`.")}
+_MOUNT_FIELDS: Final = {"mount": MountPath("Path of the mount, with its namespace and, for an auth method, `auth/`.")}
+_CLUSTER_ACTIVATION: Final = Equivalent(Operation.UPDATE, "takeover/activate")
 
 PATHS = (
     Path(
@@ -140,7 +145,7 @@ PATHS = (
         update=activate_mount,
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
-        reaches=Reach.OWN_OBJECTS,
+        reaches=(_CLUSTER_ACTIVATION,),
         help="End the hold of one mount. This cannot be undone, and no catch-up is possible afterwards.",
         title="Activate one mount",
     ),
@@ -150,7 +155,8 @@ PATHS = (
         update=start_trial,
         sudo=True,
         on_secondary=OnSecondary.NO_REDIRECT,
-        reaches=Reach.OWN_OBJECTS,
+        # A plugin may rotate passwords when it starts, which the hold exists to prevent.
+        reaches=(_CLUSTER_ACTIVATION, Reach.CHECKED_BY_HANDLER),
         help="Let the external plugin of a mount on hold start, and serve reads and logins.",
         title="Try a plugin",
     ),

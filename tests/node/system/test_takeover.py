@@ -3,6 +3,7 @@
 import pytest
 from structlog.testing import capture_logs
 from support.harness.polling import wait_until
+from support.samples.rules import allow, deny
 from support.takeover.storage import SourceStorage, taken_over
 
 from strongroom_cluster.store import open_store
@@ -92,3 +93,18 @@ async def test_releases_without_the_takeover_hold_reject_converted_file_storage(
     with pytest.raises(StoreCorrupt, match="use a newer version"):
         open_store(path)
     await open_store(tmp_path / "ordinary").close()
+
+
+@pytest.mark.parametrize(
+    ("denied", "routes"), [("activate", "activate try"), ("activate/kv", "activate try"), ("try/kv", "try")]
+)
+async def test_denied_activation_is_not_possible_through_another_path(node, denied, routes):
+    await node.request("update", "sys/mounts/kv", type="kv")
+    await node.core.components.takeover_hold.start({}, node.time)
+    await node.policy("operator", allow("sys/*", "update", "sudo") + deny(f"sys/takeover/{denied}"))
+    token = await node.token("operator")
+    for path in (f"sys/takeover/{route}/kv{slash}" for route in routes.split() for slash in ("", "/")):
+        assert isinstance(await node.expect_error("update", path, token), PermissionDenied), path
+    await node.policy("operator", allow("sys/takeover/activate/kv", "update", "sudo"))
+    await node.request("update", "sys/takeover/activate/kv", token)
+    assert (await node.request("read", "sys/takeover")).data["activated_mounts"] == ["kv/"]

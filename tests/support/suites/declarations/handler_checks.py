@@ -199,7 +199,18 @@ async def prepare_reports(site):
     return [*cases, Case("update sys/audit-find", {"path": "kv/*"}, **report), Case("read sys/takeover", **report)]
 
 
-AREAS = (prepare_kv_tools, prepare_imports, prepare_scim, prepare_people, prepare_sync, prepare_reports)
+async def prepare_mfa(site):
+    base = "identity/mfa/method"
+    entity_id = (await site.write("identity/entity", name="enrolled")).data["id"]
+    totp_id = (await site.write(f"{base}/totp", issuer="i", qr_size=0)).data["method_id"]
+    await site.write(f"{base}/totp/admin-generate", method_id=totp_id, entity_id=entity_id)
+    method = await site.write(f"{base}/webauthn", rp_id="a.test", allowed_origins=["https://a.test"])
+    body = {"method_id": method.data["method_id"], "entity_id": entity_id}
+    resets = (f"{base}/totp/admin-destroy", f"{base}/webauthn/admin-destroy")
+    return [Case(f"update {base}/webauthn/admin-invite", body, resets)]
+
+
+AREAS = (prepare_kv_tools, prepare_imports, prepare_scim, prepare_people, prepare_sync, prepare_reports, prepare_mfa)
 
 WITHOUT_CASE = {
     "names no object that a path leads to": r"read sys/usage/(callers|requests)",
@@ -208,6 +219,7 @@ WITHOUT_CASE = {
     "has only declared equivalents": r"read identity/scim/v2/.+|delete sys/trash/mounts/.+",
     "has the handler of aws-sm": r"\w+ sys/sync/destinations/(gcp-sm|azure-kv)/.+",
     "needs a WebSocket: node/events/test_subscription.py": r"read sys/events/subscribe/.+",
+    "needs a plugin on hold: node/system/test_takeover.py": r"update sys/takeover/try/.+",
     "needs two sites: node/sites/test_roles.py": r"read sys/replication/dr/lost",
     "needs Raft: node/system/kv_tools/test_undo_snapshot.py": r"update sys/undo/snapshot",
     "depends on groups: node/core/approvals/test_review.py": r"\w+ sys/control-group/(deny|pending)",

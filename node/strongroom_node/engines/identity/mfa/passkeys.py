@@ -6,9 +6,10 @@ from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.mfa.secrets import require_entity
 from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys
 from strongroom_node.identity.mfa.records import MFAMethod, WebAuthnSettings
+from strongroom_node.policy.query import Query
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, AnyValue, Duration, Field, Text
-from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names._equivalents import Equivalent, Reach
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
@@ -25,8 +26,20 @@ async def invite(engine: IdentityEngine, request: Request) -> Response:
     if ttl > INVITATION_TTL_SECONDS_MAX:
         raise BadRequest("ttl must be at most 7 days")
     expire_time = engine.store.mfa.now() + ttl
-    code = await _open_passkeys(engine, request).invite(expire_time)
+    passkeys = _open_passkeys(engine, request)
+    is_reset = passkeys.is_entity_enrolled()
+    if is_reset:
+        await _authorize_reset(engine, request)
+    code = await passkeys.invite(expire_time, is_reset=is_reset)
     return Response(data={"invitation": code, "expire_time": format_rfc3339(expire_time)})
+
+
+async def _authorize_reset(engine: IdentityEngine, request: Request) -> None:
+    """Apply the restrictions on `admin-destroy`, because an invitation's holder can replace the entity's factor."""
+    authorizer = await engine.load_authorizer(request)
+    for method_type in ("totp", "webauthn"):  # one by one, so that `webauthn/*` needs no grant for TOTP
+        query = Query((Operation.UPDATE,), f"identity/mfa/method/{method_type}/admin-destroy", request.data)
+        await authorizer.require_equivalents(request, [query])
 
 
 async def revoke_invitation(engine: IdentityEngine, request: Request) -> None:
@@ -89,7 +102,7 @@ PATHS = (
             "ttl": Duration("How long the invitation is valid; at most 7 days.", default=INVITATION_TTL_SECONDS),
         },
         update=invite,
-        reaches=(Equivalent(Operation.UPDATE, "mfa/method/totp/admin-generate"),),
+        reaches=(Equivalent(Operation.UPDATE, "mfa/method/totp/admin-generate"), Reach.CHECKED_BY_HANDLER),
         response_fields={
             "invitation": Text("Single-use code. The person also needs their first factor or token.", secret=True),
             "expire_time": Text("When the invitation expires."),

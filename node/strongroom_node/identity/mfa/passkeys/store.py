@@ -100,6 +100,8 @@ class EntityPasskeys:
             _require_room(passkeys)
             if any(other.credential_id == passkey.credential_id for other in passkeys):
                 raise BadRequest("the passkey is already enrolled")
+            if not passkeys:  # an unused invitation for the first passkey must not be able to remove it
+                tx.delete(self._invitation_key)
             passkey = replace(passkey, id=random_uuid(), name=name)
             self._write(tx, (*passkeys, passkey))
         await tx.commit()
@@ -141,11 +143,20 @@ class EntityPasskeys:
             invitation if invitation is not None and invitation.is_valid(self._store.now(), self._generation) else None
         )
 
-    async def invite(self, expire_time: float) -> str:
-        """Create an invitation that replaces any earlier one, and return it. Only its hash is stored."""
+    def is_entity_enrolled(self) -> bool:
+        """Return whether the entity has a passkey or a TOTP secret for any method."""
+        return any(self._store.has_secret(method.id, self._entity_id) for method in self._store.list_methods())
+
+    async def invite(self, expire_time: float, *, is_reset: bool = False) -> str:
+        """Create an invitation that replaces any earlier one, and return it. Only its hash is stored.
+
+        Raises BadRequest if the entity has a passkey, unless the caller has authorized a reset.
+        """
         code = random_base62(_INVITATION_CHARACTERS)
         with self._store.view.transaction() as tx:
             self._require_method(tx)
+            if self._read(tx) and not is_reset:
+                raise BadRequest("the entity has just enrolled a passkey; repeat the request to invite it again")
             invitation = Invitation(digest=_hash(code), expire_time=expire_time, entity_generation=self._generation)
             tx.put(self._invitation_key, records.encode(invitation))
         await tx.commit()

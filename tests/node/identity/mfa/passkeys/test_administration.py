@@ -3,6 +3,7 @@
 import pytest
 from support.harness.usage import rule
 from support.samples.passkeys import METHODS, ORIGIN, RP_ID
+from support.samples.rules import allow, deny
 
 from strongroom_node.identity.mfa.passkeys.store import EntityPasskeys, Proof
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
@@ -117,3 +118,37 @@ async def test_method_that_is_deleted_during_a_request_gets_no_passkey_or_invita
         await passkeys.invite(node.time + 60)
     with pytest.raises(BadRequest, match="has been deleted"):
         await passkeys.enroll("", "laptop", "", Proof(has_other_factor=True))
+
+
+@pytest.mark.parametrize("method_type", ["totp", "webauthn"])
+async def test_deny_on_admin_destroy_covers_the_invitation_of_an_enrolled_entity(node, party, ann, bob, method_type):
+    prefix = "identity/mfa/method/"
+    await node.policy("desk", allow(f"{prefix}*", "update") + deny(f"{prefix}{method_type}/admin-destroy"))
+    token = await node.token("desk")
+
+    async def invite(person, method_id=party.method_id):
+        await node.request("update", f"{METHODS}/admin-invite", token, method_id=method_id, entity_id=person.entity_id)
+
+    await invite(bob)
+    totp_id = (await party.root(f"{prefix}totp", issuer="i", qr_size=0))["method_id"]
+    await party.root(f"{prefix}totp/admin-generate", method_id=totp_id, entity_id=bob.entity_id)
+    for arguments in ((ann,), (ann, await party.write_method("second")), (bob,)):
+        with pytest.raises(PermissionDenied):
+            await invite(*arguments)
+    for pattern in (f"{prefix}*", f"{METHODS}/*", f"{METHODS}/admin-invite"):
+        await node.policy("desk", allow(pattern, "update"))
+        await invite(ann)
+
+
+async def test_invitation_from_before_the_first_passkey_cannot_remove_it(party, ann):
+    second_id = await party.write_method("second", enrollment_method_ids=[party.method_id])
+    invitation = await ann.invite(method_id=second_id)
+    passkey_id = await ann.enroll(method_id="second", mfa_payload={"passkey": [await ann.sign("enroll")]})
+    with pytest.raises(PermissionDenied, match="the invitation is wrong"):
+        await ann.call("remove", method_id="second", passkey_id=passkey_id, invitation=invitation)
+
+
+async def test_invitation_fails_if_an_enrollment_was_in_flight_during_its_authorization(ann, monkeypatch):
+    monkeypatch.setattr(EntityPasskeys, "is_entity_enrolled", lambda _passkeys: False)
+    with pytest.raises(BadRequest, match="has just enrolled"):
+        await ann.invite()
