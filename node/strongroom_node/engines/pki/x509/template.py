@@ -253,6 +253,7 @@ def build_leaf_template(
         extensions[oid] = der.encode_raw_extension(oid, names, critical=is_critical)  # RFC 5280, section 4.1.2.6
     if csr is not None:
         _copy_extensions(csr, extensions)
+        _add_other_names(csr, approved, extensions)
     extensions.update(encode_url_extensions(urls))
     return CertificateTemplate(subject, approved.validity.not_before, approved.validity.not_after, extensions)
 
@@ -270,6 +271,17 @@ def _copy_extensions(csr: CSR, extensions: Extensions) -> None:
     if constraints is not None and not constraints.is_ca:
         is_critical = csr.extensions[ExtensionOID.BASIC_CONSTRAINTS].is_critical
         add_basic_constraints(extensions, BasicConstraints(is_ca=False), critical=is_critical)
+
+
+def _add_other_names(csr: CSR, approved: ApprovedRequest, extensions: Extensions) -> None:
+    """Add the request's `other_sans` to the SANs that were copied from a CSR."""
+    copied = csr.extensions.get(ExtensionOID.SUBJECT_ALTERNATIVE_NAME)
+    if copied is None or not approved.other_sans:
+        return
+    csr_names = [der.encode_element(*name) for name in csr.alternative_names]
+    other_names = dict.fromkeys(_encode_other_name(oid, value) for oid, value in approved.other_sans)
+    names = [name for name in other_names if name not in csr_names] + csr_names
+    extensions[copied.oid] = copied._replace(value=der.encode_element(der.SEQUENCE, b"".join(names))).encode()
 
 
 def _add_extension(extensions: Extensions, extension: x509.ExtensionType, *, critical: bool = False) -> None:

@@ -117,6 +117,16 @@ async def test_sign_verbatim_adds_no_san(issue):
     assert any("ip_sans field was provided" in warning for warning in response.warnings)
 
 
+@pytest.mark.parametrize(
+    "path", ["sign/r", "sign-verbatim", "issuer/default/sign-verbatim/r", "root/sign-intermediate"]
+)
+async def test_other_sans_are_added_once_to_those_of_the_csr(issue, path):
+    other_name = x509.OtherName(x509.ObjectIdentifier("1.2.3.4"), b"\x0c\x01y")
+    csr = build_csr("a.example.com", [other_name, x509.DNSName("a.example.com")])
+    response = await issue(path=path, csr=csr, other_sans="1.2.3.4;UTF8:x", use_csr_values=True, ttl="1h")
+    assert list_sans(response) == [b"\x0c\x01x", b"\x0c\x01y", "a.example.com"]
+
+
 async def test_sign_verbatim_preserves_basic_constraints_with_ca_false(issue):
     csr = build_csr(extensions=[x509.BasicConstraints(ca=False, path_length=None)])
     assert extension_of(load_issued(await issue(path="sign-verbatim/r", csr=csr)), x509.BasicConstraints).ca is False
