@@ -21,6 +21,7 @@ from strongroom_node.sdk.fields import (
     StringList,
     Text,
 )
+from strongroom_node.sdk.internal._converted_fields import ConvertedField
 from strongroom_node.sdk.internal._field_aliases import find_inherited_patterns
 
 Fields = Mapping[str, Field]
@@ -98,6 +99,38 @@ def find_violation(
                 is_listed = patterns is not None or "*" in values_by_name
             if is_listed == is_denial:
                 return Violation(constraint, name)
+    return _find_converted_violation(data, allowed, denied, fields, COMPARISONS_MAX - comparisons)
+
+
+def _find_converted_violation(
+    data: Mapping[str, Any], allowed: ParameterValues, denied: ParameterValues, fields: Fields, comparisons_left: int
+) -> Violation | None:
+    """Check what a handler converts a value to, or uses in place of a missing one, if a constraint names the field."""
+    for name, field in fields.items():
+        if not ((name in denied or name in allowed) and isinstance(field, ConvertedField)):
+            continue
+        fallback = field.find_fallback(data)
+        parsed = _parse_value(field, fallback or data.get(name))
+        if parsed is _INVALID or not (fallback or name in denied):
+            continue
+        items = parsed if isinstance(parsed, list) else [parsed]
+        denied_texts = [pattern for pattern in denied.get(name, ()) if isinstance(pattern, str)]
+        allowed_values = allowed.get(name, ()) if fallback else ()
+        comparisons_left -= field.estimate_comparisons(items, denied_texts)
+        if comparisons_left < 0:
+            return Violation("comparison_limit", name)
+        spellings = list({text for item in items for text in (item, *field.list_spellings(item, data))})
+        canonical_texts = list(map(field.canonicalize, denied_texts))
+        if not fallback and set(spellings) == set(items) and canonical_texts == denied_texts:
+            continue  # `find_violation` has compared these
+        comparisons_left -= _count_comparisons(spellings, field, [*denied_texts, *allowed_values], comparisons_left)
+        if comparisons_left < 0:
+            return Violation("comparison_limit", name)
+        denied_patterns = _Patterns(map(_fold_case, denied_texts + canonical_texts))
+        if name in denied and (not denied[name] or any(map(denied_patterns.matches, map(_fold_case, spellings)))):
+            return Violation("denied_parameters", name)
+        if allowed_values and not any(map(_Patterns(allowed_values).matches, spellings)):
+            return Violation("allowed_parameters", name)
     return None
 
 

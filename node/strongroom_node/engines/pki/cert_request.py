@@ -9,6 +9,7 @@ from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki.batch import run_unbatched
 from strongroom_node.engines.pki.engine import PKIEngine
+from strongroom_node.engines.pki.name_fields import CommonName, NameList, OtherSANList
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import NAMES_MAX, TOTAL_NAME_CHARACTERS_MAX, CertificateRequest
 from strongroom_node.engines.pki.x509 import der
@@ -17,7 +18,7 @@ from strongroom_node.engines.pki.x509.extensions import DNS, EMAIL, IP, OTHER_NA
 from strongroom_node.engines.pki.x509.validity import ValidityRequest
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, StringList, Text
-from strongroom_node.sdk.internal._list_fields import CommaSeparatedText
+from strongroom_node.sdk.internal._converted_fields import AddressList
 from strongroom_node.sdk.request import Request
 
 _INLINE_CSR_CHARACTERS_MAX: Final = 4 << 10
@@ -34,25 +35,17 @@ _TEXT_LIMIT: Final[dict[str, Any]] = {"max_length": TOTAL_NAME_CHARACTERS_MAX}
 _LIST_LIMITS: Final[dict[str, Any]] = {"max_length": 2 * TOTAL_NAME_CHARACTERS_MAX, "max_items": 10 * NAMES_MAX}
 """Limits of list fields. They exceed those of `evaluate_request`, to allow for JSON syntax, duplicates and blanks."""
 
-
-class _NameList(CommaSeparatedText):
-    """A comma-separated list of names, to which `max_items` applies."""
-
-    __slots__ = ()
-    is_comma_separated = True
-
-
 CSR_FIELD: Final = Text("The CSR in PEM.", required=True, max_length=CSR_BYTES_MAX, common=True, syntax="file")
 FIELDS: Final[dict[str, Field]] = {
-    "common_name": Text(
+    "common_name": CommonName(
         "Common name of the subject; also added as a SAN if it is a host name or an email address.",
         **_TEXT_LIMIT,
         common=True,
     ),
-    "alt_names": _NameList("Additional DNS and email SANs, comma-separated.", **_LIST_LIMITS, common=True),
-    "ip_sans": StringList("IP addresses.", **_LIST_LIMITS),
+    "alt_names": NameList("Additional DNS and email SANs, comma-separated.", **_LIST_LIMITS, common=True),
+    "ip_sans": AddressList("IP addresses.", **_LIST_LIMITS),
     "uri_sans": StringList("URIs.", **_LIST_LIMITS),
-    "other_sans": StringList("otherName SANs, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
+    "other_sans": OtherSANList("otherName SANs, as <oid>;UTF8:<value>.", **_LIST_LIMITS),
     "serial_number": Text("serialNumber attribute of the subject; not the certificate's serial number.", **_TEXT_LIMIT),
     "user_ids": StringList("User IDs in the subject.", **_LIST_LIMITS),
     "exclude_cn_from_sans": Bool("Whether to exclude the common name from the SANs."),

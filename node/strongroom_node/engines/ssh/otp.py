@@ -14,6 +14,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import StringList, Text
+from strongroom_node.sdk.internal._converted_fields import AddressText
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.path import Exposure, Path, Where
 from strongroom_node.sdk.request import Request
@@ -160,7 +161,7 @@ PATHS = (
         "creds/{role}",
         fields={
             "role": Text("Name of the role.", values_from="roles"),
-            "ip": Text("IP address of the host.", required=True),
+            "ip": AddressText("IP address of the host.", required=True),
             "username": Text("Username on the host. Default: the role's default_user."),
         },
         update=generate_otp,
@@ -179,7 +180,7 @@ PATHS = (
     ),
     Path(
         "lookup",
-        fields={"ip": Text("IP address of the host.", required=True)},
+        fields={"ip": AddressText("IP address of the host.", required=True)},
         update=lookup_roles,
         where=Where.ANY_NODE,
         response_fields={"roles": StringList("Roles whose CIDR blocks include the IP address.")},

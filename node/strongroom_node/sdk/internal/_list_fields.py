@@ -7,6 +7,7 @@ import re
 from typing import Any, Final
 
 from strongroom_node.sdk.fields import Field, StringList, Text
+from strongroom_node.sdk.internal._converted_fields import ConvertedField
 from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
 
 _COMMA_AFTER_OBJECT: Final = re.compile(r"\}\s*+,")
@@ -60,14 +61,19 @@ class ScopeList(StringList):
         return text.count(",") + len(text.split())
 
 
-PUBLIC_TYPES: Final[dict[type[Field], type[Field]]] = {
+_PUBLIC_TYPES: Final[dict[type[Field], type[Field]]] = {
     CommaSeparatedText: Text,
     SpaceSeparatedText: Text,
     JSONObjectsText: Text,
     ConditionalAlias: Text,
     ScopeList: StringList,
 }
-"""The types that clients see."""
+
+
+def get_public_type(field: Field) -> type[Field]:
+    """Return the type of a field that clients see."""
+    field_type: type[Any] = next(each for each in type(field).__mro__ if not issubclass(each, ConvertedField))
+    return _PUBLIC_TYPES.get(field_type, field_type)
 
 
 def split_json_objects(text: str) -> list[str]:

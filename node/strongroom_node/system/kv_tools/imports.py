@@ -18,7 +18,7 @@ from strongroom_node.engines.registry import LEGACY_TYPES
 from strongroom_node.policy.builtin import DEFAULT_TEXT
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import AnyValue, Bool, Field, Ignored, KeyValue, Map, MountPath, StringList, Text
-from strongroom_node.sdk.internal._list_fields import PUBLIC_TYPES
+from strongroom_node.sdk.internal._list_fields import get_public_type
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
@@ -79,7 +79,7 @@ async def read_fields(engine: "SystemEngine", request: Request) -> Response | No
         return None
     declaration = matched[0]
     fields = {
-        name: PUBLIC_TYPES.get(type(field), type(field)).__name__.lower()
+        name: get_public_type(field).__name__.lower()
         for name, field in declaration.fields.items()
         if name not in declaration.captures and not (field.secret or isinstance(field, Ignored))
     }

@@ -15,6 +15,7 @@ from strongroom_node.system.mounts.entries import (
     build_mount_entry,
     describe_mount,
 )
+from strongroom_node.system.mounts.plugin_fields import resolve_mount_type
 
 if TYPE_CHECKING:
     from strongroom_node.system.engine import SystemEngine
@@ -44,7 +45,7 @@ async def read_method(engine: "SystemEngine", request: Request) -> Response:
 
 async def enable_method(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount an auth method."""
-    if request.get("type") == "token":
+    if resolve_mount_type(request.fields) == "token":
         raise BadRequest("token credential backend cannot be instantiated")
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=True)
     await engine.mount_manager.enable(mount)

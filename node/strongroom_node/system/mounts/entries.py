@@ -22,6 +22,7 @@ from strongroom_node.sdk.mount import RUNNING_VERSION
 from strongroom_node.sdk.parsing._credential_headers import is_credential_header
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 from strongroom_node.sdk.response import Response
+from strongroom_node.system.mounts.plugin_fields import MountType, PluginName, PluginVersion, resolve_mount_type
 from strongroom_storage.crypto.entropy import random_uuid
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
@@ -34,15 +35,15 @@ _LIST_SETTINGS = (
 )
 
 ENABLE_FIELDS: dict[str, Field] = {
-    "type": Text("Type of the engine or auth method, such as kv or userpass."),
+    "type": MountType("Type of the engine or auth method, such as kv or userpass."),
     "description": Text("Description of the mount."),
     "config": Map("Settings of the mount, with the fields of its tune path."),
     "options": Map("Options of the engine, such as version for kv."),
     "local": Bool("Mark the mount as local. DR replication still copies it.", default=False),
     "seal_wrap": Bool("Enable seal wrapping of critical values.", default=False),
     "external_entropy_access": Bool("Use the seal as an entropy source.", default=False),
-    "plugin_name": Text("Name of the plugin; a deprecated alias of type."),
-    "plugin_version": Text("Version of the plugin."),
+    "plugin_name": PluginName("Name of the plugin; a deprecated alias of type."),
+    "plugin_version": PluginVersion("Version of the plugin."),
 }
 
 TUNE_FIELDS: dict[str, Field] = {
@@ -56,7 +57,7 @@ TUNE_FIELDS: dict[str, Field] = {
     "passthrough_request_headers": StringList("Request headers that the engine receives."),
     "allowed_response_headers": StringList("Response headers that the engine may set."),
     "token_type": Text("Type of the tokens that an auth method issues."),
-    "plugin_version": Text("Version of the plugin."),
+    "plugin_version": PluginVersion("Version of the plugin."),
     "user_lockout_config": Map("Settings for locking out users after failed logins."),
     "trim_request_trailing_slashes": Bool("Remove a trailing slash from the path of a POST, PUT or PATCH request."),
     "allowed_managed_keys": Ignored("Managed keys are not supported; engines store their own keys."),
@@ -233,9 +234,7 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:
         config["token_type"] = fields["token_type"]
-    mount_type = fields.get("type") or ""
-    if mount_type == "plugin" or not mount_type:
-        mount_type = fields.get("plugin_name") or config.get("plugin_name") or ""
+    mount_type = resolve_mount_type(fields)
     if not mount_type:
         raise BadRequest("backend type must be specified as a string")
     options = _parse_options(fields.get("options") or {})
