@@ -9,10 +9,14 @@ from typing import Final
 import msgspec
 
 from strongroom_node.identity.lockout import LockoutTables, UserKey, build_user_key
+from strongroom_node.sdk.internal._keyed_hash import KeyedHash
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 _PREFIX: Final = "core/takeover/lockouts/"
+SALT_NAME: Final = "salt"
+_HASH: Final = KeyedHash(SALT_NAME)
 _PAGE_SIZE: Final = 256
 
 
@@ -37,7 +41,8 @@ class ImportedLockouts:
 
     def put(self, tx: Transaction, lockout: ImportedLockout) -> None:
         """Store a lockout, unless a longer one is stored for the same user under another spelling of the alias."""
-        key = _build_key(lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
+        _HASH.ensure_salt(tx.for_view(self._view))
+        key = _build_key(tx.for_view(self._view), lockout.namespace_id, build_user_key(lockout.accessor, lockout.alias))
         stored = tx.for_view(self._view).get(key)
         if stored is None or _decode_lockout(stored).locked_until < lockout.locked_until:
             tx.for_view(self._view).put(key, msgspec.msgpack.encode(lockout))
@@ -55,7 +60,8 @@ class ImportedLockouts:
         while keys := self._view.walk("", after, _PAGE_SIZE):
             with self._view.transaction() as tx:
                 for key in keys:
-                    self._load_record(tx, key, tables, now)
+                    if key != SALT_NAME:
+                        self._load_record(tx, key, tables, now)
             await tx.commit()
             after = keys[-1]
 
@@ -72,7 +78,7 @@ class ImportedLockouts:
 
     async def delete(self, namespace_id: str, accessor: str, alias: str) -> None:
         """Delete a user's lockout if it is stored, so that no later active node loads it."""
-        key = _build_key(namespace_id, build_user_key(accessor, alias))
+        key = _build_key(self._view, namespace_id, build_user_key(accessor, alias))
         is_stored = self._view.get_modify_index(key) != 0
         if is_stored:
             with self._view.transaction() as tx:
@@ -80,6 +86,7 @@ class ImportedLockouts:
             await tx.commit()
 
 
-def _build_key(namespace_id: str, user: UserKey) -> str:
+def _build_key(reader: StorageView | Transaction, namespace_id: str, user: UserKey) -> str:
     """Build a lockout's storage key. It is a hash, because keys are not encrypted and an AppRole alias is a role ID."""
-    return hashlib.sha256(repr((namespace_id, *user)).encode()).hexdigest()
+    name = repr((namespace_id, *user))
+    return _HASH.compute(reader, name) or hashlib.sha256(name.encode()).hexdigest()

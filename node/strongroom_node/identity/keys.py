@@ -8,6 +8,7 @@ entity/joined/<id>                  written whenever the entity joins or leaves 
 entity/offboarded/<id>              the latest offboarding; it outlives the entity
 alias/id/<id>                       ID of the entity
 alias/name/<accessor>/<name>        ID | ID of the entity; `alias_index.py` hashes some names
+alias/salt                          the secret salt of those hashes
 group/id/<id>, group/name/<name>    as for entities
 group/member/<id>/<entity>          the group's member entities; the value may name the membership's writer
 group/size/<id>                     the member count in decimal, if a membership changed in storage format 4 or later
@@ -28,6 +29,7 @@ ENTITY_OFFBOARDED: Final = "entity/offboarded/"
 ENTITY_GROUP: Final = "entity/group/"
 ENTITY_MEMBERSHIP_MARKER: Final = "entity/joined/"
 ALIAS: Final = "alias/id/"
+ALIAS_SALT: Final = "alias/salt"
 ALIAS_NAME: Final = "alias/name/"
 GROUP: Final = "group/id/"
 GROUP_NAME: Final = "group/name/"

@@ -124,7 +124,7 @@ ROWS = (
         "Mounts, including disabled ones",
         None,
         "mounts disabled-mounts",
-        "core/mounts/table:prefix core/mounts/trash:_view",
+        "core/mounts/table:prefix core/mounts/trash:_view engines/identity/role_id_aliases:ALIAS_NAME",
     ),
     Row("Rate limit quotas", None, "quotas", "quotas/store:_RULES_PREFIX"),
     Row(
@@ -155,7 +155,8 @@ ROWS = (
 OTHER_SITES = {
     "its callers pass a page size, or have a row": (
         "events/retention:_PREFIX expiration/revocation_queues:prefix lease_index/index:due "
-        "lease_index/index:token/ namespaces/ledger:for_view sync/store:queue/ sdk/concurrency/_record_scan:_prefix"
+        "lease_index/index:token/ namespaces/ledger:for_view sync/store:queue/ sdk/concurrency/_record_scan:_prefix "
+        "identity/alias_index:prefix"
     ),
     "the server adds records by time or by external system": (
         "audit/anchors:_view audit/anchors:chain usage/census:_view engines/pki/acme/quotas:prefix "

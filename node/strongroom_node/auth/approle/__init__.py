@@ -14,6 +14,6 @@ ENGINE = EngineType(
     get_login_alias=login.resolve_login_alias,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
-    periodic=tidy.delete_obsolete_secret_ids,
+    periodic=tidy.run_periodic_work,
     help="The role ID identifies the role, and the secret ID is its credential. They can be delivered separately.",
 )

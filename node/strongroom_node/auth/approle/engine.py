@@ -1,18 +1,16 @@
 """An AppRole mount: its roles, and their lookup by name and by role ID."""
 
-from hashlib import blake2b
 from typing import Final
 
 import msgspec
 
+from strongroom_node.auth.approle import role_id_index
 from strongroom_node.sdk.engine import Engine
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.records import Records
 from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_storage.transaction import Transaction
 
-ROLE_IDS: Final = "role-id/"
-"""`role-id/<hash of the role ID>` holds the name of the role."""
 DELETED_ROLES: Final = "gone/"
 """`gone/<prefix>` marks the secret IDs of a deleted role for removal by the periodic tidy."""
 
@@ -47,11 +45,6 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"<Role {self.token}>"
 
 
-def build_role_id_index_key(role_id: str) -> str:
-    """Return the index key of a role ID. The key is a hash, because a role ID may be any string."""
-    return ROLE_IDS + blake2b(role_id.encode("utf-8", "surrogatepass"), digest_size=32).hexdigest()
-
-
 def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after: Role | None) -> None:
     """Update the role ID index for a changed role. Raise BadRequest if another role has the same ID.
 
@@ -60,12 +53,11 @@ def _update_role_id_index(tx: Transaction, name: str, before: Role | None, after
     if before is not None and after is not None and before.role_id == after.role_id:
         return
     if after is not None:
-        index_key = build_role_id_index_key(after.role_id)
-        if tx.get(index_key) is not None:
+        if role_id_index.find_role_name(tx, after.role_id) is not None:
             raise BadRequest("role_id already in use")
-        tx.put(index_key, name.encode())
+        role_id_index.put_entry(tx, after.role_id, name)
     if before is not None:
-        tx.delete(build_role_id_index_key(before.role_id))
+        role_id_index.delete_entry(tx, before.role_id)
         if after is None:
             tx.put(DELETED_ROLES + before.secret_id_prefix, b"")
 
@@ -87,6 +79,6 @@ class AppRoleEngine(Engine):
         )
 
     def _find_role_by_exact_id(self, role_id: str) -> tuple[str, Role] | None:
-        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else self.view.get(build_role_id_index_key(role_id))
-        role = None if name is None else self.get_role(name.decode())
-        return None if name is None or role is None else (name.decode(), role)
+        name = None if len(role_id) > ROLE_ID_CHARACTERS_MAX else role_id_index.find_role_name(self.view, role_id)
+        role = None if name is None else self.get_role(name)
+        return None if name is None or role is None else (name, role)

@@ -1,9 +1,11 @@
-"""Delete expired secret IDs, using the time-ordered index, and the secret IDs of deleted roles."""
+"""Delete expired secret IDs and those of deleted roles, and move the role ID index of earlier releases."""
 
 import math
+from contextlib import suppress
 from typing import Final
 
-from strongroom_node.auth.approle.engine import DELETED_ROLES, AppRoleEngine
+from strongroom_node.auth.approle import role_id_index
+from strongroom_node.auth.approle.engine import DELETED_ROLES, ROLES, AppRoleEngine
 from strongroom_node.auth.approle.secret_id_store import (
     ACCESSOR_PREFIX,
     EXPIRY_INDEX,
@@ -11,6 +13,8 @@ from strongroom_node.auth.approle.secret_id_store import (
     delete_secret_id,
     parse_expiry_key,
 )
+from strongroom_node.sdk.errors import TooManyRequests
+from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Response
@@ -19,6 +23,29 @@ PAGE_SIZE: Final = 256
 """Number of secret IDs deleted in one transaction; a few milliseconds of work."""
 PAGES_MAX: Final = 64
 """Maximum number of transactions per tidy request. The periodic tidy, which runs every minute, deletes the rest."""
+
+
+async def run_periodic_work(engine: AppRoleEngine) -> float:
+    """Tidy the mount, and return the next due time."""
+    with suppress(TooManyRequests):  # the namespace is full; the write that frees space schedules another run
+        await _rehash_role_ids(engine)
+    return await delete_obsolete_secret_ids(engine)
+
+
+async def _rehash_role_ids(engine: AppRoleEngine) -> None:
+    prefix = role_id_index.LEGACY_PREFIX
+    after = ""
+    while engine.view.is_format_readable(KEYED_HASH_FORMAT) and (
+        page := engine.view.list_page(prefix, after, PAGE_SIZE)
+    ):
+        with engine.view.transaction() as tx:
+            for digest in page:
+                name = (tx.get(prefix + digest) or b"").decode()
+                if name and (role := ROLES.get(tx, name)) is not None:
+                    tx.delete(prefix + digest)
+                    role_id_index.put_entry(tx, role.role_id, name)
+        await tx.commit()
+        after = page[-1]
 
 
 async def delete_obsolete_secret_ids(engine: AppRoleEngine) -> float:

@@ -6,6 +6,7 @@ from strongroom_node.engines.identity import entity, entity_alias, group, group_
 from strongroom_node.engines.identity.engine import AuthorizerSource, FindVaultGrant, IdentityEngine
 from strongroom_node.engines.identity.oidc import PATHS as OIDC_PATHS
 from strongroom_node.engines.identity.oidc import run_periodic_cleanup, run_periodic_work
+from strongroom_node.engines.identity.role_id_aliases import rehash_role_id_aliases
 from strongroom_node.identity.offboarding import Offboarder
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
@@ -27,7 +28,9 @@ PATHS = (
 
 async def _run_periodic_work(engine: IdentityEngine) -> float:
     await scim.schedule_missing_tasks(engine)
-    return await run_periodic_work(engine)
+    due_time = await run_periodic_work(engine)
+    await rehash_role_id_aliases(engine)
+    return due_time
 
 
 def declare_identity_engine(

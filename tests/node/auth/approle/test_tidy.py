@@ -11,7 +11,7 @@ def _small_pages(monkeypatch):
 
 
 def list_secret_id_records(roles):
-    return [path for path in roles.view.walk() if not path.startswith(("role/", "role-id/"))]
+    return [path for path in roles.view.walk() if not path.startswith(("role/", "role-id-index/"))]
 
 
 async def test_tidy_deletes_only_expired_secret_ids(roles):

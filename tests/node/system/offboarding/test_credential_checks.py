@@ -22,7 +22,7 @@ def checks(monkeypatch):
     [
         (None, ""),
         ((pending, "_hash_id", str), "mfa/login/* contains `mfa_request_id`"),
-        ((alias_index, "_hash_key", str), "contains `role_id`"),
+        ((alias_index, "_hash_key", lambda _reader, key: key), "contains `role_id`"),
         ((credential_checks, "PUBLIC_ID_PREFIXES", ()), "mfa/method/* contains `method_id`"),
         *(
             ((Path, "write_exposure", each), "returned `secret_id`")

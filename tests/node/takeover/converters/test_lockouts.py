@@ -52,4 +52,4 @@ async def test_lockouts_apply_until_they_expire_or_are_unlocked(tmp_path):
         node.time += 700
         await become_active_again(node)
         assert (await node.request("read", "sys/locked-users")).data["total"] == 0
-        assert node.core.store.barrier.root_view.walk("core/takeover/lockouts/") == []
+        assert node.core.store.barrier.root_view.walk("core/takeover/lockouts/") == ["salt"]

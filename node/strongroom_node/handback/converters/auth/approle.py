@@ -4,7 +4,8 @@ import hashlib
 import hmac
 from typing import Any, Final
 
-from strongroom_node.auth.approle.engine import DELETED_ROLES, ROLE_IDS, ROLES, Role
+from strongroom_node.auth.approle import role_id_index
+from strongroom_node.auth.approle.engine import DELETED_ROLES, ROLES, Role
 from strongroom_node.auth.approle.secret_id_store import ACCESSOR_PREFIX, EXPIRY_INDEX, SECRET_ID_PREFIX, SecretID
 from strongroom_node.differences import logins
 from strongroom_node.handback.context import HandbackConverter, HandbackMount
@@ -49,7 +50,14 @@ def convert(mount: HandbackMount) -> None:
         else:
             mount.omit(item.path, item.omission, f"{SECRET_ID_PREFIX}{role.secret_id_prefix}/")
     # The remaining secret IDs belong to deleted roles. The other records are indexes.
-    mount.discard(SECRET_ID_PREFIX, ACCESSOR_PREFIX, EXPIRY_INDEX, ROLE_IDS, DELETED_ROLES)
+    mount.discard(
+        SECRET_ID_PREFIX,
+        ACCESSOR_PREFIX,
+        EXPIRY_INDEX,
+        role_id_index.PREFIX,
+        role_id_index.LEGACY_PREFIX,
+        DELETED_ROLES,
+    )
 
 
 def _require_own_entity(mount: HandbackMount, role_id: str, lowercase_role_ids: set[str]) -> None:

@@ -5,7 +5,7 @@ from typing import Final
 
 from strongroom_node.handback.context import HandbackNamespace
 from strongroom_node.handback.layout import Layout
-from strongroom_node.identity.imported_lockouts import ImportedLockout
+from strongroom_node.identity.imported_lockouts import SALT_NAME, ImportedLockout
 from strongroom_node.identity.lockout import resolve_lockout_settings
 from strongroom_node.takeover.errors import Obsolete
 
@@ -22,6 +22,9 @@ def convert_lockouts(namespace: HandbackNamespace) -> None:
         )
     for record in namespace.scan("core/takeover/lockouts/"):
         with namespace.item("sys/locked-users", "lockouts") as item:
+            if record.name == SALT_NAME:
+                item.read(record)
+                raise Obsolete
             lockout = item.decode(record, _LOCKOUT)
             owner = handback.namespaces.get(lockout.namespace_id)
             mount = None if owner is None else owner.mounts_by_accessor.get(lockout.accessor)

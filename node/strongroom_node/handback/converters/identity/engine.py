@@ -25,7 +25,7 @@ NOT_RETURNED: Final = (
 _INDEXES: Final = (
     *(keys.ENTITY_NAME, keys.ENTITY_MERGED, keys.ENTITY_GROUP, keys.ENTITY_MEMBERSHIP_MARKER, keys.ALIAS),
     *(keys.ALIAS_NAME, keys.GROUP_NAME, keys.GROUP_MEMBER, keys.GROUP_SIZE, keys.GROUP_CHILD, keys.GROUP_PARENT),
-    *(keys.GROUP_ALIAS, keys.GROUP_ALIAS_NAME),
+    *(keys.GROUP_ALIAS, keys.GROUP_ALIAS_NAME, keys.ALIAS_SALT),
 )
 
 

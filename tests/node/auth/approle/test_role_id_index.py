@@ -1,0 +1,105 @@
+"""No storage key confirms a guess of a role ID, and the role IDs of earlier storage formats keep working."""
+
+from hashlib import blake2b, sha256
+
+import pytest
+from support.harness.node import running_node
+from support.pytest_plugins import request_observer
+
+from strongroom_node.auth.approle import tidy
+from strongroom_node.engines.identity import role_id_aliases
+from strongroom_node.identity.imported_lockouts import ImportedLockout
+from strongroom_node.sdk.errors import BadRequest
+from strongroom_storage.barrier.barrier import Barrier
+
+ROLE_IDS = ["guess-1", "guess-2", "guess-3"]
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        await running.request("update", "sys/auth/approle", type="approle")
+        yield running
+
+
+async def write_role(node, name, role_id):
+    fields = {"role_id": role_id, "bind_secret_id": False, "token_bound_cidrs": "127.0.0.0/8"}
+    await node.request("update", f"auth/approle/role/{name}", **fields)
+
+
+async def log_in(node, role_id):
+    return (await node.request("update", "auth/approle/login", "", role_id=role_id)).auth.entity_id
+
+
+async def run_periodic_work(node):
+    for route in map(node.core.components.router.find, ("auth/approle/", "identity/")):
+        await route.type.periodic(route.engine)
+
+
+def list_keys(node):
+    return [key for key, _ in node.core.store.barrier.backend.scan_records(b"")(1000)]
+
+
+def count_confirmed_guesses(node, keys):
+    accessor = node.core.components.mounts.get("auth/approle/").accessor
+    guesses = [
+        *ROLE_IDS,
+        *(blake2b(each.encode(), digest_size=32).hexdigest() for each in ROLE_IDS),
+        *(blake2b(f"alias/name/{accessor}/{each}".encode(), digest_size=16).hexdigest() for each in ROLE_IDS),
+        *(sha256(repr(("root", accessor, each)).encode()).hexdigest() for each in ROLE_IDS),
+    ]
+    return sum(guess.encode() in key for guess in guesses for key in keys)
+
+
+async def test_no_written_or_deleted_key_has_a_public_hash_of_a_role_id(node, monkeypatch):
+    written_keys = []
+    monkeypatch.setattr(request_observer, "write_listeners", [written_keys.extend])
+    for role_id in ROLE_IDS:
+        await write_role(node, "web", role_id)
+        await log_in(node, role_id)
+    components = node.core.components
+    lockout = ImportedLockout("root", components.mounts.get("auth/approle/").accessor, ROLE_IDS[0], node.time + 60)
+    with components.identity.view.transaction() as tx:
+        components.imported_lockouts.put(tx, lockout)
+    await tx.commit()
+    await node.request("delete", "auth/approle/role/web")
+    assert written_keys
+    assert count_confirmed_guesses(node, written_keys) == 0
+
+
+async def test_each_mount_hashes_a_role_id_with_its_own_salt(node, roles):
+    await write_role(node, "web", "web")
+    await roles.role("web")
+    view = node.core.components.router.find("auth/approle/").engine.view
+    assert set(view.walk("role-id-index/")) & set(roles.view.walk("role-id-index/")) == {"salt"}
+
+
+@pytest.mark.parametrize("storage_format", [5, 6])
+async def test_older_entries_keep_working_and_move_without_a_login(node, monkeypatch, storage_format):
+    monkeypatch.setattr(tidy, "PAGE_SIZE", 1)
+    monkeypatch.setattr(role_id_aliases, "_PAGE_SIZE", 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(Barrier, "is_format_readable", lambda _barrier, number: number <= storage_format)
+        for number, role_id in enumerate(ROLE_IDS):
+            await write_role(node, number, role_id)
+        entity_ids = [await log_in(node, role_id) for role_id in ROLE_IDS]
+        await run_periodic_work(node)
+    assert count_confirmed_guesses(node, list_keys(node)) == 2 * len(ROLE_IDS)  # where older nodes look
+    await write_role(node, "new", "new")
+    await log_in(node, "new")
+    assert await log_in(node, ROLE_IDS[0]) == entity_ids[0]
+    for _ in range(2):
+        with pytest.raises(BadRequest, match="already in use"):
+            await write_role(node, "other", ROLE_IDS[1])
+        await run_periodic_work(node)
+        assert count_confirmed_guesses(node, list_keys(node)) == 0
+    assert [await log_in(node, role_id) for role_id in ROLE_IDS] == entity_ids
+
+
+async def test_replaced_role_id_of_an_older_format_stops_working(node, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(Barrier, "is_format_readable", lambda _barrier, number: number <= 6)
+        await write_role(node, "web", "old")
+    await write_role(node, "web", "new")
+    with pytest.raises(BadRequest):
+        await log_in(node, "old")
