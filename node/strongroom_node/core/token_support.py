@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import msgspec
 
+from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.authorizer import Authorizers
 from strongroom_node.core.dependencies import DescendantAccess
@@ -129,6 +130,9 @@ class CoreTokenSupport:
             return None
         if entry.entity_id and login.groups is not None:
             await self._identity.sync_external_groups(route.mount, entry.entity_id, login.groups)
+        if not login.token.max_ttl and (route.mount.is_external or route.mount.type not in auth_registry.BUILTIN):
+            # A plugin may omit the limit at a renewal, which must not lift it.
+            return msgspec.structs.replace(login.token, max_ttl=entry.max_ttl)
         return login.token
 
     def start_tidy(self, kind: str) -> bool:

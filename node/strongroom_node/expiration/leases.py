@@ -17,7 +17,7 @@ from strongroom_node.lease_index.lease import Lease, decode_lease
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
 from strongroom_node.sdk.response import Response
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl, min_positive
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 from strongroom_storage.errors import InputRefused
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
@@ -120,7 +120,8 @@ class LeaseStore:
             return response
         now = self.now()
         secret = response.secret
-        requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=min_positive(secret.max_ttl, lease.max_ttl))
+        # A plugin may omit the limit at a renewal, which must not lift it.
+        requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=secret.max_ttl or lease.max_ttl)
         granted_ttl = compute_ttl(requested_ttl, limits(lease.path), lease.issue_time, now)
         expire_time = (
             min(granted_ttl.expire_time, lease.expiry_limit) if lease.expiry_limit else granted_ttl.expire_time

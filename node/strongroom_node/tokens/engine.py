@@ -179,7 +179,6 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
         requested_ttl = msgspec.structs.replace(
             current_ttls,
             increment=increment,
-            max_ttl=min_positive(stored_entry.max_ttl, current_ttls.max_ttl),
             explicit_max_ttl=min_positive(stored_entry.explicit_max_ttl, current_ttls.explicit_max_ttl),
         )
         return compute_ttl(requested_ttl, limits, stored_entry.creation_time, engine.store.now())
@@ -193,7 +192,7 @@ async def _renew_token(engine: TokenEngine, request: Request, entry: TokenEntry,
 
 async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: TokenEntry) -> RequestedTTL:
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
-    unchanged_ttl = RequestedTTL(ttl=entry.ttl, period=entry.period)
+    unchanged_ttl = RequestedTTL(ttl=entry.ttl, period=entry.period, max_ttl=entry.max_ttl)
     if not entry.path.startswith("auth/token/"):
         params = await engine.support.renew_login(entry, request)
         return (

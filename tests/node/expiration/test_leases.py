@@ -332,8 +332,12 @@ async def test_expired_lease_is_rejected_before_its_engine_is_called(harness):
         await harness.leases.renew(lease_id, 0, fail, lambda _: LIMITS)
 
 
-@pytest.mark.parametrize(("engine_max", "mount_max", "ttl"), [(9000, 9000, 1000), (700, 9000, 700), (0, 800, 800)])
-async def test_renewal_is_capped_by_the_lowest_max_ttl(harness, engine_max, mount_max, ttl):
+@pytest.mark.parametrize(
+    ("engine_max", "mount_max", "ttl"), [(2000, 9000, 2000), (0, 9000, 1000), (700, 9000, 700), (0, 800, 800)]
+)
+async def test_renewal_is_capped_by_the_current_max_ttl_of_the_engine_and_the_mount(
+    harness, engine_max, mount_max, ttl
+):
     _, entry = await harness.token()
     lease_id = (await harness.lease(entry, max_ttl=1000)).secret.lease_id
 

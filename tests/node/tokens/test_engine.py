@@ -1,11 +1,13 @@
 """`auth/token/` through the whole pipeline, beyond what the recorded responses cover."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from support.harness.faults.pauses import pauses
 from support.harness.node import running_node
 
+from strongroom_node.core import token_support
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens import engine as token_engine
@@ -255,15 +257,21 @@ async def test_non_renewable_token_with_a_ttl_is_not_renewed(node):
     assert (await node.expect_error("update", "auth/token/renew-self", token)).messages == ("lease is not renewable",)
 
 
-async def test_renewal_keeps_the_max_ttl_of_the_login_after_the_role_raises_it(node):
+@pytest.mark.parametrize(
+    ("explicit_max_ttl", "is_plugin", "ttls"),
+    [(0, False, (900, 80, 5000)), (200, False, (200, 80, 200)), (0, True, (900, 80, 100))],
+)
+async def test_renewal_applies_the_current_max_ttl_of_the_role(node, monkeypatch, explicit_max_ttl, is_plugin, ttls):
+    if is_plugin:
+        monkeypatch.setattr(token_support, "auth_registry", SimpleNamespace(BUILTIN={}))
     await node.request("update", "sys/auth/approle", type="approle")
     role = "auth/approle/role/r"
-    await node.request("update", role, token_ttl=60, token_max_ttl=100)
+    await node.request("update", role, token_ttl=60, token_max_ttl=100, token_explicit_max_ttl=explicit_max_ttl)
     role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
     secret_id = (await node.request("update", f"{role}/secret-id")).data["secret_id"]
     auth = (await node.request("update", "auth/approle/login", "", role_id=role_id, secret_id=secret_id)).auth
-    for max_ttl, expected in ((9000, 100), (80, 80)):
-        await node.request("update", role, token_max_ttl=max_ttl)
+    for max_ttl, expected in zip((900, 80, 0), ttls, strict=True):
+        await node.request("update", role, token_max_ttl=max_ttl, token_explicit_max_ttl=0)
         renewed = await node.request("update", "auth/token/renew-self", auth.client_token, increment=5000)
         assert renewed.auth.lease_duration == expected
 
