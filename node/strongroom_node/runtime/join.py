@@ -2,7 +2,9 @@
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
@@ -15,7 +17,7 @@ from strongroom_node.core.ceremonies.bodies import JoinBody, parse_body
 from strongroom_node.ha.join.client import JoinClient, JoinUnavailable
 from strongroom_node.ha.join.clouds.queries import AWSQuery, CloudQuery, GCEQuery
 from strongroom_node.ha.join.pending_member import PendingMember
-from strongroom_node.ha.join.queries import list_auto_join_warnings
+from strongroom_node.ha.join.queries import PodQuery, list_auto_join_warnings
 from strongroom_node.ha.join.targets import API_PORT, JoinTarget
 from strongroom_node.ha.log_limiter import LogLimiter
 from strongroom_node.sdk.errors import BadRequest, RequestError
@@ -36,6 +38,10 @@ CLOUD_QUERIES_MAX: Final = 8
 """The different queries that join requests may run. Each has its own cache and backoff, so without a limit, callers
 could exhaust the rate limit of the whole cloud account."""
 
+RETRIED_REQUESTS_MAX: Final = 8
+"""The different join requests that are retried at once: more than the voters of a cluster. They need no token, so a
+further one replaces the oldest. `retry_join` does not count."""
+
 _RETRYABLE_ERRORS: Final = (
     JoinUnavailable,
     RequestError,
@@ -45,6 +51,13 @@ _RETRYABLE_ERRORS: Final = (
     SealConfigInvalid,
 )
 """The errors after which a join may be retried."""
+
+
+@dataclass(frozen=True, slots=True)
+class _JoinRequest:
+    targets: Sequence[JoinTarget]
+    non_voter: bool
+    client: JoinClient = field(compare=False)
 
 
 class ClusterJoiner:
@@ -60,6 +73,7 @@ class ClusterJoiner:
         self._retry_tasks = LoopSupervisor()
         self._log_limiter = LogLimiter(time.monotonic)
         self._cloud_queries: set[CloudQuery] = set()
+        self._retried_requests: deque[_JoinRequest] = deque(maxlen=RETRIED_REQUESTS_MAX)
 
     async def join(self, targets: Sequence[JoinTarget], *, non_voter: bool, should_retry: bool) -> bool:
         """Request to join a cluster. Return True once a member has responded, or if this node is initialized.
@@ -71,10 +85,8 @@ class ClusterJoiner:
             if self._seal_manager.is_sealed and self._is_removed():
                 raise BadRequest(REMOVED_MESSAGE)
             return True
-        uses_cloud = False
         for target in targets:
             if isinstance(query := target.validate().query, CloudQuery):
-                uses_cloud = True
                 self._admit_cloud_query(query)
                 if warnings := list_auto_join_warnings(target.discovery):
                     self._log_limiter.log(_log.warning, "join request has a key without effect", warning=warnings[0])
@@ -83,13 +95,25 @@ class ClusterJoiner:
             await self._request_and_accept_invitation(client)
         except _RETRYABLE_ERRORS as error:
             if should_retry:
-                self.start(targets, non_voter=non_voter)
-            elif uses_cloud:  # the caller has no token, and the cause names the account's machines or this one's role
+                self._retry_request(_JoinRequest(targets, non_voter, client))
+            elif any(isinstance(target.query, CloudQuery | PodQuery) for target in targets):
+                # The caller has no token, and the cause names machines, pods, this machine's role or its files.
                 self._log_limiter.log(_log.warning, "join failed", reason=str(error))
                 raise BadRequest("failed to join raft cluster: the node's log has the cause") from error
             else:
                 raise BadRequest(f"failed to join raft cluster: {error}") from error
         return True
+
+    def _retry_request(self, request: _JoinRequest) -> None:
+        """Retry a request in the background. Each loop serves one position of the queue, so none is ever canceled."""
+        if request in self._retried_requests:
+            return
+        position = len(self._retried_requests)
+        self._retried_requests.append(request)
+        if position < RETRIED_REQUESTS_MAX:
+            self._start_loop(lambda: self._retried_requests[position].client)
+        else:
+            self._log_limiter.log(_log.warning, "too many join requests; the oldest is no longer retried")
 
     def _admit_cloud_query(self, query: CloudQuery) -> None:
         """Raise BadRequest if a caller without a token must not run a query."""
@@ -125,8 +149,11 @@ class ClusterJoiner:
     def start(self, targets: Sequence[JoinTarget], *, non_voter: bool) -> None:
         """Retry joining in the background until this node is a member."""
         client = self._create_client(targets, non_voter=non_voter)
+        self._start_loop(lambda: client)
+
+    def _start_loop(self, get_client: Callable[[], JoinClient]) -> None:
         self._seal_manager.is_joining = True
-        self._retry_tasks.start("joining", lambda: self._retry_join(client))
+        self._retry_tasks.start("joining", lambda: self._retry_join(get_client))
 
     async def stop(self) -> None:
         """Stop retrying."""
@@ -143,10 +170,10 @@ class ClusterJoiner:
         )
         await self._seal_manager.accept_invitation(PendingMember(client, invitation, self._store))
 
-    async def _retry_join(self, client: JoinClient) -> None:
+    async def _retry_join(self, get_client: Callable[[], JoinClient]) -> None:
         while not self._seal_manager.is_initialized:
             try:
-                await self._request_and_accept_invitation(client)
+                await self._request_and_accept_invitation(get_client())
             except _RETRYABLE_ERRORS as error:
                 self._log_limiter.log(_log.info, "join failed; retrying", reason=str(error))
                 await asyncio.sleep(RETRY_INTERVAL_SECONDS)

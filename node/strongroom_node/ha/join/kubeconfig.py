@@ -13,6 +13,9 @@ from strongroom_node.sdk.crypto.certificates import load_certificate
 from strongroom_node.sdk.errors import RequestError
 from strongroom_node.sdk.kubernetes.client import KubernetesClient, build_base_url, create_client
 
+_FILE_BYTES_MAX: Final = 8 << 20
+"""Room for a thousand clusters with their certificates. A join request can name any file, including the store."""
+
 _UNSUPPORTED_SETTINGS: Final = (
     "exec",
     "auth-provider",
@@ -59,6 +62,8 @@ def _create_pod_client(environ: Mapping[str, str], searched_paths: str) -> Kuber
 
 
 def _load_kubeconfig(path: Path) -> KubernetesClient:
+    if path.stat().st_size > _FILE_BYTES_MAX:
+        raise OSError(f"{path} is too large for a kubeconfig")
     try:
         document = yaml.safe_load(path.read_bytes())
         context = _find_entry(document, "context", document["current-context"])
