@@ -15,6 +15,22 @@ BATCH_TOKEN_LIMITS: Final = Difference(
         "its token_type becomes service, because {product} would issue batch tokens without its {limits}",
     ),
 )
+ROLE_DEFAULT_POLICY: Final = Difference(
+    request="The `default` policy, from a token role with `token_no_default_policy` and no list of policies",
+    strongroom="Omitted",
+    vault="Added",
+    openbao="Added",
+    takeover=Effect(Action.REPORT, "its new tokens lack the default policy: {product} ignored token_no_default_policy"),
+    handback=Effect(Action.REPORT, "{product} ignores its token_no_default_policy, unless it disallows default too"),
+)
+ROLE_TOKEN_RENEWAL: Final = Difference(
+    request="Renew a token role's token beyond the `period` or `explicit_max_ttl` that its creator requested",
+    strongroom="Limited",
+    vault="Not limited: only the role's values apply",
+    openbao="Not limited: only the role's values apply",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 LEASE_LOOKUP_PREFIX: Final = Difference(
     request="`sys/leases/lookup?prefix=` without permission on the path with that prefix",
     strongroom="Rejected",

@@ -24,6 +24,29 @@ def prepare_batch_token_limits(source, field):
     return observe
 
 
+@probe(limits.ROLE_DEFAULT_POLICY, "auth/token/roles/no-default")
+def prepare_role_default_policy(source):
+    source.post("auth/token/roles/no-default", token_no_default_policy=True)
+
+    def observe(server):
+        auth = server.post("auth/token/create/no-default", policies=["a"])["auth"]
+        return "Added" if "default" in auth["policies"] else "Omitted"
+
+    return observe
+
+
+@probe(limits.ROLE_TOKEN_RENEWAL, cases=("period", "explicit_max_ttl"))
+def prepare_role_token_renewal(source, field):
+    source.post("auth/token/roles/unlimited", allowed_policies="a")
+
+    def observe(server):
+        token = server.post("auth/token/create/unlimited", **{field: "1h"})["auth"]["client_token"]
+        ttl = server.post("auth/token/renew", token=token, increment="5h")["auth"]["lease_duration"]
+        return "Limited" if ttl <= 3600 else "Not limited"
+
+    return observe
+
+
 def observe_limit(method, path, /, **body):
     return lambda server: "Limited" if 429 in {server.status(method, path, **body) for _ in range(2)} else "Not limited"
 

@@ -31,5 +31,7 @@ def convert_roles(namespace: HandbackNamespace) -> None:
                     raise Omitted(f"the target would issue batch tokens without its {names}")
                 token_type = "service"
                 namespace.handback.report_difference(limits.BATCH_TOKEN_LIMITS, item, limits=names)
+            if role.token_no_default_policy and not role.restricts_policies:
+                namespace.handback.report_difference(limits.ROLE_DEFAULT_POLICY, item)
             fields = _ROLE.encode(role) | {"token_type": TOKEN_TYPES.index(token_type)}
             item.put(f"sys/token/roles/{record.name}", fields)

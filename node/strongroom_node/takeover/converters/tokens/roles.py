@@ -23,6 +23,8 @@ def convert_roles(namespace: SourceNamespace) -> None:
                 item.report_change(corrections.describe(name, "cannot apply to batch tokens, so it issues none", "0"))
             if role.token_type == "default-service" and role.service_only_limits:
                 corrections.report_difference(limits.BATCH_TOKEN_LIMITS, limits=", ".join(role.service_only_limits))
+            if role.token_no_default_policy and not role.restricts_policies:
+                corrections.report_difference(limits.ROLE_DEFAULT_POLICY)
             ROLES.put(item.tx.for_view(namespace.components.tokens.view), record.name, None, role)
 
 
