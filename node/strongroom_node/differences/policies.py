@@ -49,7 +49,8 @@ NAME_CASE: Final = Difference(
 )
 
 TRAILING_SLASH: Final = Difference(
-    request="`sys/mounts/kv/` with a grant of `sys/mounts/*` and a `deny` on `sys/mounts/kv`",
+    request="`sys/mounts/kv/` with a grant of `sys/mounts/*` and a `deny` on `sys/mounts/kv`; likewise "
+    "reading or deleting `kv/metadata/a/`",
     strongroom="Rejected",
     vault="Accepted",
     openbao="Accepted",

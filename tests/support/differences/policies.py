@@ -52,6 +52,14 @@ def prepare_acl_trailing_slash(source):
     return probe_kv(source, "acl-slash", text, "GET", "sys/mounts/@/")
 
 
+@probe(policies.TRAILING_SLASH, PREFIX + "acl-metadata")
+def prepare_acl_metadata_slash(source):
+    source.post("sys/mounts/acl-metadata", type="kv-v2")
+    retry(lambda: source.post("acl-metadata/data/a", data={"value": "1"}))
+    text = rule("acl-metadata/*", "read") + rule("acl-metadata/metadata/a", "deny")
+    return write_policy(source, "acl-metadata", text, "GET", "acl-metadata/metadata/a/")
+
+
 @probe(policies.INNER_TUNE_PATH, PREFIX + "acl-tune")
 def prepare_acl_inner_tune_path(source):
     text = rule("sys/mounts/@*", "update") + rule("sys/mounts/@/tune", "deny")

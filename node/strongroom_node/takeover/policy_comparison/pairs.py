@@ -84,6 +84,7 @@ class PolicyComparison:
         for shared in shared_rules:
             self._record_conflicts(shared, self._iter_listings(shared))
             self._record_conflicts(shared, self._iter_spellings(shared))
+            self._record_conflicts(shared, self._iter_slashed_requests(shared))
             self._record_conflicts(shared, self._iter_equivalents(shared))
             self._record_conflicts(shared, self._iter_detailed_listings(shared))
 
@@ -131,6 +132,26 @@ class PolicyComparison:
             for other in others:
                 yield from ((other, request) for request in route.iter_requests(shared.pattern, other.pattern))
         yield from ((shared, request) for request in self._routes.iter_inner_tune_requests(shared.pattern))
+
+    def _iter_slashed_requests(self, shared: _SharedRule) -> Iterator[_Trial]:
+        """Yield the requests that a rule matches only with or only without a slash that the other server ignores.
+
+        Nearly every policy has a rule for a folder, which counts only if a secret has the folder's name.
+        """
+        pattern = shared.pattern
+        if (folder := list_folders(pattern)[0]) != pattern:
+            for request in self._routes.iter_slashed_requests(folder, self._product, needs_secret=True):
+                yield shared, request
+        if pattern.endswith(("*", "/")):
+            return
+        is_folder = bool(shared.rule.capabilities & _LISTING_BITS) and not pattern.endswith("+")
+        for request in self._routes.iter_slashed_requests(pattern, self._product, needs_secret=is_folder):
+            if shared.rule.is_restriction:
+                yield self._future_grant, request
+            narrowed = request.query.path.replace(ANY_NAME, "{{}}")
+            for other in self._index.find(f"{narrowed}/"):
+                for path in filter(None, (build_common_path(narrowed, each) for each in list_folders(other.pattern))):
+                    yield other, request._replace(query=replace(request.query, path=path), sent_path=f"{path}/")
 
     def _find_folder_rules(self, folders: Iterable[str]) -> list[_SharedRule]:
         return self._index.find(*(folder + slash for folder in folders for slash in ("", "/")))

@@ -1,7 +1,7 @@
 """The routes on which another server may select a different rule, and the requests that would show it. No I/O."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -23,6 +23,29 @@ _REMAINDER: Final = re.compile(r"\{\w+[+*]\}.*")
 _PLACEHOLDER: Final = re.compile(r"\{\w+\}")
 _POLICY_ROUTES: Final = ("policies/acl/{name+}", "policy/{name+}")
 _MOUNT_ROUTES: Final = ("mounts/{path+}", "auth/{path+}")
+
+
+class _SlashedRoute(NamedTuple):
+    """A route whose operations the other servers also serve with a trailing slash. They reject writes with one."""
+
+    pattern: str
+    operations: tuple[Operation, ...] = (Operation.READ,)
+    products: tuple[str, ...] = ("Vault", "OpenBao")
+
+
+_SLASHED_KV_ROUTES: Final = (
+    _SlashedRoute("metadata/*", (Operation.READ, Operation.DELETE)),
+    _SlashedRoute("data/*", (Operation.DELETE,), ("OpenBao",)),
+)
+_SLASHED_ROUTES_BY_MOUNT: Final = {
+    "identity/": (_SlashedRoute("oidc/config"),),
+    "sys/": (
+        *map(_SlashedRoute, ("host-info", "plugins/catalog", "policy", "policies/acl/*")),
+        _SlashedRoute("policies/acl/*", (Operation.DELETE,), ("OpenBao",)),
+        _SlashedRoute("policy/*", products=("Vault",)),
+        _SlashedRoute("plugins/pins", products=("Vault",)),
+    ),
+}
 
 
 class TrialRequest(NamedTuple):
@@ -114,9 +137,22 @@ def _mix_case(name: str) -> str:
 class RouteIndex:
     """The routes of the mounts that a namespace's policies reach, by pattern."""
 
-    def __init__(self, mounts: Iterable[tuple[str, Mount]], case_sensitive_paths: Sequence[str] = ()) -> None:
-        """Index mounts, each with its path relative to the namespace. A plugin's routes are unknown."""
+    def __init__(
+        self,
+        mounts: Iterable[tuple[str, Mount]],
+        case_sensitive_paths: Sequence[str] = (),
+        *,
+        has_secret: Callable[[str, str], bool] = lambda _mount, _name: False,
+    ) -> None:
+        """Index mounts, each with its path relative to the namespace. A plugin's routes are unknown.
+
+        `has_secret` returns whether a KV v2 secret exists, given its mount's path and its name.
+        """
         mounts = list(mounts)
+        self._has_secret = has_secret
+        self._slashed_routes = PatternIndex(
+            (path + route.pattern, (path, route)) for path, mount in mounts for route in _list_slashed_routes(mount)
+        )
         self._tune_prefixes = PatternIndex(
             (f"{prefix}+/*", prefix)
             for path, mount in mounts
@@ -162,6 +198,20 @@ class RouteIndex:
                 query = Query((Operation.READ, Operation.UPDATE), f"{prefix}tune")
                 yield TrialRequest(query, path, differences.INNER_TUNE_PATH)
 
+    def iter_slashed_requests(self, pattern: str, product: str, *, needs_secret: bool) -> Iterator[TrialRequest]:
+        """Yield the requests that a pattern matches, and that only the other server also serves with a slash.
+
+        There, a rule for `kv/metadata/a/` decides whether the secret `a` is read or deleted. With `needs_secret`,
+        only the requests for existing secrets count.
+        """
+        for mount_path, route in self._slashed_routes.find(pattern):
+            path = build_common_path(mount_path + route.pattern, pattern)
+            if path is None or product not in route.products:
+                continue
+            name = path.removeprefix(mount_path).partition("/")[2]
+            if not needs_secret or (route in _SLASHED_KV_ROUTES and self._has_secret(mount_path, name)):
+                yield TrialRequest(Query(route.operations, path), f"{path}/", differences.TRAILING_SLASH)
+
     def find_overridden_fields(self, pattern: str) -> list[str]:
         """Return the parameters that another field sets or overrides, on the routes that a pattern matches."""
         return self._overridden_fields.find(pattern)
@@ -178,12 +228,20 @@ class RouteIndex:
         ]
 
 
+def _is_kv_v2(mount: Mount) -> bool:
+    return mount.type == "kv" and (mount.options or {}).get("version") == "2"
+
+
+def _list_slashed_routes(mount: Mount) -> Sequence[_SlashedRoute]:
+    return _SLASHED_KV_ROUTES if _is_kv_v2(mount) else _SLASHED_ROUTES_BY_MOUNT.get(mount.path, ())
+
+
 def _list_routes(mount: Mount) -> Iterable[Path]:
     if mount.path == "auth/token/":
         return tokens.PATHS
     if mount.path == "cubbyhole/":  # a token reaches only what it has written itself
         return ()
-    if mount.type == "kv" and (mount.options or {}).get("version") == "2":  # its catch-all route only returns a warning
+    if _is_kv_v2(mount):  # its catch-all route only returns a warning
         return (each for each in list_declarations(mount) if not each.pattern.startswith("{"))
     return load_auth_method(mount.type).paths if mount.is_auth else list_declarations(mount)
 

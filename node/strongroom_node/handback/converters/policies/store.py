@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from strongroom_node.auth.ldap.engine import CONFIG as LDAP_CONFIG
 from strongroom_node.differences import policies as differences
+from strongroom_node.engines.kv.engine import METADATA
 from strongroom_node.handback.context import HandbackMount, HandbackNamespace
 from strongroom_node.handback.converters.identity.names import open_identity_store
 from strongroom_node.handback.converters.policies import second_paths
@@ -37,6 +38,7 @@ from strongroom_node.takeover.policy_comparison.pairs import PolicyComparison, l
 from strongroom_node.takeover.policy_comparison.routes import RouteIndex
 from strongroom_node.takeover.policy_comparison.single_rules import OWN_ENTITY_RULE, describe_rule_differences
 from strongroom_storage.codec import unpack
+from strongroom_storage.errors import KeyInvalid, KeyTooLong
 
 _ACL_PREFIX: Final = "sys/policy/acl/"
 _ACL_FIELDS: Final = frozenset({"name", "text", "modified", "version", "expires_at", "cas_required"})
@@ -87,7 +89,14 @@ class _PolicyContext:
     def routes(self) -> RouteIndex:
         """Return the routes of the namespace and its descendants."""
         case_sensitive_paths = [path for path, mount in self._mounts.items() if _has_case_sensitive_names(mount)]
-        return RouteIndex(((path, mount.entry) for path, mount in self._mounts.items()), case_sensitive_paths)
+        entries = ((path, mount.entry) for path, mount in self._mounts.items())
+        return RouteIndex(entries, case_sensitive_paths, has_secret=self._has_secret)
+
+    def _has_secret(self, mount_path: str, name: str) -> bool:
+        try:
+            return self._mounts[mount_path].view.get(METADATA + name) is not None
+        except (KeyInvalid, KeyTooLong):
+            return False
 
     @cached_property
     def added_routes(self) -> PatternIndex[Query]:
