@@ -93,11 +93,7 @@ RULES = (
     Rule("replays", ANY, "compat/test_conformance.py"),
     Rule("install", SLOW, "packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),
     Rule("tutorials", SLOW, "packaging/test_tutorials.py packaging/test_task_pages.py"),
-    Rule(
-        "new_cluster",
-        SLOW,
-        "deploy/test_new_cluster.py deploy/test_upgrade.py deploy/test_incidents.py deploy/test_recover.py",
-    ),
+    Rule("new_cluster", SLOW, "deploy/test_new_cluster.py deploy/test_upgrade.py deploy/test_incidents.py"),
     Rule("package", SLOW, "deploy/test_package.py deploy/test_container.py"),
     Rule("deploy", SLOW, "deploy"),
     Rule("fuzz", SLOW, "fuzz compat/test_schemathesis.py"),
