@@ -103,7 +103,7 @@ RULES = (
     Rule("differences", ANY, "interop/test_differences.py interop/handback"),
     Rule("terraform", INTEROP, "interop/terraform"),
     Rule("disaster", INTEROP, "interop/test_disaster.py"),
-    Rule("reference", select("reference")),
+    Rule("reference", select("reference"), "interop"),
     Rule("takeover", INTEROP, "interop/takeover"),
     Rule("plugins", INTEROP, "interop/plugins"),
     Rule("programs", INTEROP),
