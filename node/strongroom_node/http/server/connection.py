@@ -50,7 +50,7 @@ class ConnectionOwner(Protocol):
     def create_parser(self, connection: "HTTPConnection") -> RequestParser:
         """Connect aiohttp to a connection."""
 
-    def record_impatient_client(self, address: str, *, may_be_half_close: bool) -> None:
+    def record_impatient_client(self, address: str, *, is_ambiguous: bool) -> None:
         """Record that a client has left before its response."""
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
@@ -174,8 +174,9 @@ class HTTPConnection(asyncio.Protocol):
             self._owner.abandon_request(self._task)
         if not self.is_busy:
             self.output.flush()
-        elif is_first_report:
-            self._owner.record_impatient_client(self.peer[0], may_be_half_close=self._may_be_half_closed())
+        if is_first_report and (self.is_busy or not self.has_received_request):
+            is_ambiguous = not self.is_busy or self._may_be_half_closed()
+            self._owner.record_impatient_client(self.peer[0], is_ambiguous=is_ambiguous)
         return self.is_busy
 
     def _may_be_half_closed(self) -> bool:

@@ -94,15 +94,16 @@ class HandshakeQueue:
         self._waiting[client] = self._queue.add(client, (group, peer[0]), now, is_rejectable=True), peer
         self._schedule_batch()
 
-    def record_abandoned_request(self, address: str, *, may_be_half_close: bool = False) -> None:
+    def record_abandoned_request(self, address: str, *, is_ambiguous: bool = False) -> None:
         """Count a request whose client has left as a loss of the handshakes that wait for the same address.
 
         Go's client keeps dialing after a timeout, so its waiting sockets show no loss. Its requests have waited as long
-        as those sockets when they get a connection, which their timeout then closes. That looks like a half-close,
-        so it counts only for a program that has also abandoned a request unambiguously.
+        as those sockets when they get a connection, which their timeout then closes, often before they are sent. That
+        looks like a half-close or a surplus connection, so it counts only for a program that has also abandoned a
+        request unambiguously.
         """
         for group in self._groups_by_address.get(address, ()):
-            if may_be_half_close and group not in self._impatient_groups:
+            if is_ambiguous and group not in self._impatient_groups:
                 continue
             self._impatient_groups.add(group)
             if (ticket := self._queue.find_oldest((group, address))) is not None:

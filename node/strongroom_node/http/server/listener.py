@@ -183,10 +183,10 @@ class Listener:
         """Connect aiohttp's server to a connection."""
         return APIProtocol(self._http_server, connection)
 
-    def record_impatient_client(self, address: str, *, may_be_half_close: bool) -> None:
+    def record_impatient_client(self, address: str, *, is_ambiguous: bool) -> None:
         """Record that a client has left before its response."""
         if self._acceptor is not None:
-            self._acceptor.handshakes.record_abandoned_request(address, may_be_half_close=may_be_half_close)
+            self._acceptor.handshakes.record_abandoned_request(address, is_ambiguous=is_ambiguous)
 
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its handshake."""

@@ -115,20 +115,38 @@ def tls(tmp_path_factory):
     return TLSSettings(file, file), ssl.create_default_context(cadata=ca.cert_pem.bytes().decode())
 
 
-async def test_listener_reports_only_clients_that_leave_during_a_request(tls, monkeypatch):
+async def respond_unless_slow(request):
+    if request.path == "slow":
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("ending", ["close", "abort"])
+async def test_unused_connection_is_reported_once_as_a_possible_timeout(tls, monkeypatch, ending):
+    reports = []
+    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
+    async with edge(tls=tls[0]) as server:
+        unused = await server.connect(ssl=tls[1])
+        await server.connection()
+        getattr(unused.writer.transport, ending)()
+        await server.until(lambda: not server.listener.connections)
+    assert reports == [{"is_ambiguous": True}]
+
+
+async def test_listener_reports_only_clients_that_leave_without_a_response(tls, monkeypatch):
     reports = []
     monkeypatch.setattr(
         HandshakeQueue, "record_abandoned_request", lambda _queue, address, **_: reports.append(address)
     )
-    async with edge(FakeCore(lambda _request: asyncio.Event().wait()), tls=tls[0]) as server:
-        unused = await server.connect(ssl=tls[1])
-        await server.connection()
-        unused.writer.close()
+    async with edge(FakeCore(respond_unless_slow), tls=tls[0]) as server:
+        served = await server.connect(ssl=tls[1])
+        served.send(message("GET", "/v1/fast"))
+        await served.reply()
+        served.writer.close()
         await server.until(lambda: not server.listener.connections)
         assert not reports
         impatient = await server.connect(ssl=tls[1])
-        impatient.send(message("GET", "/v1/a"))
-        await server.until(lambda: server.core.requests)
+        impatient.send(message("GET", "/v1/slow"))
+        await server.until(lambda: len(server.core.requests) == 2)
         impatient.writer.transport.abort()
         await server.until(lambda: reports)
     assert reports == ["127.0.0.1"]
@@ -159,13 +177,13 @@ async def test_possible_half_closes_count_only_after_a_timeout_of_the_same_progr
         sockets.add()
     while sockets.queue:
         sockets.now += 0.5
-        sockets.queue.record_abandoned_request("app", may_be_half_close=True)
+        sockets.queue.record_abandoned_request("app", is_ambiguous=True)
         await asyncio.sleep(0)
     assert bool(sockets.rejections) == (timeout_in == "same program")
 
 
 @pytest.mark.parametrize(
-    ("batches", "waited_seconds", "is_reset", "may_be_half_close"),
+    ("batches", "waited_seconds", "is_reset", "is_ambiguous"),
     [
         pytest.param(["slow"], -60, False, True, id="first request"),
         pytest.param(["slow fast"], 1, False, True, id="start of a pipeline"),
@@ -176,16 +194,11 @@ async def test_possible_half_closes_count_only_after_a_timeout_of_the_same_progr
     ],
 )
 async def test_listener_distinguishes_timeouts_from_possible_half_closes(
-    tls, monkeypatch, batches, waited_seconds, is_reset, may_be_half_close
+    tls, monkeypatch, batches, waited_seconds, is_reset, is_ambiguous
 ):
     reports = []
     monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
-
-    async def respond(request):
-        if request.path == "slow":
-            await asyncio.Event().wait()
-
-    async with edge(FakeCore(respond), tls=tls[0]) as server:
+    async with edge(FakeCore(respond_unless_slow), tls=tls[0]) as server:
         client = await server.connect(ssl=tls[1])
         for batch in batches:
             client.send(b"".join(message("GET", f"/v1/{path}") for path in batch.split()))
@@ -198,7 +211,7 @@ async def test_listener_distinguishes_timeouts_from_possible_half_closes(
             client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         (client.writer.transport.abort if is_reset else client.writer.close)()
         await server.until(lambda: reports)
-    assert reports == [{"may_be_half_close": may_be_half_close}]
+    assert reports == [{"is_ambiguous": is_ambiguous}]
 
 
 async def test_closed_sockets_are_skipped_in_batches(sockets, monkeypatch):
