@@ -169,6 +169,15 @@ class Authorizer:
                 return True
         return False
 
+    def find_expiry(self, entry: TokenEntry, operation: Operation, path: str) -> float:
+        """Return the earliest Unix time at which the caller can lose this access without a write, or infinity."""
+        expires_at = self._resolver.get_token_store(entry).find_lineage_expiry(entry)
+        query = self.route(operation, path).query
+        for candidate in (query, *query.equivalents):
+            acl, canonical_path = candidate.canonicalize_acl(self._acl)
+            expires_at = min(expires_at, acl.find_expiry(candidate.operations[0], canonical_path))
+        return expires_at
+
     def has_sudo(self, operation: Operation, path: str) -> bool:
         """Return whether the rule for a request has `sudo`, whatever else it allows."""
         acl, canonical_path = self.route(operation, path).query.canonicalize_acl(self._acl)

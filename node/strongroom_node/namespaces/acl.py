@@ -221,6 +221,10 @@ class NestedACL(ACL):
                     return permission
         return next(iter(permissions), None)
 
+    def find_expiry(self, operation: Operation, path: str) -> float:
+        """Return the earliest expiry of all layers, because each can uncover a `deny`."""
+        return min(layer.acl.find_expiry(operation, self.qualify(layer, path)) for layer in self.layers)
+
     def capabilities(self, path: str) -> list[str]:
         """Return the sorted capabilities on a path as sys/capabilities does."""
         bits = 0

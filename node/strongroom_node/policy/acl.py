@@ -17,13 +17,14 @@ separately, without its deny rules, and the conditions of all those rules apply.
 therefore never removes a condition. See ADR 0061.
 """
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
 from strongroom_node.policy import capability
 from strongroom_node.policy.builtin import DENY_ALL_TEXT
-from strongroom_node.policy.capability import list_capabilities
+from strongroom_node.policy.capability import REQUIRED, list_capabilities
 from strongroom_node.policy.denials import WildcardDenial
 from strongroom_node.policy.limits import (
     POLICY_SETS_BYTES_MAX,
@@ -299,6 +300,18 @@ class ACL:
         if operation in LISTS and path.endswith("/"):
             entry = _choose_list_rule(entry, self._match_rule(path[:-1]))
         return None if entry is None else entry[1]
+
+    def find_expiry(self, operation: Operation, path: str) -> float:
+        """Return the earliest Unix time at which an expiry can deny a request that is allowed now, or infinity."""
+        if not self.expires_at:
+            return math.inf
+        # In a policy with conditions, an expiry can uncover a less specific rule that demands approval or MFA.
+        acls = (self, self._exemptions, *self._conditional_acls.values())
+        permissions = (acl.find_permission(operation, path) for acl in acls if acl is not None)
+        return min(
+            (each.expires_at for each in permissions if each and not each.permanent_bits & REQUIRED[operation]),
+            default=math.inf,
+        )
 
     @property
     def home_acl(self) -> "ACL":

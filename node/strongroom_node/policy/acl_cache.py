@@ -6,6 +6,7 @@ policies have templates, and *canonical* ones, whose paths have normalized names
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
@@ -88,10 +89,20 @@ class PolicyCacheBudgets:
 class _CachedSet:
     """A policy set with everything that refers to its rules, so that evicting it frees all of their memory."""
 
-    __slots__ = ("acls", "derived_acl_bytes", "expires_at", "generation", "idle_acls", "names", "policy_set")
+    __slots__ = (
+        "acls",
+        "derived_acl_bytes",
+        "expires_at",
+        "expiries",
+        "generation",
+        "idle_acls",
+        "names",
+        "policy_set",
+    )
 
-    def __init__(self, policy_set: PolicySet, generation: int, expires_at: float) -> None:
-        self.expires_at = expires_at
+    def __init__(self, policy_set: PolicySet, generation: int, expiries: tuple[float, ...]) -> None:
+        self.expiries = expiries
+        self.expires_at = min(filter(None, expiries), default=0.0)
         """Unix time at which the first of the policies expires; 0 for never."""
         self.policy_set = policy_set
         self.names = tuple(policy.name for policy in policy_set.policies)
@@ -189,7 +200,7 @@ class ACLCache:
                 cached = self._find_unchanged_set(records, generation)
                 if cached is None:
                     policy_set = await self._offload(_parse_policy_set, records, self.bytes_max)
-                    cached = _CachedSet(policy_set, generation, _find_first_expiry(records))
+                    cached = _CachedSet(policy_set, generation, _list_expiries(records))
                 identity = identity if cached.policy_set.templated else None
                 acl = await self._offload(cached.policy_set.compile_acl, identity, self._now())
                 self._add_acl(cached, identity, acl)
@@ -209,7 +220,7 @@ class ACLCache:
         if cached is None:
             if not inline:
                 _reject_large_inline_compile(records)
-            cached = _CachedSet(_parse_policy_set(records, self.bytes_max), generation, _find_first_expiry(records))
+            cached = _CachedSet(_parse_policy_set(records, self.bytes_max), generation, _list_expiries(records))
         if cached.names != names:
             size_bytes = _NAME_BYTES * (len(names) + 2) + sum(map(len, names))
             self._budgets.lookups.put(self._existing_names, names, (generation, cached.names), size_bytes, self._tenant)
@@ -218,7 +229,7 @@ class ACLCache:
     def _find_unchanged_set(self, records: list[StoredPolicy], generation: int) -> _CachedSet | None:
         """Return the cached set with exactly these policy texts, and mark it as current at `generation`."""
         cached = self._sets.get(tuple(stored.name for stored in records))
-        if cached is None or cached.expires_at != _find_first_expiry(records):
+        if cached is None or cached.expiries != _list_expiries(records):
             return None
         if any(policy.text != stored.text for policy, stored in zip(cached.policy_set.policies, records, strict=True)):
             return None
@@ -266,8 +277,17 @@ def _estimate_caller_bytes(identity: IdentityContext | None, acl: ACL) -> int:
     return acl.own_bytes + (0 if identity is None else identity.estimate_bytes())
 
 
-def _find_first_expiry(records: list[StoredPolicy]) -> float:
-    return min((stored.settings.expires_at for stored in records if stored.settings.expires_at), default=0.0)
+def _list_expiries(records: list[StoredPolicy]) -> tuple[float, ...]:
+    return tuple(stored.settings.expires_at for stored in records)
+
+
+def _parse_with_expiry(stored: StoredPolicy) -> Policy:
+    """Parse a policy, and let its rules expire with it, so that `ACL.find_expiry` covers both kinds of expiry."""
+    policy = stored.parse()
+    if not (expires_at := stored.settings.expires_at):
+        return policy
+    rules = (replace(rule, expires_at=min(rule.expires_at or expires_at, expires_at)) for rule in policy.rules)
+    return replace(policy, rules=tuple(rules))
 
 
 def _reject_large_inline_compile(policies: Iterable[Policy | StoredPolicy]) -> None:
@@ -283,7 +303,7 @@ def _parse_policy_set(records: list[StoredPolicy], bytes_max: int) -> PolicySet:
         if reason := describe_memory_excess(parsed_bytes, bytes_max):
             break
     else:
-        policy_set = PolicySet(tuple(stored.parse() for stored in records), bytes_max)
+        policy_set = PolicySet(tuple(map(_parse_with_expiry, records)), bytes_max)
         if not (reason := policy_set.limit_violation):
             return policy_set
     rejected = PolicySet(tuple(Policy(stored.name, (), stored.text) for stored in records), bytes_max)

@@ -1,5 +1,6 @@
 """The merged permission of one path pattern: capabilities, parameters, limits."""
 
+import math
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -107,6 +108,10 @@ class Permission:
     """`check` ignores `control_groups` and `mfa_methods`, because the ACL collects them from each policy separately."""
     is_binding_denial: bool = False
     list_filter: ListFilter | None = None
+    permanent_bits: int = 0
+    """The capabilities of the rules that never expire."""
+    expires_at: float = math.inf
+    """Unix time at which the first of the other rules expires."""
 
     def copy(self) -> "Permission":
         """Return a copy into which more rules can be merged."""
@@ -128,6 +133,10 @@ class Permission:
             self._deny_all()
             return
         self.bits |= rule.capabilities
+        if rule.expires_at:
+            self.expires_at = min(self.expires_at, rule.expires_at)
+        else:
+            self.permanent_bits |= rule.capabilities
         for bit in capability.BITS_BY_NAME.values():
             if rule.capabilities & bit and policy not in self.grants.get(bit, ()):
                 self.grants[bit] = (*self.grants.get(bit, ()), policy)

@@ -9,6 +9,7 @@ A token's `key` is its salted ID. Its `due` is the time at which the expiration 
 """
 
 import hmac
+import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
@@ -179,6 +180,18 @@ class TokenStore:
                 entities = {(each.namespace, each.entity_id) for each in lineage}
                 owners = [creator for creator in owners if creator in entities]
         return (*owners, (entry.namespace, entry.entity_id)) if entry.entity_id else tuple(owners)
+
+    def find_lineage_expiry(self, entry: TokenEntry) -> float:
+        """Return when a token or the first of its ancestors expires: infinity for never, and a past time if unknown."""
+        expires_at = math.inf
+        for _ in range(ANCESTORS_MAX + 1):
+            expires_at = min(expires_at, entry.expire_time or math.inf)
+            if not entry.parent:
+                return expires_at
+            if (parent := self._lookup_parent(entry.parent)) is None:
+                break
+            entry = parent
+        return entry.creation_time
 
     def list_accessors(self, after: str = "", limit: int = 1000) -> tuple[list[str], str]:
         """Return a page of accessors and the cursor of the next page, which is empty after the last page.

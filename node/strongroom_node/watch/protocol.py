@@ -62,6 +62,14 @@ def compare_indexes(previous: Indexes, current: Mapping[str, int | str]) -> Resu
     return {"changed": changed, "refused": rejected} if changed or rejected else None
 
 
+def validate_expiries(expiries: Mapping[str, Any], paths: Mapping[str, Any]) -> None:
+    """Validate the `expiries` of a watch request. Raises BadRequest."""
+    if not expiries.keys() <= paths.keys():
+        raise BadRequest("each name in expiries must also be in paths")
+    if any(expiry is not None and (type(expiry) is not int or expiry < 0) for expiry in expiries.values()):
+        raise BadRequest("each value in expiries must be a number from an earlier response, or null")
+
+
 def build_empty_result(end_reason: str = "") -> Result:
     """Return the response of a watch that saw no change, with the reason if it ended early."""
     return {"changed": {}, "refused": {}, **({"ended": end_reason} if end_reason else {})}

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.harness.namespaces import Accounts
-from support.harness.node import running_node
+from support.harness.node import START, running_node
 
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.system.events import watch as endpoint
@@ -257,3 +257,62 @@ async def test_watch_of_a_policy_is_denied_by_a_deny_rule_that_differs_only_in_c
     token = await node.token("watcher")
     assert await get_index(node, "sys/policies/acl/Other", token) == 0
     assert await get_index(node, "sys/policies/acl/Hidden", token) == "permission denied"
+
+
+def build_rule(path, capability="read", seconds=0, more=""):
+    expiration = f'expiration = "{int(START) + seconds}"' if seconds else ""
+    return f'path "{path}" {{\n capabilities = ["{capability}"]\n {expiration}\n {more}\n}}\n'
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize(
+    ("policies", "seconds"),
+    [
+        ([(build_rule("v1/a"), 0)], 1000),
+        ([(build_rule("v1/a"), 100)], 100),
+        ([(build_rule("v1/*", seconds=50), 100)], 50),
+        ([(build_rule("v1/a"), 0), (build_rule("v1/ab"), 100)], 1000),
+        ([(build_rule("v1/a"), 0), (build_rule("v1/a"), 100)], 1000),
+        ([(build_rule("v1/a", "update"), 0), (build_rule("v1/a"), 100)], 100),
+        ([(build_rule("v1/*", "deny"), 0), (build_rule("v1/a"), 100)], 100),
+        (
+            [
+                (build_rule("v1/a"), 0),
+                (build_rule("v1/a", seconds=50) + build_rule("v1/*", more='mfa_methods = ["m"]'), 0),
+            ],
+            50,
+        ),
+    ],
+)
+async def test_watch_reports_the_first_expiry_that_can_deny_a_path(node, prefix, policies, seconds):
+    await node.request("update", "sys/namespaces/team")
+    await node.request("update", "team/sys/mounts/v1", type="kv")
+    for number, (text, ttl) in enumerate(policies):
+        await node.request("update", f"sys/policies/acl/p{number}", policy=text.replace("v1/", f"{prefix}v1/"), ttl=ttl)
+    paths = {f"{prefix}v1/a": None, "v2/data/denied": None}
+    result = await watch(node, await node.token("p0", "p1", ttl=1000), paths=paths, expiries=paths)
+    assert result["expiries"] == {f"{prefix}v1/a": result["time"] + seconds}
+
+
+async def test_watch_returns_when_the_expiry_of_a_policy_or_an_ancestor_changes(node):
+    text = build_rule("v1/a") + build_rule("auth/token/create", "update")
+    await node.policy("app", text)
+    await node.request("update", "sys/policies/acl/other", policy=build_rule("v1/b"), ttl=10)
+    parent = await node.token("app", "other", ttl=1000)
+    token = (await node.request("update", "auth/token/create", parent, ttl=2000)).auth.client_token
+    expiries = {"v1/a": int(START) + 1000}
+    for path, body, seconds in [
+        ("auth/token/renew", {"token": parent, "increment": 500}, 500),
+        ("sys/policies/acl/app", {"policy": text, "ttl": 100}, 100),
+        ("sys/policies/acl/app", {"policy": text}, 500),
+    ]:
+        task = await start_watch(node, token, paths={"v1/a": 0}, expiries=expiries)
+        await node.request("update", path, "root", body)
+        expiries = (await task)["expiries"]
+        assert expiries == {"v1/a": int(START) + seconds}
+
+
+@pytest.mark.parametrize("expiries", [{"v1/b": None}, {"v1/a": "1"}, {"v1/a": -1}, {"v1/a": True}])
+async def test_invalid_expiries_are_rejected(node, expiries):
+    with pytest.raises(BadRequest, match="expiries"):
+        await watch(node, paths={"v1/a": None}, expiries=expiries)

@@ -5,7 +5,7 @@ compares them with those that the client sent.
 """
 
 from collections import deque
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -19,7 +19,7 @@ from strongroom_node.namespaces.names import parse_namespace_suffix
 from strongroom_node.policy.store import PolicyNotCompiled
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NamespaceLocked, NotFound, PermissionDenied
-from strongroom_node.sdk.fields import Duration, Map, Text
+from strongroom_node.sdk.fields import Duration, Int, Map, Text
 from strongroom_node.sdk.internal.envelope import build_envelope_dict
 from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path, Where
@@ -37,6 +37,7 @@ from strongroom_node.watch.protocol import (
     Result,
     build_empty_result,
     compare_indexes,
+    validate_expiries,
     validate_indexes,
 )
 from strongroom_node.watch.registry import Watch
@@ -48,11 +49,14 @@ if TYPE_CHECKING:
 WAIT_SECONDS_MAX: Final = 600.0
 """The longest `wait`. It bounds how long a watch counts toward the limit on watches after its token expires."""
 
-BODY_BYTES_MAX: Final = 2 * PATHS_MAX * PATH_LENGTH_MAX
-"""Size limit of the request body: the maximum number of the longest paths, plus their indexes and JSON escapes."""
+BODY_BYTES_MAX: Final = 3 * PATHS_MAX * PATH_LENGTH_MAX
+"""Size limit of the request body: the most and longest paths, in two fields, plus their values and JSON escapes."""
 
 NAMESPACES_MAX: Final = 16
 """Maximum namespaces that one watch may span. A check may have to load each one, at 1 ms per namespace."""
+
+_EXPIRY_MAX: Final = 1 << 53
+"""A later expiry is reported as never, because some clients parse numbers as floats."""
 
 _DENIED: Final = "permission denied"
 _UNWATCHABLE: Final = "cannot be watched"
@@ -69,6 +73,7 @@ class _Query(NamedTuple):
     leases: frozenset[str]
     uncounted_paths: set[str]
     """The paths not yet recorded in the usage counters. The first check records those that are KV secrets."""
+    previous_expiries: dict[str, int | None]
 
     def __repr__(self) -> str:
         return f"<Query from {self.address}>"
@@ -86,6 +91,8 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
         raise BadRequest(f"wait must be between 0 and {WAIT_SECONDS_MAX:.0f} seconds")
     leases, components = request.get("leases") or {}, engine.components
     previous_indexes = validate_indexes(request.get("paths") or {}, leases)
+    expiries = request.get("expiries") or {}
+    validate_expiries(expiries, request.get("paths") or {})
     targets_by_namespace = _group_by_namespace(components, previous_indexes, leases)
     for namespace_id, paths in targets_by_namespace.items():
         with suppress(NotFound), components.descendants.keep_open(namespace_id) as target_components:
@@ -98,10 +105,11 @@ async def watch(engine: "SystemEngine", request: Request) -> Response:
         targets_by_namespace,
         frozenset(leases),
         uncounted_paths,
+        {path: expiries[path] for path in previous_indexes if path in expiries},  # retains each path only once
     )
     # Only `descendants` is retained, because the namespace may be evicted while the watch waits.
     check = partial(_compute_watch_result, components.descendants, components.namespace.id, query)
-    encode = partial(_encode_response, request.id)
+    encode = partial(_encode_response, request.id, components.now if expiries else None)
     path_characters = sum(map(len, previous_indexes))
     tenant = components.namespace.tenant  # the top-level namespace whose limits this watch counts toward
     pending_watch = Watch(
@@ -128,7 +136,9 @@ def _group_by_namespace(
     return groups
 
 
-def _encode_response(request_id: str, result: Result) -> bytes:
+def _encode_response(request_id: str, now: Callable[[], float] | None, result: Result) -> bytes:
+    if now is not None:
+        result = {"expiries": {}, **result, "time": int(now())}
     return msgspec.json.encode(build_envelope_dict(request_id, Response(data=result)))
 
 
@@ -151,6 +161,7 @@ async def _compute_watch_result(
     The token and its policies are looked up again after each yield, so that no write after a revocation is reported.
     """
     current: dict[str, int | str] = dict.fromkeys(query.previous_indexes, _UNWATCHABLE)
+    changed_expiries: dict[str, int] = {}
     remaining_keys = KEYS_MAX
     for namespace_id, targets in query.targets_by_namespace.items():
         pending = deque(targets.items())
@@ -158,7 +169,9 @@ async def _compute_watch_result(
             while pending:
                 with descendants.keep_open(namespace_id) as components:
                     components.descendants.require_unlocked()
-                    remaining_keys = _read_indexes(components, query, pending, current, remaining_keys, pacer)
+                    remaining_keys = _read_indexes(
+                        components, query, pending, current, remaining_keys, pacer, changed_expiries=changed_expiries
+                    )
                 await pacer.add_work(0)  # yield to the event loop if the time slice has ended
         except PolicyNotCompiled:
             return build_empty_result(POLICIES_CHANGED)
@@ -166,7 +179,8 @@ async def _compute_watch_result(
             if isinstance(error, NamespaceLocked) and namespace_id == own_namespace_id:
                 return build_empty_result(NAMESPACE_LOCKED)
             current |= dict.fromkeys(targets, _DENIED)
-    return compare_indexes(query.previous_indexes, current)
+    result = compare_indexes(query.previous_indexes, current)
+    return {**(result or build_empty_result()), "expiries": changed_expiries} if changed_expiries else result
 
 
 def _read_indexes(
@@ -176,6 +190,8 @@ def _read_indexes(
     current: dict[str, int | str],
     remaining_keys: int,
     pacer: Pacer,
+    *,
+    changed_expiries: dict[str, int],
 ) -> int:
     """Read the indexes of the `pending` paths and leases into `current`, until it is time to yield to the event loop.
 
@@ -194,6 +210,11 @@ def _read_indexes(
         else:
             current[target], key_count = _get_path_index(components, authorizer, path, has_budget=remaining_keys > 0)
             remaining_keys -= key_count
+        if target in query.previous_expiries and isinstance(current[target], int):
+            expires_at = authorizer.find_expiry(entry, _select_operation(path), path)
+            expiry = int(expires_at) if expires_at < _EXPIRY_MAX else 0
+            if expiry != query.previous_expiries[target]:
+                changed_expiries[target] = expiry
         if target in query.uncounted_paths:
             query.uncounted_paths.remove(target)
             if isinstance(current[target], int) and components.usage.resolve_secret(path) is not None:
@@ -257,6 +278,7 @@ PATHS = (
                 "A path that ends in a slash watches its listing."
             ),
             "leases": Map("IDs of the token's own leases, each with its index from an earlier response, or null."),
+            "expiries": Map("Watched paths, each with the expiry of its access from an earlier response, or null."),
             "wait": Duration("How long to wait for a change, at most ten minutes.", default=60.0),
         },
         update=watch,
@@ -267,6 +289,8 @@ PATHS = (
         response_fields={
             "changed": Map("The current index of each path or lease whose index differs; 0 if it does not exist."),
             "refused": Map("The reason for each rejected path or lease: permission denied, or cannot be watched."),
+            "expiries": Map("Each expiry that differs: the Unix time from which access may be denied; 0 for never."),
+            "time": Int("The current Unix time, if the request has `expiries`."),
             "ended": Text("Why the node ended the watch early, and how to retry."),
         },
         streams=True,
