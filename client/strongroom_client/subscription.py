@@ -45,6 +45,9 @@ class WatchEntry:
     subscriptions: list["Subscription"] = field(default_factory=list)
     closed_at: float = -math.inf
     """The monotonic time at which `is_open` last became false."""
+    reported_expiry: int | None = None
+    """When the token's access expires, by the server's clock; 0 for never."""
+    access_expires_at: float | None = None
 
     def notify(self) -> None:
         """Tell every subscription to read the path again, or that the lease was revoked."""
@@ -113,6 +116,11 @@ class Subscription:
     def index(self) -> int | None:
         """The latest index from the server, or None if none has arrived. 0 means the path or lease does not exist."""
         return self._entry.index
+
+    @property
+    def access_expires_at(self) -> float | None:
+        """The monotonic time from which an expiry may deny the path. None unless the server has reported it."""
+        return self._entry.access_expires_at
 
     async def wait(self) -> None:
         """Wait until the path should be read: at first, after a change, or when a poll is due."""

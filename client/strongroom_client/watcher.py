@@ -32,6 +32,11 @@ BACKOFF_RESET_SECONDS: Final = 5.0
 """A watch that lasted this long resets the backoff."""
 
 _DENIED: Final = "permission denied"
+_ACCESS_END_REASONS: Final = ("the namespace is locked", "the policies of this token", "a snapshot was restored")
+"""The prefixes of `ended` after which the token may have lost its access. The others describe an outage."""
+
+_EXPIRY_MARGIN_SECONDS: Final = 2
+"""Covers the rounding of the server's time, and the transfer of its response."""
 
 
 class Watcher:
@@ -39,6 +44,9 @@ class Watcher:
 
     A path that is not watched is polled, at an interval of 0.85 to 0.95 times `poll_seconds`. This happens if the
     server is Vault or OpenBao, during an outage, if the server cannot watch the path, or if `enabled` is false.
+
+    A cache sets `tracks_access`. Subscriptions then have `access_expires_at`, and are notified and lose their index
+    whenever the token may have lost its access.
     """
 
     def __init__(
@@ -49,10 +57,11 @@ class Watcher:
         enabled: bool = True,
         token: str | None = None,
         on_error: ErrorHandler = log_error,
+        tracks_access: bool = False,
     ) -> None:
         self._poll_seconds, self._enabled, self._clock = poll_seconds, enabled, session.clock
         self._tokens = session.tokens if token is None else None
-        self._create_batch = partial(_WatchBatch, session, token, on_error)
+        self._create_batch = partial(_WatchBatch, session, token, on_error, tracks_access=tracks_access)
         self._batches: list[_WatchBatch] = []
         self._batch_added = asyncio.Event()
 
@@ -112,10 +121,15 @@ class Watcher:
 class _WatchBatch:
     """The entries that share one watch request."""
 
-    def __init__(self, session: Session, token: str | None, on_error: ErrorHandler, *, enabled: bool) -> None:
+    def __init__(
+        self, session: Session, token: str | None, on_error: ErrorHandler, *, enabled: bool, tracks_access: bool
+    ) -> None:
         self.entries: dict[str, WatchEntry] = {}
         self._session, self._clock, self._token, self._on_error = session, session.clock, token, on_error
         self._enabled = enabled
+        self._tracks_access = tracks_access
+        self._is_supported = False
+        """Whether the server has ever completed a watch."""
         self._request_outdated = asyncio.Event()
         """Set when the request in flight no longer matches the entries or the token."""
         self._paused_until = -math.inf if enabled else math.inf
@@ -167,9 +181,14 @@ class _WatchBatch:
             try:
                 result = await self._send(entries, token)
             except RequestRejected as error:
+                if error.status in {403, 404} or "namespace has been locked" in str(error):
+                    self._discard_indexes(entries)
                 if error.status != 403 or tokens is None or await tokens.check_token(token):
                     raise
             else:
+                self._is_supported = True
+                if self._tracks_access:  # before the token's lookup, which an outage can delay
+                    self._apply_access(entries, result, started_at)
                 # Check the token before applying the result, because a revoked token would explain all denials.
                 if _DENIED not in result["refused"].values() or tokens is None or await tokens.check_token(token):
                     self._apply(entries, result, started_at)
@@ -181,6 +200,8 @@ class _WatchBatch:
         body: Body = {"wait": WAIT_SECONDS}
         for entry in entries:
             body.setdefault("leases" if entry.is_lease else "paths", {})[entry.name] = entry.index
+            if self._tracks_access and not entry.is_lease:
+                body.setdefault("expiries", {})[entry.name] = entry.reported_expiry
         try:
             async with self._session.open_long_poll(WATCH_PATH, body, token, IDLE_SECONDS_MAX) as stream:
                 # The server sends a first space once it has found all entries unchanged and is waiting for a change.
@@ -202,8 +223,29 @@ class _WatchBatch:
             raise ResponseInvalid("the response to a watch has an unexpected format")
         return result
 
+    def _discard_indexes(self, entries: Sequence[WatchEntry]) -> None:
+        for entry in entries:
+            if self._tracks_access and not entry.is_lease and entry.index is not None:
+                entry.index = None
+                entry.notify()
+
+    def _apply_access(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
+        has_ended = str(result.get("ended")).startswith(_ACCESS_END_REASONS)
+        self._discard_indexes([entry for entry in entries if has_ended or result["refused"].get(entry.name) == _DENIED])
+        expiries = result.get("expiries")
+        server_time = result.get("time")
+        for entry in entries:
+            if isinstance(expiries, dict) and isinstance(server_time, int):
+                if isinstance(expiry := expiries.get(entry.name), int):
+                    remaining_seconds = expiry - server_time - _EXPIRY_MARGIN_SECONDS if expiry else math.inf
+                    entry.reported_expiry = expiry
+                    entry.access_expires_at = self._clock.monotonic() + remaining_seconds
+            elif (entry.access_expires_at or math.inf) + 2 * _EXPIRY_MARGIN_SECONDS < started_at:
+                # A node of release 0.6.0 reports no renewal, but has checked the access after its expiry.
+                entry.reported_expiry = entry.access_expires_at = None
+
     def _apply(self, entries: Sequence[WatchEntry], result: Body, started_at: float) -> None:
-        now, has_changes = self._clock.monotonic(), False
+        now, has_changes = self._clock.monotonic(), bool(result.get("expiries"))
         for entry in entries:
             index, reason = result["changed"].get(entry.name), result["refused"].get(entry.name)
             if isinstance(index, int) and index != entry.index:
@@ -237,6 +279,8 @@ class _WatchBatch:
                 if entry.is_lease:
                     entry.excluded_until = now + WAIT_SECONDS
                     entry.fall_back()
+        elif self._tracks_access and self._is_supported:  # access can return without a login
+            self._back_off(started_at, error)
         else:
             self._pause(math.inf)  # Vault and OpenBao respond with 403 or 404; try again after the next login
 

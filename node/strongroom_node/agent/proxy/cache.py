@@ -1,7 +1,6 @@
 """The `cache` block: puts the lease cache and the static secret cache in front of the server."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from functools import partial
 
 from strongroom_client.errors import ConnectionFailed
@@ -9,10 +8,8 @@ from strongroom_client.response import Response
 from strongroom_client.retry import Outcome, classify_response
 from strongroom_node.agent.proxy.eviction import Eviction, find_revocation
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
-from strongroom_node.agent.proxy.messages import ProxyRequest, is_stale, set_headers
+from strongroom_node.agent.proxy.messages import ProxyRequest, Send, is_stale, set_headers
 from strongroom_node.agent.proxy.static_cache import StaticSecretCache
-
-Send = Callable[[ProxyRequest], Awaitable[Response]]
 
 
 class ResponseCache:
@@ -60,10 +57,12 @@ class ResponseCache:
         return response or (None if self._static_secrets is None else self._static_secrets.lookup(request))
 
     async def _fetch(self, key: str, request: ProxyRequest, send: Send) -> Response:
-        forward = partial(self._forward, request, send)
+        forward = partial(self._forward, send=send)
 
         async def read_through() -> Response:
-            return await (forward() if self._static_secrets is None else self._static_secrets.fetch(request, forward))
+            if self._static_secrets is None:
+                return await forward(request)
+            return await self._static_secrets.fetch(request, forward)
 
         return await (read_through() if self._leases is None else self._leases.fetch(key, request, read_through))
 
@@ -72,19 +71,23 @@ class ResponseCache:
             response = await send(request)
         except ConnectionFailed as error:
             if error.was_sent:
-                self._invalidate(request, may_have_written=True)
+                self._invalidate(request, Outcome.UNKNOWN)
             raise
         if not 400 <= response.status < 500:  # after a 5xx, the write may have been applied
-            self._invalidate(request, may_have_written=classify_response(response) is not Outcome.RETRYABLE)
-        if self._static_secrets is not None and response.status == 403 and b"invalid token" in response.body:
-            self._static_secrets.invalidate_unwatched(request.token)
+            self._invalidate(request, classify_response(response))
+        if self._static_secrets is not None:
+            self._static_secrets.invalidate_after_denial(request, response)
         if is_stale(response):
             return response
         # An upstream proxy may report a hit, but the request missed this proxy's cache.
         return set_headers(response, {"X-Cache": "MISS"}) if response.get_header("X-Cache") else response
 
-    def _invalidate(self, request: ProxyRequest, *, may_have_written: bool) -> None:
+    def _invalidate(self, request: ProxyRequest, outcome: Outcome) -> None:
+        may_have_written = outcome is not Outcome.RETRYABLE and not request.is_read
         if (revocation := find_revocation(request)) is not None:
-            self.evict(revocation)
-        if self._static_secrets is not None and may_have_written and not request.is_read:
-            self._static_secrets.invalidate_after_write(request)
+            if revocation.kind != "all":
+                self.evict(revocation)
+            elif self._leases is not None and may_have_written:  # an offboarding; static secrets are refetched
+                self._leases.evict(revocation)
+        if self._static_secrets is not None and may_have_written:
+            self._static_secrets.invalidate_after_write(request, is_acknowledged=outcome is Outcome.SUCCESS)

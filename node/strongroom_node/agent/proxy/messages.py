@@ -3,7 +3,7 @@
 import hashlib
 import json
 import posixpath
-from collections.abc import Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 from urllib.parse import unquote
@@ -93,6 +93,10 @@ class ProxyRequest:
         other_headers = tuple(pair for pair in self.headers if pair[0].lower() != name.lower())
         return replace(self, headers=(*other_headers, (name, value)) if value else other_headers)
 
+    def without_volatile_headers(self) -> Self:
+        """Return a copy that the proxy can repeat later, without the client's tracing and consistency headers."""
+        return replace(self, headers=tuple(pair for pair in self.headers if pair[0].lower() not in _VOLATILE_HEADERS))
+
     def parse_body(self) -> dict[str, Any]:
         """Return the body if it is a JSON object, and otherwise an empty dict."""
         try:
@@ -110,6 +114,9 @@ class ProxyRequest:
         pairs = [pair for pair in pairs if pair[0] not in _VOLATILE_HEADERS and pair[0] not in ignored_headers]
         head = json.dumps([self.method, self.target, sorted(pairs, key=lambda pair: pair[0])])
         return hashlib.sha256(head.encode() + self.body).hexdigest()
+
+
+Send = Callable[[ProxyRequest], Awaitable[Response]]
 
 
 def build_response(status: int, headers: Iterable[tuple[str, str]] = (), body: bytes = b"") -> Response:

@@ -11,7 +11,8 @@ import structlog
 
 from strongroom_client.common.clock import wait_for_event
 from strongroom_client.errors import ClientError, RequestFailed
-from strongroom_client.response import Response
+from strongroom_client.request import encode_json
+from strongroom_client.response import Body, Response
 from strongroom_client.retry_delays import compute_backoff_delay
 from strongroom_client.session import Session
 from strongroom_node.agent.errors import describe_error
@@ -22,21 +23,28 @@ LOOKUP_INTERVAL_SECONDS_MIN: Final = 1.0
 LOOKUP_INTERVAL_SECONDS_MAX: Final = 300.0
 """The default interval of Vault Proxy's capability checks, so that the audit log grows no faster than with those."""
 
-_NAMESPACE_LOCKED: Final = b"namespace has been locked"
+_NAMESPACE_LOCKED: Final = "namespace has been locked"
 
 _log: Final = structlog.get_logger("agent.cache")
 
 
+def is_locked(response: Response) -> bool:
+    """Return whether the server has rejected a request because its namespace is locked."""
+    return response.status == 503 and _NAMESPACE_LOCKED.encode() in response.body
+
+
 def is_outage(response: Response) -> bool:
     """Return whether the server or its load balancer cannot serve requests. A namespace lock's 503 is a denial."""
-    return response.status in {502, 503, 504} and _NAMESPACE_LOCKED not in response.body
+    return response.status in {502, 503, 504} and not is_locked(response)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, repr=False)
 class _TrackedToken:
     cancel: Callable[[], None] = field(init=False)
     expires_at: float = -math.inf
     renewed: asyncio.Event = field(default_factory=asyncio.Event)
+    lookup: Response | None = None
+    details: Body = field(default_factory=dict)
 
 
 class OutagePolicy:
@@ -58,6 +66,18 @@ class OutagePolicy:
         if token not in self._tokens:
             tracked = self._tokens[token] = _TrackedToken()
             tracked.cancel = self._jobs.start(partial(self._follow_expiry, token, namespace, tracked))
+
+    def get_details(self, token: str) -> Body:
+        """Return the data of a tracked token's latest lookup, which is empty before the first."""
+        return self._tokens[token].details
+
+    def build_lookup_response(self, token: str) -> Response | None:
+        """Return a tracked token's latest lookup, with the TTL that remains."""
+        tracked = self._tokens[token]
+        if tracked.lookup is None or math.isinf(tracked.expires_at):
+            return tracked.lookup
+        details = tracked.details | {"ttl": math.ceil(tracked.expires_at - self._clock.monotonic())}
+        return tracked.lookup._replace(body=encode_json(tracked.lookup.json() | {"data": details}))
 
     def release_token(self, token: str) -> None:
         """Stop looking a token up."""
@@ -81,7 +101,9 @@ class OutagePolicy:
             except ClientError as error:
                 failures += 1
                 delay = compute_backoff_delay(failures, error, self._clock.random())
-                if not (isinstance(error, RequestFailed) and error.is_transient):
+                if _NAMESPACE_LOCKED in str(error):
+                    tracked.expires_at = -math.inf
+                elif not (isinstance(error, RequestFailed) and error.is_transient):
                     _log.warning("token gets no stale secrets, because its lookup failed", error=describe_error(error))
                     tracked.expires_at = -math.inf
                     delay = LOOKUP_INTERVAL_SECONDS_MAX
@@ -90,6 +112,8 @@ class OutagePolicy:
                 if details.get("num_uses") or not isinstance(ttl, int):  # only the server can count uses
                     return
                 failures = 0
+                tracked.lookup = response
+                tracked.details = details
                 ttl_seconds = ttl if details.get("expire_time") else math.inf
                 tracked.expires_at = started_at + ttl_seconds - 1  # the server rounds the TTL
                 delay = min(max(ttl_seconds / 4, LOOKUP_INTERVAL_SECONDS_MIN), LOOKUP_INTERVAL_SECONDS_MAX)

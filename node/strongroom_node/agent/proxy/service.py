@@ -71,9 +71,19 @@ class ProxyService:
                     hint="set static_secret_stale_if_error to serve them",
                 )
             outage_policy = OutagePolicy(session, self._jobs, stale_seconds) if stale_seconds else None
-            self._static_secrets = StaticSecretCache(session, watchers, age_seconds_max, outage_policy)
+            static_secrets = self._static_secrets = StaticSecretCache(session, watchers, age_seconds_max, outage_policy)
+            if outage_policy is not None:
+                self._jobs.start(static_secrets.run_refetches)
+                if auth is not None:
+                    auth.renewer.subscribe(lambda: static_secrets.set_auto_auth_token(auth.renewer.token))
         cache = ResponseCache(self._leases, self._static_secrets)
-        watchers.on_invalid_token = lambda token: cache.evict(Eviction("token", token))
+
+        def handle_invalid_token(token: str) -> None:
+            cache.evict(Eviction("token", token))
+            if config.static_secret_stale_if_error and auth is not None and token == auth.renewer.token:
+                auth.renewer.request_login()  # no client may send a request before the outage
+
+        watchers.on_invalid_token = handle_invalid_token
         return cache
 
     async def run(self) -> None:

@@ -40,7 +40,7 @@ class TokenWatchers:
         if (shared := self._watchers.get((token, namespace))) is None:
             session = self._session.with_namespace(namespace)
             session.tokens = _ClientToken(self, token, namespace)
-            watcher = Watcher(session, on_error=log_retry)
+            watcher = Watcher(session, on_error=log_retry, tracks_access=True)
             shared = self._watchers[token, namespace] = _SharedWatcher(watcher, self._jobs.start(watcher.run))
         shared.reference_count += 1
         try:

@@ -16,12 +16,15 @@ from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.proxy import static_cache
 from strongroom_node.agent.proxy.messages import is_stale
 from strongroom_node.agent.proxy.outage import LOOKUP_INTERVAL_SECONDS_MAX
+from strongroom_node.watch import protocol
 
 pytestmark = pytest.mark.integration
 
 STALE = 'cache {\n cache_static_secrets = true\n static_secret_stale_if_error = "1h"\n}'
 NO_RETRIES = "retry { num_retries = -1 }"
 LOOKUP = "auth/token/lookup-self"
+MOUNTS = "sys/internal/ui/mounts"
+LOCKED = "API access to this namespace has been locked by an administrator"
 SECRET = {"mount_type": "kv", "data": {"value": "MARKED"}}
 
 
@@ -32,6 +35,10 @@ def clock():
 
 def describe_token(ttl, **fields):
     return respond(body={"data": {"ttl": ttl, "expire_time": "2030-01-01T00:00:00Z" if ttl else None, **fields}})
+
+
+def end_watch(reason):
+    return respond(body={"data": protocol.build_empty_result(reason)})
 
 
 def report_first_indexes(request):
@@ -111,7 +118,7 @@ async def test_stale_secret_is_served_only_for_the_same_request_and_until_the_ca
     ("status", "message", "statuses"),
     [
         (403, "permission denied", [503, 503]),
-        (503, "API access to this namespace has been locked by an administrator", [503, 503]),
+        (503, LOCKED, [503, 503]),
         (404, "", [503, 200]),
         (429, "", [200, 200]),
         (500, "", [200, 200]),
@@ -126,13 +133,130 @@ async def test_other_errors_reach_the_client_and_a_denial_evicts(outage, upstrea
 
 @pytest.mark.parametrize(
     ("path", "outcome", "status"),
-    [("kv/c", "rejected", 200), ("kv/c", "unknown", 503), ("auth/token/revoke-self", "rejected", 503)],
+    [("kv/a", "rejected", 200), ("kv/a", "unknown", 503), ("auth/token/revoke-self", "rejected", 503)],
 )
 async def test_failed_write_evicts_only_if_it_revokes_or_may_have_been_applied(outage, upstream, path, outcome, status):
     async with outage() as proxy:
         upstream.script(path, fail(503, X_Strongroom_Outcome=outcome))
         await proxy.call("PUT", path, {}, "t")
         assert (await proxy.get("kv/a", "t")).status == status
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "statuses"),
+    [
+        ("kv/a", {}, [503, 200]),
+        ("kv/destroy/a", {}, [503, 200]),
+        ("kv/ab", {}, [200, 200]),
+        ("sys/policies/acl/App", {}, [503, 503]),
+        ("sys/policies/acl/other", {}, [200, 200]),
+        ("sys/mounts/kv", {}, [503, 503]),
+        ("sys/mounts/k", {}, [200, 200]),
+        ("sys/offboard/ann", {}, [503, 503]),
+        ("sys/offboard/bob", {}, [200, 200]),
+        ("sys/namespaces/api-lock/lock/other", {}, [200, 200]),
+        ("auth/token/revoke-accessor", {"accessor": "own"}, [503, 503]),
+        ("auth/token/revoke-accessor", {"accessor": "other"}, [200, 200]),
+        ("auth/token/revoke", {"token": "other"}, [200, 200]),
+    ],
+)
+async def test_write_with_an_unknown_outcome_discards_only_what_a_known_token_names(
+    outage, upstream, path, body, statuses
+):
+    async with outage(describe_token(0, policies=["app"], accessor="own", entity_id="ann")) as proxy:
+        upstream.script(path, fail(503))
+        for token, expected in [("invalid", [200, 200]), ("t", statuses)]:
+            await proxy.call("PUT", path, body, token)
+            assert [(await proxy.get(secret, "t")).status for secret in ("kv/a", "kv/b")] == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "is_orphan", "status"),
+    [
+        ("kv/c", False, 200),
+        ("sys/seal", False, 200),
+        ("sys/storage/raft/remove-peer", False, 200),
+        ("sys/leases/revoke/database/creds/app/1", False, 200),
+        ("auth/token/revoke-self", True, 200),
+        ("auth/token/revoke-self", False, 503),
+        ("sys/leases/revoke/auth/approle/login/1", True, 503),
+        ("sys/storage/raft/snapshot-force", True, 503),
+        ("identity/group/name/team", True, 503),
+        ("kv/a", True, 503),
+    ],
+)
+async def test_last_write_before_an_outage_discards_only_what_it_can_change(outage, upstream, path, is_orphan, status):
+    async with outage(describe_token(0, orphan=is_orphan)) as proxy:
+        upstream.script(path, respond(), fail(503))
+        await proxy.call("PUT", path, {}, "other")
+        assert (await proxy.get("kv/a", "t")).status == status
+
+
+@pytest.mark.parametrize(
+    ("response", "status"),
+    [
+        (end_watch(protocol.NAMESPACE_LOCKED), 503),
+        (end_watch(protocol.POLICIES_CHANGED), 503),
+        (end_watch(protocol.RESTORED), 503),
+        (fail(503, LOCKED), 503),
+        (fail(403, "permission denied"), 503),
+        (fail(404, "namespace not found"), 503),
+        (respond(body={"data": {"changed": {}, "refused": {"kv/a": "permission denied"}}}), 503),
+        (end_watch(protocol.SEALED), 200),
+        (end_watch(protocol.NO_QUORUM), 200),
+        (fail(503), 200),
+    ],
+    ids=["lock", "policies", "restore", "locked", "403", "404", "denied", "sealed", "no quorum", "503"],
+)
+async def test_watch_that_reports_a_possible_loss_of_access_discards_the_secret(outage, upstream, response, status):
+    async with outage() as proxy:
+        upstream.script(LOOKUP, hang)
+        upstream.script("sys/watch", lambda request: response if "kv/c" in request.json["paths"] else hang(request))
+        upstream.script("kv/c", respond(body=SECRET))
+        read = asyncio.create_task(proxy.get("kv/c", "t"))  # restarts the watch
+        await wait_until(lambda: read.done() or len(upstream.sent_to(LOOKUP)) > 1)
+        assert (await proxy.get("kv/a", "t")).status == status
+        await proxy.call("POST", "/agent/v1/cache-clear", {"type": "all"})
+        await read
+
+
+@pytest.mark.parametrize(
+    ("path", "token", "response", "status"),
+    [
+        (f"{MOUNTS}/kv/a", "t", fail(403), 503),
+        (f"{MOUNTS}/kv/a", "other", fail(403), 200),
+        (f"{MOUNTS}/kv2/a", "t", fail(403), 200),
+        (f"{MOUNTS}/kv/a", "other", fail(503, LOCKED), 503),
+        ("kv2/a", "t", fail(503, LOCKED), 200),
+    ],
+)
+async def test_denial_of_another_request_discards_the_secrets_that_it_covers(
+    outage, upstream, path, token, response, status
+):
+    upstream.script(f"{MOUNTS}/kv/a", respond(body={"data": {"path": "kv/"}}))
+    async with outage() as proxy:
+        upstream.script(path, response)
+        await proxy.get(path, token)
+        assert (await proxy.get("kv/a", "t")).status == status
+
+
+async def test_failed_refetch_is_retried(outage, upstream):
+    async with outage() as proxy:
+        upstream.script("kv/a", respond(), fail(503), fail(429), respond(body=SECRET), fail(503))
+        await proxy.call("PUT", "kv/a", {}, "t")
+        await proxy.running.wait_for(lambda: len(upstream.sent_to(f"{MOUNTS}/kv/a")) == 2, step=0.2)
+        assert is_stale(await proxy.get("kv/a", "t"))
+
+
+@pytest.mark.parametrize("reads", [[("kv/a", "t")] * 3, [(f"kv/{number}", "other") for number in range(8)]])
+async def test_reads_with_other_headers_or_tokens_do_not_displace_a_secret(outage, upstream, monkeypatch, reads):
+    monkeypatch.setattr(static_cache, "ENTRIES_MAX", 6)
+    async with outage() as proxy:
+        for number, (path, token) in enumerate(reads):
+            upstream.script(path, respond(body=SECRET))
+            await proxy.get(path, token, X_Client=str(number))
+        upstream.script("kv/a", fail(503))
+        assert is_stale(await proxy.get("kv/a", "t"))
 
 
 @pytest.mark.parametrize(("method", "path"), [("GET", "kv/uncached"), ("PUT", "auth/token/renew-self")])
@@ -158,7 +282,7 @@ async def test_proxy_without_the_setting_serves_nothing_stale_and_logs_that(outa
     assert not upstream.sent_to(LOOKUP)
 
 
-@pytest.mark.parametrize(("watched_seconds", "fresh_seconds"), [(200, 200), (500, 300)])
+@pytest.mark.parametrize(("watched_seconds", "fresh_seconds"), [(200, 200), (30_000, 30_000)])
 async def test_limit_counts_from_when_the_secret_was_last_fresh(app, relay, clock, watched_seconds, fresh_seconds):
     app.put("a", "MARKED")
     path = f"secret/data/{app.name}/a"

@@ -29,6 +29,7 @@ class QuietServer:
     def __init__(self):
         self.index = 1
         self.is_open = True
+        self.access_expires_at = None
         self.envelope = SECRET
         self.during_read = lambda: None
         self._on_change = lambda: None
@@ -66,6 +67,21 @@ async def test_response_is_not_cached_if_the_secret_changes_while_it_is_in_fligh
     assert not await server.is_hit()
     server.during_read = lambda: None
     await server.fill()
+
+
+async def test_response_is_no_hit_if_a_write_passes_through_while_it_is_in_flight(server):
+    async def respond_after_write(request):
+        await server.cache.send(build_request("PUT", "secret/config"), server.respond)
+        return await server.respond(request)
+
+    await server.cache.send(READ, respond_after_write)
+    assert not await server.is_hit()
+
+
+async def test_entry_is_not_served_once_its_access_has_expired(server):
+    await server.fill()
+    server.access_expires_at = ManualClock().monotonic()
+    assert not await server.is_hit()
 
 
 async def test_response_is_not_cached_while_the_watch_reports_the_secret_as_absent(server):
