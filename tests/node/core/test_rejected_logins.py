@@ -1,7 +1,7 @@
 """A rejected login ends the memberships that the provider no longer reports, but sheds no restriction."""
 
 import pytest
-from support.harness.external_groups import create_external_group
+from support.harness.clients.external_groups import create_external_group
 from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
 from support.harness.node import running_node
 

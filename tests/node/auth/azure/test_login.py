@@ -5,7 +5,7 @@ import math
 import pytest
 from joserfc.jwk import RSAKey
 from support.fakes.azure.tenant import SUBSCRIPTION, TENANT
-from support.harness.external_groups import create_external_group, list_identity_policies
+from support.harness.clients.external_groups import create_external_group, list_identity_policies
 
 from strongroom_node.auth.azure import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable, UpstreamFailed

@@ -2,7 +2,7 @@
 
 import pytest
 from support.fakes.vault import FakeResponse, running_fake
-from support.harness.external_groups import create_external_group, list_identity_policies
+from support.harness.clients.external_groups import create_external_group, list_identity_policies
 from support.harness.node import running_node
 
 from strongroom_node.auth.github import ENGINE

@@ -6,7 +6,7 @@ import hvac
 import pytest
 from support.fakes.cloud import CloudProxy
 from support.fakes.okta import API_TOKEN, CODE, CONFIG, NUMBER, PASSWORD, FakeOkta
-from support.harness.external_groups import create_external_group, list_identity_policies
+from support.harness.clients.external_groups import create_external_group, list_identity_policies
 from support.harness.node import running_node
 from support.servers.server import BINARY, clean_environment, running_dev
 

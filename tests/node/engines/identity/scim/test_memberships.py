@@ -1,7 +1,7 @@
 """Logins, a provider and an administrator share a linked group, and each membership has one writer."""
 
 import pytest
-from support.harness.external_groups import create_external_group, list_identity_policies
+from support.harness.clients.external_groups import create_external_group, list_identity_policies
 from support.harness.inline_auth import JWT_ROLE
 
 from strongroom_node.engines.identity.scim import groups as scim_groups
