@@ -3,6 +3,7 @@
 // A request is what `api.send` takes, plus: `secrets`, the names of the body's secret fields; `cli`, the arguments of
 // a more specific command than read, write, list or delete; `data`, the fields for that command, if they differ from
 // the body; `capabilities`, if the method does not imply them; `sudo`; and `snippet`, code that replaces the commands.
+// The last word of `cli` is never taken for a flag, unless `operands` lists the positional arguments separately.
 
 import { formatURL } from "./api.js";
 
@@ -48,8 +49,10 @@ export function formatCLI(request, namespace) {
 		request.data ?? (method === "GET" ? Object.fromEntries(Object.entries(query).filter(isFilled)) : request.body);
 	const entries = Object.entries((request.cli && !request.data ? null : fields) ?? {});
 	const words = request.cli ?? [VERBS[method], ...(method === "POST" && !entries.length ? ["-force"] : []), path];
-	// The last word can come from a link. As a flag, such as -address, it would send the token to another server.
-	const safe = words.at(-1).startsWith("-") ? words.toSpliced(-1, 0, "--") : words;
+	const command = request.operands ? words : words.slice(0, -1);
+	const operands = request.operands ?? words.slice(-1);
+	// An operand can come from a link. As a flag, such as -address, it would send the token to another server.
+	const safe = [...command, ...(operands.some((word) => word.startsWith("-")) ? ["--"] : []), ...operands];
 	const start = [
 		...(namespace ? [`VAULT_NAMESPACE=${quoteShell(namespace)}`] : []),
 		"strongroom",

@@ -98,6 +98,12 @@ export function commandsCarryTheNamespaceAndNoSecret(assertEqual) {
 	);
 }
 
+export function onlyOperandsAreSeparatedFromFlags(assertEqual) {
+	assertEqual(formatCLI({ cli: ["login", "-path=a"], operands: [] }), "strongroom login -path=a");
+	assertEqual(formatCLI({ cli: ["read", "-a"], operands: ["-b", "c"] }), "strongroom read -a -- -b c");
+	assertEqual(formatCLI({ cli: ["read", "-address=b"] }), "strongroom read -- -address=b");
+}
+
 export function noRuleIsOfferedForAPathWithAWildcardOrATemplate(assertEqual) {
 	const hasRule = (path) => formatPolicy({ method: "GET", path }) !== null;
 	assertEqual(["a/*", "a/b*", "a/+/b", "a/+", "+/a", "a/{{identity.entity.id}}", "a/${b}"].filter(hasRule), []);

@@ -3,6 +3,7 @@
 import { read } from "../../api.js";
 import { Button, Field, Notice } from "../../components/basics.js";
 import { SelectField, TextField } from "../../components/job_form.js";
+import { announce, reportErrors } from "../../components/status.js";
 import { formatCLI } from "../../copy_as.js";
 import { h, redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
@@ -10,7 +11,7 @@ import { authorizeInPopup, formatRedirectURI } from "../oidc.js";
 import { createAccess } from "./access.js";
 import { loadAuthMount } from "./auth_mount.js";
 import { CertificateField, createGuide, extractCertificates, parseIssuer, Snippet } from "./guide.js";
-import { chooseUserClaim, isTeamRole } from "./oidc_role.js";
+import { chooseUserClaim, describeAmbiguousGroup, isTeamRole, listClaimedGroups } from "./oidc_role.js";
 import { addTeam, readRoles } from "./oidc_teams.js";
 import { createSaver, parseName } from "./resources.js";
 import { TestResult } from "./result.js";
@@ -26,6 +27,8 @@ const MEMBERSHIPS = [
 ];
 const UNVERIFIED_EMAIL_REMEDY =
 	"Verify the email address at the provider. Or go back, and enter sub as the user claim under “Claims and scopes”.";
+const GROUP_HELP =
+	"As the provider sends it: a full path such as /payments for Keycloak, and an ID for Entra ID. The test offers the groups of its user.";
 const ROLE_NAME = "people";
 
 const listRedirectURIs = (mount) => [formatRedirectURI(mount.getName()), CLI_REDIRECT_URI];
@@ -127,7 +130,7 @@ const RoleFields = (state, access) => [
 	}),
 	SelectField(state, "membership", "Who may log in", MEMBERSHIPS),
 	state.membership === "group"
-		? TextField(state, "group", "Group", { required: true, help: "As the provider sends it. Entra ID sends its ID." })
+		? TextField(state, "group", "Group", { required: true, help: GROUP_HELP })
 		: Notice("warning", "Restrict the application at the provider. A public one, such as Google, can admit anyone."),
 	access.view(),
 	state.existing.role ? ExistingRole(state) : ClaimFields(state),
@@ -150,6 +153,7 @@ async function saveProvider(state, mount) {
 	const userClaim = chooseUserClaim(config.oidc_discovery_url, state.scopes);
 	if (state.userClaim === state.defaultUserClaim) state.userClaim = userClaim;
 	state.defaultUserClaim = userClaim;
+	state.savedIssuer = config.oidc_discovery_url;
 	state.role = config.default_role.toLowerCase() || ROLE_NAME;
 	state.isDefaultRole = Boolean(config.default_role);
 	// After Back, the role may be this run's own, whose claims can still change.
@@ -191,22 +195,43 @@ async function runTest(state, mount, signal) {
 }
 
 function TestFields(state, mount) {
-	const cli = [
-		"login",
-		"-method=oidc",
-		`-path=${mount.getName()}`,
-		...(state.isDefaultRole ? [] : [`role=${state.role}`]),
-	];
+	const cli = ["login", "-method=oidc", `-path=${mount.getName()}`];
+	const operands = state.isDefaultRole ? [] : [`role=${state.role}`];
+	const ambiguity = state.membership === "group" && describeAmbiguousGroup(state.savedIssuer, state.group.trim());
 	return [
 		h("p", null, "The team can log in. The test opens your provider in a new window."),
+		ambiguity && Notice("warning", ambiguity),
 		!state.isDefaultRole &&
 			Notice("warning", `People must enter the role ${state.role}, until you make it the mount's default role.`),
-		Snippet({ title: "Login with the CLI", text: formatCLI({ cli }, currentNamespace()) }),
+		Snippet({ title: "Login with the CLI", text: formatCLI({ cli, operands }, currentNamespace()) }),
 		state.pending && [
 			Notice("info", "Waiting for you to log in at the provider…"),
 			h("div", null, Button({ onclick: () => state.pending.abort() }, "The provider shows an error")),
 		],
 	];
+}
+
+/** Offer the groups of the test's user, if the team's group is none of them. */
+function GroupChoices(state, saveTeam) {
+	const claim = state.existing.role?.groups_claim || state.groupsClaim.trim() || "groups";
+	const groups = listClaimedGroups(state.outcome?.claims, claim);
+	if (state.membership !== "group" || !groups.length || groups.includes(state.group.trim())) return null;
+	const choose = (group) =>
+		reportErrors(async () => {
+			Object.assign(state, { group, outcome: null });
+			await saveTeam();
+			announce(`The team's group is now ${group}. Test the login again.`);
+		});
+	return h(
+		"div",
+		{ class: "stack tight" },
+		h("p", null, "If one of this user's groups is the team's, choose it. All its members get the team's access."),
+		h(
+			"div",
+			{ class: "row" },
+			groups.map((group) => Button({ onclick: choose(group) }, `Use ${group}`)),
+		),
+	);
 }
 
 export default async function open(page, connection) {
@@ -233,7 +258,7 @@ export default async function open(page, connection) {
 			view: () => TestFields(state, mount),
 			action: "Test login",
 			submit: () => void runTest(state, mount, page.signal),
-			result: () => TestResult(state.outcome),
+			result: () => [GroupChoices(state, saveTeam), TestResult(state.outcome)],
 		},
 	]);
 }

@@ -19,6 +19,19 @@ export function chooseUserClaim(issuer, scopes) {
 	return scopes.includes("email") ? "email" : "sub";
 }
 
+/** Return a warning for a Keycloak group that is not named by its full path, or null. */
+export const describeAmbiguousGroup = (issuer, group) =>
+	/\/realms\/[^/]+\/?$/.test(issuer) && !group.startsWith("/")
+		? `Keycloak's group names are not unique: ${group} also admits every subgroup of that name. Turn on “Full group path” in the mapper, and use the path, such as /${group}.`
+		: null;
+
+/** Return the groups in a login's claims. `name` may be a JSON pointer. */
+export function listClaimedGroups(claims, name) {
+	const decode = (key) => key.replaceAll("~1", "/").replaceAll("~0", "~");
+	const keys = name.startsWith("/") ? name.slice(1).split("/").map(decode) : [name];
+	return [keys.reduce((value, key) => value?.[key], claims)].flat().filter((each) => each && typeof each === "string");
+}
+
 /** Return a role without policies, which admits no group yet. */
 export const buildRole = ({ userClaim, groupsClaim, scopes, redirectURIs }) => ({
 	role_type: "oidc",

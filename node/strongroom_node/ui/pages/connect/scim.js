@@ -1,6 +1,6 @@
 // Connect an identity provider's SCIM provisioning to an existing single sign-on.
 
-import { list, read, write } from "../../api.js";
+import { list, read, send, write } from "../../api.js";
 import { catalog, refreshMounts } from "../../catalog.js";
 import { Muted, Notice } from "../../components/basics.js";
 import { runWithRollback, SelectField, TextField } from "../../components/job_form.js";
@@ -21,6 +21,16 @@ const ATTRIBUTES = [
 	["userName", "An email address or username"],
 ];
 
+// While the role is open, anyone with auth/token/create/* can get a token from it that outlives their deactivation.
+// It cannot be deleted, because each renewal reads it.
+const CLOSED_ROLE = { allowed_entity_aliases: [], disallowed_policies_glob: ["*"] };
+const buildOpenRole = (name) => ({
+	orphan: true,
+	token_period: "768h",
+	allowed_entity_aliases: [name],
+	disallowed_policies_glob: [],
+});
+
 const ClientFields = (state, mounts) => [
 	!mounts.length && Notice("warning", "Set up single sign-on first."),
 	TextField(state, "name", "Client name", {
@@ -40,16 +50,16 @@ const ClientFields = (state, mounts) => [
 
 /** Create the client with its policy, token role and token, and return the token's `auth`. */
 async function createClient(path, name, settings, save) {
-	const role = { orphan: true, allowed_entity_aliases: [name], token_period: "768h" };
 	await save([
 		{ what: `policy ${name}`, path: `sys/policies/acl/${name}`, body: { policy: POLICY } },
-		{ what: `token role ${name}`, path: `auth/token/roles/${name}`, body: role },
+		{ what: `token role ${name}`, path: `auth/token/roles/${name}`, body: buildOpenRole(name) },
 	]);
 	let auth;
 	await runWithRollback(async (onFailure) => {
 		onFailure(`policy and token role ${name}`, () => save([]));
 		({ auth } = await write(`auth/token/create/${name}`, { entity_alias: name, policies: [name] }));
 		onFailure("token", () => write("auth/token/revoke-accessor", { accessor: auth.accessor }));
+		await write(`auth/token/roles/${name}`, CLOSED_ROLE);
 		await write(path, { ...settings, access_grant_principal: auth.entity_id });
 	});
 	return auth;
@@ -120,10 +130,20 @@ const PlanFields = ({ plan, warning }) => [
 	plan.steps.length ? Table({ label: "Plan", rows: plan.steps, columns: PLAN_COLUMNS }) : Muted("Nothing to link"),
 ];
 
+function formatTokenCommands(name, namespace) {
+	const role = { method: "POST", path: `auth/token/roles/${name}` };
+	const flags = ["role", "entity-alias", "policy"].map((flag) => `-${flag}=${name}`);
+	const requests = [
+		{ ...role, body: buildOpenRole(name) },
+		{ cli: ["token", "create", ...flags], operands: [] },
+		{ ...role, body: CLOSED_ROLE },
+	];
+	return requests.map((request) => formatCLI(request, namespace)).join("\n");
+}
+
 function ProviderFields(state) {
 	const namespace = currentNamespace();
 	const auth = state.tokens[state.path];
-	const flags = ["role", "entity-alias", "policy"].map((flag) => `-${flag}=scim-${state.path.split("/").at(-1)}`);
 	const url = [location.origin, "v1", ...namespace.split("/").filter(Boolean), "identity/scim/v2"].join("/");
 	return [
 		h("p", null, "Enable provisioning at your provider, and assign everyone who may log in, with their groups."),
@@ -134,8 +154,8 @@ function ProviderFields(state) {
 		!auth &&
 			Snippet({
 				title: "Create another token",
-				text: formatCLI({ cli: ["token", "create", ...flags] }, namespace),
-				help: "Only if the provider has none, and this guide created the client.",
+				text: formatTokenCommands(`scim-${state.path.split("/").at(-1)}`, namespace),
+				help: "Only if the provider has none, and this guide created the client. The last command closes the role.",
 			}),
 		auth && [
 			h(
@@ -159,10 +179,15 @@ function ProviderFields(state) {
 }
 
 async function checkStatus(state) {
-	const { problems, matched_users } = await read(`${state.path}/status`);
+	const { data, warnings } = await send({ method: "GET", path: `${state.path}/status` });
+	const { problems, matched_users } = data;
 	const unproven = matched_users ? "" : "No provisioned user has logged in yet.";
 	const reason = Object.values(problems).join(" ") || unproven;
-	state.outcome = { title: reason ? "Provisioning is incomplete" : "The provider can offboard everyone", reason };
+	state.outcome = {
+		title: reason ? "Provisioning is incomplete" : "The provider can offboard everyone",
+		reason,
+		warnings: warnings ?? [],
+	};
 }
 
 export default async function open(page, connection) {

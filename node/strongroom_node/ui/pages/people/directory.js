@@ -43,17 +43,22 @@ export function formatLogin({ mount_type: type, name, metadata }) {
 
 export const hasGeneratedName = ({ name }) => GENERATED_NAME.test(name);
 
+// A role that identifies people by an ID can map their readable names to metadata.
+const findClaimedName = ({ mount_type: type, name, metadata }) =>
+	["oidc", "jwt"].includes(type) && !name.includes("@") && (metadata?.username ?? metadata?.email);
+
 /** Return an entity's name. If a login generated that name, return the login with its auth method instead. */
 export function formatName(entity) {
 	if (!hasGeneratedName(entity)) return shortenUUIDs(entity.name);
 	const [alias] = entity.aliases ?? [];
 	if (!alias) return `Entity ${entity.name.slice("entity_".length).slice(0, 8)}`;
-	// A role that identifies people by an ID can map their readable names to metadata.
-	const claimed =
-		["oidc", "jwt"].includes(alias.mount_type) &&
-		!alias.name.includes("@") &&
-		(alias.metadata?.username ?? alias.metadata?.email);
-	return `${claimed || shortenUUIDs(formatLogin(alias))} (${alias.mount_path?.slice("auth/".length, -1) || "disabled mount"})`;
+	return `${findClaimedName(alias) || shortenUUIDs(formatLogin(alias))} (${alias.mount_path?.slice("auth/".length, -1) || "disabled mount"})`;
+}
+
+/** Return the name to type in a confirmation: that of `formatName`, without the auth method or an ellipsis. */
+export function formatTypedName(entity) {
+	const [alias] = entity.aliases ?? [];
+	return hasGeneratedName(entity) && alias ? findClaimedName(alias) || formatLogin(alias) : entity.name;
 }
 
 /** Return the path of the user behind an alias, or null. With a slash, the name would address another path. */
@@ -129,7 +134,7 @@ export const MEMBERSHIPS = {
 	},
 };
 
-/** Return whether an auth method sets the members of a group among `MEMBERSHIPS`. */
+/** Return whether an auth method adds the members of a group among `MEMBERSHIPS`. */
 export const isSetByAuthMethod = (id) => Boolean(getChoices(MEMBERSHIPS).find(id)?.detail);
 
 /**
@@ -168,7 +173,7 @@ export function subtract(values, others) {
 export async function changeMembers(groupID, { added = [], removed = [] }) {
 	const group = await read(GROUP + groupID);
 	if (!group) throw new Error("One of the groups does not exist.");
-	if (group.type === "external")
+	if (group.type === "external" && added.length)
 		throw new Error(`${group.name} is an external group: its auth method sets the members.`);
 	const members = new Set([...subtract(group.member_entity_ids, removed), ...added]);
 	await write(GROUP + groupID, { member_entity_ids: [...members] });

@@ -22,7 +22,7 @@ export async function openGroup({ path, signal }) {
 	const policies = collectPolicies([group, ...ancestors.groups]);
 	const inherited = subtract(policies, group.policies);
 	const Effect = (text) => [PolicyEffect(text, policies), !ancestors.isComplete && UnreadableGroups()];
-	const canChange = can(path, "update") && group.type !== "external";
+	const canChange = can(path, "update");
 	const members = (group.member_entity_ids ?? [])
 		.map((id) => ({ id, title: getChoices(PEOPLE).find(id)?.name ?? `Entity ${id.slice(0, 8)}` }))
 		.sort((a, b) => compare(a.title, b.title));
@@ -57,6 +57,7 @@ export async function openGroup({ path, signal }) {
 					title: pluralize(members.length, "member"),
 					actions:
 						canChange &&
+						group.type !== "external" &&
 						Button({ kind: "primary", icon: "plus", onclick: () => addMembers(group, Effect) }, "Add members"),
 				},
 				members.length > 0 && table(members),
@@ -89,7 +90,11 @@ async function addMembers(group, Effect) {
 async function removeMember(group, { id, title }, Effect) {
 	const isDone = await confirmAction({
 		title: `Remove ${title} from ${group.name}?`,
-		text: () => Effect("Their tokens lose these policies, unless they also have them in another way:"),
+		text: () => [
+			Effect("Their tokens lose these policies, unless they also have them in another way:"),
+			group.type === "external" &&
+				h("p", null, "Remove them at the provider too, or their next login adds them again."),
+		],
 		action: "Remove",
 		run: () => changeMembers(group.id, { removed: [id] }),
 	});

@@ -10,7 +10,7 @@ import { pluralize } from "../../format.js";
 import { h, redraw } from "../../render.js";
 import { reload } from "../../router.js";
 import { describeUncovered } from "../audit/coverage.js";
-import { formatName } from "./directory.js";
+import { formatName, formatTypedName } from "./directory.js";
 
 export const OFFBOARD = "sys/offboard/";
 const POLL_MILLISECONDS = 1000;
@@ -42,7 +42,7 @@ export async function offboardPerson(entity) {
 			` It withdraws ${formatCounts(plan.holdings, WITHDRAWN)}.`,
 		],
 		action: "Offboard",
-		name: entity.name,
+		name: formatTypedName(entity),
 		async run() {
 			const response = await write(path, { force: plan.is_self });
 			warnings = response.warnings ?? [];
@@ -56,7 +56,7 @@ export async function offboardPerson(entity) {
 	if (!isDone) return;
 	if (!plan.is_self) await showReport(entity, warnings);
 	reload();
-	announce(`Offboarded ${entity.name}.`);
+	announce(`Offboarded ${formatName(entity)}.`);
 }
 
 /** Open the report, which changes nothing. Resolves when its dialog is closed. */

@@ -19,6 +19,7 @@ import {
 	ENTITY,
 	findUserPath,
 	formatName,
+	formatTypedName,
 	isSetByAuthMethod,
 	MEMBERSHIPS,
 	readGroups,
@@ -146,7 +147,7 @@ export async function deletePerson(entity) {
 				" Their other logins still work, and create a new entity. To block those, disable the person instead.",
 		],
 		action: "Delete",
-		name: entity.name,
+		name: formatTypedName(entity),
 		async run() {
 			// A user without its entity could log in without the entity's MFA enforcements.
 			for (const path of userPaths) await remove(path);
@@ -155,5 +156,5 @@ export async function deletePerson(entity) {
 	});
 	if (!isDone) return;
 	navigate(ENTITY);
-	announce(`Deleted ${entity.name}.`);
+	announce(`Deleted ${formatName(entity)}.`);
 }
