@@ -16,6 +16,7 @@ ENVIRONMENTS = {
     "vault-1.1": ("vault==v1.1.3",),  # this one version is published with a "v"
     "vault-1.19": ("vault=1.19.0",),
     "services": ("kubernetes-server=1.34", "etcd", "consul"),
+    "kubectl": ("kubernetes-client=1.34",),
     "helm": ("kubernetes-helm=3",),
     "mysql": ("mysql-server=9",),
     "mysql-8": ("mysql-server=8.0",),

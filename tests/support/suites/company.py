@@ -200,6 +200,7 @@ class Company:
         self.call("PUT", f"sys/policies/acl/{name}", policy=POLICY)
         self.call("PUT", f"auth/token/roles/{name}", orphan=True, allowed_entity_aliases=name, token_period="768h")
         auth = self.call("PUT", f"auth/token/create/{name}", entity_alias=name, policies=[name])
+        self.call("PUT", f"auth/token/roles/{name}", allowed_entity_aliases=[], disallowed_policies_glob="*")
         attribute = "userName" if self.claim == "email" else "externalId"
         fields = {"access_grant_principal": auth["entity_id"], "alias_mount_accessor": self.accessor}
         self.call("PUT", self.client, alias_attribute=attribute, **fields)

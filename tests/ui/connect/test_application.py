@@ -22,6 +22,7 @@ def run(directory, command):
 
 
 def create_role(tab, tenant, path):
+    tenant.write("sys/auth/machines", type="approle")
     tab.log_in(tenant.token, f"sys/connect/application?namespace={tenant.namespace}")
     tab.fill("Name", "shop")
     tab.page.get_by_label("Secret or folder in").fill(path)
@@ -92,6 +93,11 @@ def test_files_deliver_a_folder_after_a_restart_and_mistakes_are_explained(guide
     guide.check_page("test")
     tab.click("Back")
     guide.check_page("files")
+    status, output = run(
+        tmp_path, tab.page.locator("details", has_text="without the agent").locator("pre").text_content()
+    )
+    assert status == 0, output
+    assert "token_accessor" in output
 
 
 @pytest.mark.parametrize(("kind", "path"), [("kv-v2", f"{FOLDER}db"), ("kv", "/")])

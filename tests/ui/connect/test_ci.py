@@ -12,6 +12,7 @@ from support.fakes.openid import running_provider
 from support.fakes.vault import FakeResponse, FakeVault, running_fake
 from support.servers.server import clean_environment
 
+MOUNT = "pipelines"
 REPOSITORY = "acme-customer-identity/Reconciliation_Service.production"
 UNTRUSTED_CLAIMS = {
     "github": {"event_name": ["pull_request_target", "pull_request", "issue_comment", "workflow_run", "issues", None]},
@@ -101,20 +102,19 @@ def run_test(guide, log, *texts):
 def check_second_run(guide, runner, connection, noun):
     """Add a repository whose derived role name is taken, and try the callers that its role must reject."""
     other = REPOSITORY.replace("_", "-")
-    guide.run_again(connection)
+    guide.run_again(f"{connection}?mount={MOUNT}")
     guide.fill({noun: other, "Numeric ID": "75", "Secret or folder in secret/": "other"})
     guide.expect_error("Save role", "already exists")
     guide.fill({"Role name": "other"})
     guide.check_page(f"{connection}-access")
     guide.advance("Save role", "Pipeline")
-    mount = {"github": "github-actions", "gitlab": "gitlab"}[connection]
 
     def log_in(repository, **claims):
         token = runner.sign(guide.api.address, repository, **claims)
-        return guide.api.send("POST", f"auth/{mount}/login", {"role": "other", "jwt": token})
+        return guide.api.send("POST", f"auth/{MOUNT}/login", {"role": "other", "jwt": token})
 
     own_id = {f"{noun.lower()}_id": "75"}
-    assert log_in(other, **own_id)[1]["auth"]["policies"] == ["default", f"{mount}-other"]
+    assert log_in(other, **own_id)[1]["auth"]["policies"] == ["default", f"{MOUNT}-other"]
     assert log_in(REPOSITORY)[0] == 400
     for claim, values in UNTRUSTED_CLAIMS[connection].items():
         for value in values:
@@ -130,7 +130,7 @@ def test_a_job_reads_its_secret_and_mistakes_say_what_to_change(
 ):
     secret, audience = f"{guide.FOLDER}db", guide.api.address
     guide.api.write(f"secret/data/{quote(secret)}", data={"password": "s3cret"})
-    guide.open(connection)
+    guide.open(f"{connection}?mount={MOUNT}")
     with running_provider() as issuer, running_fake(vault=Runner(issuer, build_claims, tmp_path)) as runner:
         guide.fill({"Issuer URL": issuer.address, "Issuer's CA certificate": issuer.certificate})
         guide.advance("Continue", "Access")

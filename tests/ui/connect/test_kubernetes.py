@@ -1,7 +1,12 @@
 """The guide for Kubernetes: its manifests on a real API server."""
 
+import json
+import os
+from functools import partial
+
 import yaml
-from support.servers.real_services import running_kubernetes, wait_until
+from support.servers.conda import find_program
+from support.servers.real_services import ADMIN_TOKEN, running_kubernetes, wait_until
 
 NAMESPACE = "customer-identity-production-europe-west"
 ACCOUNT = "2048"  # a number, unless the manifests quote it
@@ -20,6 +25,21 @@ def create_token(cluster, namespace, account, *audiences):
     return cluster.create(path, account, spec={"audiences": audiences})["status"]["token"]
 
 
+def configure_kubectl(guide, cluster, directory):
+    """Return a function that runs commands in the shell of the cluster's administrator."""
+    run = partial(
+        guide.run_command,
+        PATH=f"{find_program('kubectl', 'kubectl').parent}:{os.environ['PATH']}",
+        KUBECONFIG=str(directory / "kubeconfig"),
+    )
+    (directory / "cluster.pem").write_text(cluster.ca_pem)
+    run(f"""kubectl config set-cluster test --server={cluster.address} --certificate-authority=cluster.pem
+        kubectl config set-credentials admin --token={ADMIN_TOKEN}
+        kubectl config set-context test --cluster=test --user=admin
+        kubectl config use-context test""")
+    return run
+
+
 def run_test(guide, token, *texts):
     guide.fill({"Service account token": token})
     guide.tab.click("Test login")
@@ -28,15 +48,15 @@ def run_test(guide, token, *texts):
 
 def check_second_run(guide, cluster, first_token):
     """Add another account, which cannot renew for long, nor at all once it is deleted."""
-    guide.run_again("kubernetes")
+    guide.run_again("kubernetes?mount=europe")
     guide.fill({"Kubernetes namespace": NAMESPACE, "Service account": "mail", "Secret or folder in secret/": "mail"})
     guide.fill({"Role name": "mail"})
     guide.advance("Save role", "Pod")
     apply(cluster, guide.read_snippet("Apply this manifest"))
-    assert guide.api.send("POST", "auth/kubernetes/login", {"role": "mail", "jwt": first_token})[0] == 403
+    assert guide.api.send("POST", "auth/europe/login", {"role": "mail", "jwt": first_token})[0] == 403
     token = create_token(cluster, NAMESPACE, "mail", "strongroom")
-    auth = guide.api.write("auth/kubernetes/login", role="mail", jwt=token)["auth"]
-    assert auth["policies"] == ["default", "kubernetes-mail"]
+    auth = guide.api.write("auth/europe/login", role="mail", jwt=token)["auth"]
+    assert auth["policies"] == ["default", "europe-mail"]
     renewal = {"token": auth["client_token"], "increment": "700h"}
     assert guide.api.write("auth/token/renew", **renewal)["auth"]["lease_duration"] <= 24 * 3600
     assert cluster.call("DELETE", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/mail")[0] == 200
@@ -44,16 +64,23 @@ def check_second_run(guide, cluster, first_token):
     assert "service account no longer exists" in str(guide.api.send("POST", "auth/token/renew", renewal))
 
 
-def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
-    guide.open("kubernetes")
+def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide, tmp_path):
+    guide.open("kubernetes?mount=europe")
     with running_kubernetes() as cluster:
         wait_until(lambda: cluster.call("GET", "/api/v1/namespaces/kube-system")[0] == 200)
         cluster.create("/api/v1/namespaces", NAMESPACE)
-        *reviewer_manifests, binding = guide.read_snippet("Save this manifest").split("---\n")
-        apply(cluster, "---\n".join(reviewer_manifests))
+        kubectl = configure_kubectl(guide, cluster, tmp_path)
+        manifest = guide.read_snippet("Save this manifest")
+        (tmp_path / "reviewer.yaml").write_text(manifest)
+        commands = guide.read_snippet("Run these commands")
+        kubectl(commands.splitlines()[0])
         # No controller runs that would fill the manifest's Secret.
         reviewer = create_token(cluster, "kube-system", "strongroom-reviewer")
-        guide.fill({"3. Paste their output": f"created\n{cluster.address}\n{cluster.ca_pem}{reviewer}\n"})
+        patch = json.dumps({"stringData": {"ca.crt": cluster.ca_pem, "token": reviewer}})
+        kubectl(f"kubectl -n kube-system patch secret strongroom-reviewer -p '{patch}'")
+        guide.fill({"3. Paste their output": kubectl(commands)})
+        binding = manifest.split("---\n")[-1]
+        kubectl(f"kubectl delete clusterrolebinding {yaml.safe_load(binding)['metadata']['name']}")
         guide.tab.expect_text("Found the address, the CA certificate, and the token.")
         guide.check_page("cluster")
         guide.advance("Continue", "Access")
@@ -67,9 +94,11 @@ def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
         spec["containers"][0]["image"] = "orders"
         cluster.create(f"/api/v1/namespaces/{NAMESPACE}/pods?fieldValidation=Strict", "orders", spec=spec)
         audience = spec["volumes"][0]["projected"]["sources"][0]["serviceAccountToken"]["audience"]
+        token_directory = spec["containers"][0]["volumeMounts"][0]["mountPath"]
+        login = guide.read_snippet("Log in from the pod").replace(token_directory, str(tmp_path))
         guide.advance("Continue", "Test")
 
-        token = create_token(cluster, NAMESPACE, ACCOUNT, audience)
+        token = kubectl(guide.read_snippet("Create a token")).strip()
         run_test(guide, create_token(cluster, NAMESPACE, ACCOUNT), "audience (aud) is not the role's", "projected")
         run_test(guide, token, "denied `create` on tokenreviews", "ClusterRoleBinding")
         other = create_token(cluster, "kube-system", "strongroom-reviewer", audience)
@@ -80,4 +109,7 @@ def test_a_service_account_gets_access_and_mistakes_say_what_to_change(guide):
         wait_until(lambda: cluster.call("POST", reviews, review, reviewer)[0] == 201)
         run_test(guide, token, "The login works", "secret/data/ordersread", NAMESPACE)
         guide.check_page("success")
+        (tmp_path / "token").write_text(create_token(cluster, NAMESPACE, ACCOUNT, audience))
+        pod_token = guide.run_command(login, VAULT_ADDR="").strip()
+        assert guide.api.write("auth/token/lookup", token=pod_token)["data"]["path"] == "auth/europe/login"
         check_second_run(guide, cluster, token)

@@ -1,5 +1,7 @@
 """The guide for LDAP, with OpenLDAP."""
 
+import json
+
 from support.servers.samba import NESTED_GROUPS_FILTER
 from support.servers.slapd import BASE, GROUPS
 
@@ -19,7 +21,7 @@ def change_directory(guide, fields):
 
 
 def test_a_group_gets_access_and_mistakes_say_what_to_change(guide, slapd):
-    guide.open("ldap")
+    guide.open("ldap?mount=staff")
     account = {"Search account": f"cn=svc1,ou=svc,{BASE}", "Search account's password": "mistyped"}
     guide.fill({"Address": slapd.url, "Group search base": GROUPS, **account})
     guide.check_page("directory")
@@ -34,32 +36,33 @@ def test_a_group_gets_access_and_mistakes_say_what_to_change(guide, slapd):
     change_directory(guide, {"Search account's password": "svc1-pw"})
     run_test(guide, "ann", "no user with this name", "uid holds the login name")
     run_test(guide, "bob.uid", "not in the group ops", "No access")
-    run_test(guide, "ann.uid", "The login works", "ldap-ops", f"cn=ann,ou=people,{BASE}", f"{guide.FOLDER}read")
+    run_test(guide, "ann.uid", "The login works", "staff-ops", f"cn=ann,ou=people,{BASE}", f"{guide.FOLDER}read")
     guide.check_page("success")
     assert "does not exist" not in guide.tab.page.inner_text("main")
-    auth = guide.api.write("auth/ldap/login/ann.uid", password="ann-pw")["auth"]
-    assert auth["policies"] == ["default", "ldap-ops"]
+    command = guide.read_snippet("Login with the CLI").replace("=NAME", "=ann.uid")
+    auth = json.loads(guide.run_command(f"{command} password=ann-pw", VAULT_FORMAT="json"))["auth"]
+    assert auth["policies"] == ["default", "staff-ops"]
 
     # A second run keeps the configuration, and overwrites nothing.
     guide.tab.click("Done")
     guide.tab.expect_title("Connect")
     guide.check_page("index")
-    guide.tab.go(f"auth/ldap/?namespace={guide.api.namespace}")
+    guide.tab.go(f"auth/staff/?namespace={guide.api.namespace}")
     guide.check_page("mount")
     guide.tab.click("LDAP")
-    guide.tab.expect_text("auth/ldap/ is connected already")
+    guide.tab.expect_text("auth/staff/ is connected already")
     guide.advance("Continue", "Access")
     guide.fill({"Group": "ops", "Secret or folder in secret/": "other/"})
-    guide.expect_error("Save group", "The policy ldap-ops already exists")
-    assert "other/" not in guide.api.read("sys/policies/acl/ldap-ops")["policy"]
+    guide.expect_error("Save group", "The policy staff-ops already exists")
+    assert "other/" not in guide.api.read("sys/policies/acl/staff-ops")["policy"]
     guide.fill({"Team name": "other"})
     guide.advance("Save group", "Test")
     for group in ("dev", "g1"):  # eve's group g1 is outside the search base
-        guide.run_again("ldap")
+        guide.run_again("ldap?mount=staff")
         guide.fill({"Group": group, "Secret or folder in secret/": f"{group}/"})
         guide.advance("Save group", "Test")
-    for user, policies in {"ann": ["ldap-dev", "ldap-ops", "ldap-other"], "bob": ["ldap-dev"], "eve": []}.items():
-        login = guide.api.write(f"auth/ldap/login/{user}.uid", password=f"{user}-pw")
+    for user, policies in {"ann": ["staff-dev", "staff-ops", "staff-other"], "bob": ["staff-dev"], "eve": []}.items():
+        login = guide.api.write(f"auth/staff/login/{user}.uid", password=f"{user}-pw")
         assert login["auth"]["policies"] == ["default", *policies]
     assert guide.api.read("identity/group/name/ops")["member_entity_ids"] == [auth["entity_id"]]
 

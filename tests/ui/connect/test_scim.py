@@ -1,5 +1,6 @@
 """The guide for SCIM, on a sign-on that is already in use."""
 
+import re
 from dataclasses import replace
 
 from playwright.sync_api import expect
@@ -56,3 +57,32 @@ def test_guide_derives_the_alias_attribute_from_the_user_claim(dev_guide):
         dev_guide.advance("Continue", "Link")
         assert api.read("identity/scim/client/idp")["alias_attribute"] == attribute
         dev_guide.advance("Back", "Client")
+
+
+def test_printed_commands_work_and_leave_the_token_role_closed(guide):
+    def run(title):
+        return guide.run_command(guide.read_snippet(title), VAULT_TOKEN=api.token)
+
+    def complete_steps():
+        guide.fill({"Client name": "idp"})
+        guide.advance("Continue", "Link")
+        guide.advance("Apply plan", "Provider")
+
+    api = guide.api
+    set_up_jwt(lambda path, body: api.write(path.replace("jwt", "staff"), **body), "# nothing")
+    person = replace(api, token=api.create_token('path "auth/token/create/*" { capabilities = ["update"] }'))
+    guide.open("scim")
+    complete_steps()
+    assert person.send("POST", "auth/token/create/scim-idp", {})[0] == 400
+    assert "768h" in run("Renew the token")
+    run("Reject other logins")
+    assert api.send("POST", "auth/staff/login", {"jwt": sign_jwt("guest")})[0] == 403
+
+    guide.reopen("scim")
+    complete_steps()
+    (token,) = re.findall(r"(?m)^token +(\S+)$", run("Create another token"))
+    assert replace(api, token=token).send("GET", "identity/scim/v2/Users")[0] == 200
+    assert person.send("POST", "auth/token/create/scim-idp", {})[0] == 400
+    api.write("auth/token/roles/scim-idp", disallowed_policies_glob=[])  # as the guide of 0.6.0 left it
+    guide.tab.click("Check")
+    guide.expect_result("outlive their deactivation")

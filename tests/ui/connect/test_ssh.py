@@ -46,7 +46,7 @@ class Host:
     def run(self, command, token=""):
         functions = (
             f'ssh() {{ command ssh -F {self.directory}/ssh_config "$@"; }}\n'
-            f'sudo() {{ [ "$1" = sshd ] && shift && {self._sshd} "$@"; }}\n'
+            f'sudo() {{ case $1 in sshd) shift; {self._sshd} "$@";; systemctl) echo "$@";; *) false;; esac; }}\n'
         )
         options = {"env": self._environment | {"VAULT_TOKEN": token}, "stdout": subprocess.PIPE, "text": True}
         return subprocess.run(
@@ -77,6 +77,8 @@ def complete_steps(tab, host, accounts):
     tab.click("Create role")
     (host.directory / "strongroom-ca.pub").write_text(read_snippet(tab, "Save the CA's public key"))
     setting = read_snippet(tab, "sshd_config")
+    host.configure(setting)
+    assert host.run(read_snippet(tab, "Check and reload sshd")).endswith("systemctl reload ssh\n")
     tab.click("Continue")
     sign = read_snippet(tab, "signs their key")
     tab.click("Continue")
@@ -87,6 +89,7 @@ def complete_steps(tab, host, accounts):
 def test_sshd_accepts_the_guided_setup_and_mistakes_are_explained(guide, ca_pem, directory):
     tab, tenant = guide.tab, guide.api
     host = Host(directory, tenant, ca_pem)
+    tenant.write("sys/mounts/servers/ca", type="ssh")
     tab.log_in(tenant.token, f"sys/connect/ssh?namespace={tenant.namespace}")
     tab.fill("Name", "ops")
     tab.fill("Accounts on the servers", "ubuntu, *")
