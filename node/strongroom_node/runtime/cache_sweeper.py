@@ -9,8 +9,11 @@ from strongroom_node.process import memo_budget
 from strongroom_node.process.heap import trim_heap
 from strongroom_storage.cache_budget import CacheGroup
 
-SWEEP_INTERVAL_SECONDS: Final = 120.0
-"""An entry is evicted one to two intervals after its last use, so a client that polls every minute never misses."""
+SWEEP_INTERVAL_SECONDS: Final = 60.0
+"""A cache entry is evicted one to two intervals after its last use, and a Raft entry as long after it was applied.
+
+The memory of a burst thus returns within two minutes. With a shorter interval, polling every minute would often miss.
+"""
 
 _MEMO_DIVISOR: Final = 16
 """The memoized results of the root namespace get this fraction of the memory, and so do those of all tenants.
