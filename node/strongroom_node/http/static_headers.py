@@ -1,6 +1,7 @@
 """The headers on every response of a listener: the built-in ones and the operator's custom headers."""
 
 import re
+from functools import lru_cache
 from http.client import responses
 from typing import Final, NamedTuple
 
@@ -15,7 +16,8 @@ _BUILTIN_HEADERS: Final = {
 _FRAMING_HEADERS: Final = frozenset({"connection", "content-length", "content-type", "date", "transfer-encoding"})
 """Headers that only the listener may set, because they frame the message."""
 
-_HEADER_LINE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+: [^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
+_HEADER_NAME: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+_HEADER_VALUE: Final = re.compile(r"[^\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]*")
 
 
 class StaticHeaders(NamedTuple):
@@ -61,6 +63,10 @@ class StaticHeaderCache(dict[int, StaticHeaders]):
 
 def is_header_allowed(name: str, value: str) -> bool:
     """Return whether a header is valid and does not frame the message."""
-    # On the wire, a name ends at its first colon, so "Content-Type: text/html; a" would be a framing header.
-    is_valid = ":" not in name and _HEADER_LINE.fullmatch(f"{name}: {value}") is not None
-    return is_valid and name.lower() not in _FRAMING_HEADERS
+    text = str(value)
+    return _is_name_allowed(name) and (text.isprintable() or _HEADER_VALUE.fullmatch(text) is not None)
+
+
+@lru_cache(maxsize=32)  # the response to every write, and every response in a namespace, has a header to check
+def _is_name_allowed(name: str) -> bool:
+    return _HEADER_NAME.fullmatch(name) is not None and name.lower() not in _FRAMING_HEADERS
