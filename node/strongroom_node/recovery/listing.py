@@ -10,9 +10,11 @@ from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.histories import History, list_histories
 from strongroom_node.backup.log_archive.key_set import KEY_SET_BYTES_MAX, decode_key_set
+from strongroom_node.backup.log_archive.orphans import OrphanedLog, list_orphaned_logs
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.object_stores.address import open_object_store
 from strongroom_node.backup.object_stores.store import ObjectStore, SourceReport, read_object
+from strongroom_node.backup.snapshots.layout import Origin, group_by_backup, list_snapshots
 from strongroom_node.core.ceremonies.stored_keys import StoredKeys
 from strongroom_node.recovery.errors import RecoveryFailed, explain_missing_objects, translate_errors
 from strongroom_node.sdk.errors import RequestError
@@ -29,8 +31,8 @@ def list_backups(source: str, name_part: str) -> dict[str, Any]:
         if Path(source).is_file():
             raise RecoveryFailed("-list needs a directory or a bucket; use operator raft snapshot inspect for a file")
         with closing(open_object_store(source, report)) as store:
-            backups = asyncio.run(_describe_backups(store, name_part))
-    return {"backups": backups, "warnings": report.warnings}
+            backups, warnings = asyncio.run(_describe_backups(store, name_part))
+    return {"backups": backups, "warnings": warnings + report.warnings}
 
 
 async def find_default_backup(store: ObjectStore) -> str:
@@ -41,12 +43,33 @@ async def find_default_backup(store: ObjectStore) -> str:
         return ""
 
 
-async def _describe_backups(store: ObjectStore, name_part: str) -> list[dict[str, Any]]:
+async def _describe_backups(store: ObjectStore, name_part: str) -> tuple[list[dict[str, Any]], list[str]]:
     histories = await list_histories(store, name_part)
     if not histories:
         await choose_backup(store, RecoveryTarget(), name_part)  # raises the error that a recovery would report
     default_name = await find_default_backup(store)
-    return [await _describe_history(store, history, default_name) for history in histories]
+    backups = [await _describe_history(store, history, default_name) for history in histories]
+    orphans, warnings = await list_orphaned_logs(store, group_by_backup(await list_snapshots(store)))
+    return backups + [_describe_orphan(orphan) for orphan in orphans if name_part in orphan.series.name], warnings
+
+
+def _describe_orphan(orphan: OrphanedLog) -> dict[str, Any]:
+    return {
+        "name": orphan.series.name,
+        "default": False,
+        "cluster_id": orphan.series.cluster_id,
+        "cluster_name": "",
+        "copy_of": _describe_origin(orphan.series.origin),
+        "snapshots": 0,
+        "periods": [],
+        "gaps": [],
+        "keys": [],
+        "error": orphan.describe(),
+    }
+
+
+def _describe_origin(origin: Origin | None) -> dict[str, Any] | None:
+    return None if origin is None else {"series": origin.series_tag, "index": origin.log_index}
 
 
 async def _describe_history(store: ObjectStore, history: History, default_name: str) -> dict[str, Any]:
@@ -55,13 +78,12 @@ async def _describe_history(store: ObjectStore, history: History, default_name: 
     keys, key_errors = await _describe_key_sets(store, history)
     if not keys and isinstance(seal := meta.get("seal"), dict):
         keys = [{"since": format_rfc3339(latest.started_at), "opens_with": [f"{seal.get('type')} seal"]}]
-    origin = history.origin
     return {
         "name": history.name,
         "default": history.name == default_name,
         "cluster_id": history.series.cluster_id if history.series else str(meta.get("cluster_id", "")),
         "cluster_name": str(meta.get("cluster_name", "")),
-        "copy_of": None if origin is None else {"series": origin.series_tag, "index": origin.log_index},
+        "copy_of": _describe_origin(history.origin),
         "snapshots": len(history.snapshots),
         "periods": [
             {

@@ -2,11 +2,13 @@
 
 import base64
 import io
+import json
 import shutil
 from asyncio import to_thread
 
 import pytest
-from support.takeover.recovery import format_time, list_objects, replace_recovery_keys
+from support.harness.clusters.log_archive import use_object_store
+from support.takeover.recovery import format_time, list_objects, open_shared_store, replace_recovery_keys, run_cli
 
 from strongroom_node.backup.log_archive.bundle import download_backup
 from strongroom_node.backup.object_stores.directory import DirectoryObjectStore
@@ -137,3 +139,26 @@ async def test_recovery_with_replaced_keys_is_reported(rig, deleted):
     list_objects(rig.backup, deleted)[-1].unlink()
     report = await rig.recover(f"-to-index={index}", "-recovery-keys", keys=[former_share])
     assert "has the former seals and key holders" in str(report["warnings"])
+
+
+async def test_recovered_cluster_whose_only_snapshot_is_missing_is_named(rig):
+    old, _ = await create_backup(rig)
+    earlier = f"-to-time={format_time(min(old.times.values()))}"
+    assert (await rig.recover(earlier))["later"]["exact"]
+    with open_shared_store(rig.backup) as store:
+        async with rig.run_recovered(old, before_start=lambda node: use_object_store(node, store)) as new:
+            await new.request("update", "sys/takeover/activate")
+            services = new.cluster.snapshot_services
+            await services.auto_snapshots.take_snapshot("daily")
+            await new.put("c", "value")
+            await services.log_archives.archive("daily")
+            series = services.auto_snapshots.get_series("daily")
+    shutil.rmtree(rig.backup / series.snapshot_prefix)
+    [warning] = (await rig.recover())["warnings"]
+    assert (series.name in warning, "cannot be recovered" in warning) == (True, True)
+    assert await read_undo_warnings(rig) == [warning]
+    assert not (await rig.recover(earlier))["later"]["exact"]
+    words = ["operator", "recover", "-list", f"-from={rig.backup}"]
+    assert f"Problem:   {warning}" in (await to_thread(run_cli, words, {}))[1]
+    intact, orphan = json.loads((await to_thread(run_cli, [*words, "-format=json"], {}))[1])["backups"]
+    assert (orphan.keys(), orphan["name"]) == (intact.keys(), series.name)

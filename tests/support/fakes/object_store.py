@@ -1,7 +1,7 @@
 """An object store in memory, with the faults of a real one."""
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable
+from collections.abc import AsyncGenerator, AsyncIterable, Sequence
 
 from strongroom_node.backup.object_stores.store import (
     ObjectExists,
@@ -67,6 +67,12 @@ class MemoryObjectStore:
         for name, content in sorted(self.objects.items()):
             if name.startswith(prefix) and name > start_after and (is_recursive or "/" not in name[len(prefix) :]):
                 yield StoredObject(name, len(content), str(hash(content)))
+
+    async def list_directories(self, prefix: str) -> Sequence[str]:
+        require_valid_prefix(prefix)
+        await self._start_call("list", prefix)
+        paths = (name.removeprefix(prefix) for name in self.objects if name.startswith(prefix))
+        return sorted({path.partition("/")[0] for path in paths if "/" in path})
 
     async def delete(self, name: str) -> None:
         require_valid_name(name)

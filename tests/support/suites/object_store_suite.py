@@ -73,6 +73,12 @@ class ObjectStoreSuite:
         assert await list_names(store, is_recursive=False) == ["top"]
         assert await list_names(store, "missing/") == []
 
+    async def test_directories_are_listed_one_level_at_a_time(self, store):
+        for name in ("a/c/d/1", "a/b/1", "a/b/2", "a/file", "ab/e/1", "top"):
+            await store.create(name, b"x")
+        listings = [await store.list_directories(prefix) for prefix in ("", "a/", "a/b/", "top/", "missing/")]
+        assert listings == [["a", "ab"], ["b", "c"], [], [], []]
+
     async def test_name_that_leads_out_of_the_store_is_rejected(self, store):
         for name in ("../x", "a/../../x", "/x", "a//b", "", ".hidden"):
             for call in (store.create(name, b"x"), read_object(store, name, 1), store.delete(name)):

@@ -2,14 +2,21 @@
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
+from strongroom_node.backup.log_archive.orphans import OrphanedLog, list_orphaned_logs
 from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
 from strongroom_node.backup.object_stores.store import ObjectStore
-from strongroom_node.backup.snapshots.layout import Series, StoredSnapshot, group_by_backup, list_snapshots
+from strongroom_node.backup.snapshots.layout import (
+    Series,
+    StoredSnapshot,
+    format_timestamp,
+    group_by_backup,
+    list_snapshots,
+)
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339, seconds_to_micros
 
 _LISTED_BACKUPS_MAX: Final = 50
@@ -19,7 +26,7 @@ _LISTED_BACKUPS_MAX: Final = 50
 class Backup:
     """The objects of one schedule of one running cluster. The times are those of its first and last snapshot.
 
-    `is_superseded` means that a copy of the cluster has started a later series.
+    `is_superseded` means that a copy of the cluster has started a later series, or that an orphaned log goes further.
     """
 
     name: str
@@ -51,8 +58,17 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
     writes. Among the schedules of one running cluster, the one that gets closest to the target is used.
     """
     all_backups = _group_snapshots(await list_snapshots(store))
-    chosen, gap_warnings = await _choose_among(store, await _select_by_name(store, all_backups, name_part), target)
-    warnings = _describe_copy(chosen, all_backups, name_part) + _describe_successor(chosen, all_backups, target)
+    orphans, warnings = await list_orphaned_logs(store, {backup.name for backup in all_backups})
+    try:
+        chosen, gap_warnings = await _choose_among(store, await _select_by_name(store, all_backups, name_part), target)
+    except ArchiveError as error:
+        raise ArchiveError("\n".join([str(error), *_describe_orphans(orphans)])) from error
+    if orphans := await _select_later_orphans(store, chosen, orphans, name_part):
+        cluster_id = await _read_cluster_id(store, chosen)
+        if any(orphan.series.cluster_id == cluster_id for orphan in orphans):
+            chosen = replace(chosen, is_superseded=True)
+        warnings += await _describe_lost_writes(store, chosen, orphans, target)
+    warnings += _describe_copy(chosen, all_backups, name_part) + _describe_successor(chosen, all_backups, target)
     warnings += await _describe_later_schedule(store, chosen, all_backups, target)
     return chosen, warnings + gap_warnings
 
@@ -114,6 +130,65 @@ def _continues(copy: Backup, source: _Candidate) -> bool:
         return origin.series_tag == series.tag and source.gap is None and source.index <= origin.log_index
     # Version 0.5 recorded no origin, so only the times indicate a succession.
     return series.origin is None and copy.series.series_id > series.series_id and int(source.time) <= copy.first_time
+
+
+async def _select_later_orphans(
+    store: ObjectStore, chosen: Backup, orphans: list[OrphanedLog], name_part: str
+) -> list[OrphanedLog]:
+    """Return the logs that may have writes which the chosen backup lacks, unless `name_part` excludes their cluster."""
+    if not orphans:
+        return []
+    cluster_id = await _read_cluster_id(store, chosen)
+    end = await _assess_backup(store, chosen, RecoveryTarget())
+    return [
+        orphan
+        for orphan in orphans
+        if (orphan.series.cluster_id == cluster_id or name_part in orphan.series.name)
+        and _has_other_writes(orphan, end)
+    ]
+
+
+def _has_other_writes(orphan: OrphanedLog, end: _Candidate) -> bool:
+    """Return whether a log has writes that a backup lacks. One that ended before the retained period is obsolete."""
+    backup = end.backup
+    if (series := backup.series) is not None:
+        if orphan.series.series_id == series.series_id:
+            return orphan.last_index > end.index or (not orphan.last_index and orphan.last_time > end.time)
+        if (origin := orphan.series.origin) and origin.series_tag == series.tag:  # its clock may have been behind
+            return origin.log_index >= backup.snapshots[0].index or orphan.last_time >= backup.first_time
+    return orphan.last_time >= backup.first_time
+
+
+async def _describe_lost_writes(
+    store: ObjectStore, chosen: Backup, orphans: list[OrphanedLog], target: RecoveryTarget
+) -> list[str]:
+    """Warn of the logs that may have writes before the target. Raises ArchiveError if no backup has its index."""
+    end = await _assess_backup(store, chosen, target)
+    if target.index is not None:
+        if end.gap is not None:
+            raise ArchiveError("\n".join([str(end.gap), *_describe_orphans(orphans)]))
+        return []
+    if target.time is not None:
+        started_by = format_timestamp(target.time + 1)  # a series' ID begins with the second of its start
+        orphans = [orphan for orphan in orphans if orphan.series.series_id < started_by]
+        if end.time >= target.time:
+            orphans = [orphan for orphan in orphans if orphan.series.series_id != _get_series_id(chosen)]
+    return _describe_orphans(orphans)
+
+
+def _describe_orphans(orphans: list[OrphanedLog]) -> list[str]:
+    latest_first = sorted(orphans, key=lambda orphan: orphan.last_time, reverse=True)
+    return [orphan.describe() for orphan in latest_first[:_LISTED_BACKUPS_MAX]]
+
+
+async def _read_cluster_id(store: ObjectStore, backup: Backup) -> str:
+    """Return the unverified ID of a backup's cluster, or "" if none of its files is readable."""
+    if backup.series is not None:
+        return backup.series.cluster_id
+    for snapshot in reversed(backup.snapshots):
+        if cluster_id := (await read_snapshot_meta(store, snapshot.name)).get("cluster_id"):
+            return str(cluster_id)
+    return ""
 
 
 def _describe_copy(chosen: Backup, backups: list[Backup], name_part: str) -> list[str]:

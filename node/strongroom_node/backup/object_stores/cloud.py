@@ -198,6 +198,17 @@ class CloudObjectStore:
             if is_valid_name(name):
                 yield StoredObject(name, version.size, version.digest)
 
+    async def list_directories(self, prefix: str) -> Sequence[str]:
+        """List the common prefixes of the current objects; see `ObjectStore`."""
+        require_valid_prefix(prefix)
+        send = partial(self._reader.client.list_with_delimiter_async, prefix or None)
+        try:
+            paths = set((await self._retrier.run("list", f"{self.url}/{prefix}", send))["common_prefixes"])
+        except ForeignName:
+            entries = self._reader.iter_entries(prefix, "", is_recursive=True, has_versions=False)
+            paths = {name[:end] async for name, _ in entries if (end := name.find("/", len(prefix))) > 0}
+        return sorted(path.removeprefix(prefix) for path in paths if path.startswith(prefix) and is_valid_name(path))
+
     async def delete(self, name: str) -> None:
         """Delete an object if it exists."""
         require_valid_name(name)

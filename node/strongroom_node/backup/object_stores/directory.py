@@ -93,6 +93,12 @@ class DirectoryObjectStore:
                 return
             start_after = page[-1].name
 
+    async def list_directories(self, prefix: str) -> Sequence[str]:
+        """Return the names of a directory's subdirectories; see `ObjectStore`."""
+        require_valid_prefix(prefix)
+        with self._translate_errors("list", prefix):
+            return await self._io_thread.run(self._scan_directories, prefix)
+
     async def delete(self, name: str) -> None:
         """Delete a file if it exists."""
         require_valid_name(name)
@@ -149,6 +155,14 @@ class DirectoryObjectStore:
         if directory_name:  # a log archive would leave an empty directory for each hour
             with suppress(OSError), self._open_directory(parent_path) as parent:
                 os.rmdir(directory_name, dir_fd=parent)
+
+    def _scan_directories(self, prefix: str) -> Sequence[str]:
+        try:
+            with self._open_directory(prefix) as directory, os.scandir(directory) as entries:
+                names = [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+        return sorted(name for name in names if is_valid_name(prefix + name))
 
     def _walk(self, prefix: str, start_after: str, *, is_recursive: bool) -> Generator[StoredObject]:
         with suppress(FileNotFoundError), self._open_directory(prefix) as directory, os.scandir(directory) as entries:

@@ -84,6 +84,10 @@ class ObjectStore(Protocol):
         """
         ...
 
+    async def list_directories(self, prefix: str) -> Sequence[str]:
+        """Return the sorted names of the directories directly below `prefix`, without slashes. Some may be empty."""
+        ...
+
     async def delete(self, name: str) -> None:
         """Delete an object if it exists."""
         ...

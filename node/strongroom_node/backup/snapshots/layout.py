@@ -40,6 +40,7 @@ CLOCK_SKEW_SECONDS_MAX: Final = 5
 """How far a stored time may lie in the future, as after a failover, before a clock is considered wrong."""
 
 _SNAPSHOTS: Final = "snapshots/"
+_LOGS: Final = "log/"
 _TIME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
 _TIME_AND_INDEX: Final = r"[^/]+-(?P<time>\d{8}T\d{6}Z)-(?P<index>\d{1,20})"
 _SERIES_NAME: Final = re.compile(rf"{_SNAPSHOTS}([^/]+)/([^/]+)/([^/]+)/{_TIME_AND_INDEX}-[0-9a-f]{{8}}\.snap")
@@ -87,7 +88,7 @@ class Series:
     @property
     def log_prefix(self) -> str:
         """Return the prefix of the log archive."""
-        return f"log/{self.cluster_id}/{self.schedule}/{self.series_id}/"
+        return f"{_LOGS}{self.cluster_id}/{self.schedule}/{self.series_id}/"
 
     def build_snapshot_name(self, file_prefix: str, started_at: float, index: int, nonce: bytes) -> str:
         """Return the name of a new snapshot. `nonce` is four random bytes."""
@@ -157,6 +158,16 @@ async def list_snapshots(store: ObjectStore, series: Series | None = None) -> li
     if series is None:
         return sorted(snapshots, key=lambda snapshot: (snapshot.started_at, snapshot.index))
     return sorted(snapshots, key=lambda snapshot: (snapshot.index, snapshot.started_at))
+
+
+async def list_archived_series(store: ObjectStore) -> list[Series]:
+    """List the series that have a log directory, without listing their segments."""
+    return [
+        Series(cluster_id, schedule, series_id)
+        for cluster_id in await store.list_directories(_LOGS)
+        for schedule in await store.list_directories(f"{_LOGS}{cluster_id}/")
+        for series_id in await store.list_directories(f"{_LOGS}{cluster_id}/{schedule}/")
+    ]
 
 
 def find_snapshot(snapshots: Iterable[StoredSnapshot], url: str) -> StoredSnapshot | None:

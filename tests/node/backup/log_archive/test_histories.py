@@ -9,6 +9,7 @@ from strongroom_node.backup.log_archive.histories import list_histories
 from strongroom_node.backup.log_archive.names import NO_PARENT, KeySetName, SegmentName, compute_snapshot_tag
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
 from strongroom_node.backup.snapshots.layout import Origin, Series, build_series_id
+from strongroom_node.sdk.errors import SystemRejected
 
 SOURCE = Series("cluster", "daily", build_series_id(1000, b"\xaa"))
 
@@ -87,3 +88,72 @@ async def test_histories_that_may_differ_are_shown_with_their_ends_and_none_is_c
         add_timeline(store, build_copy(bytes([number]), origin), 2000, 50, "S")
     with pytest.raises(ArchiveError, match=r"(?s)several copies.*up to index 13.*up to index 51; a copy of"):
         await choose_backup(store, RecoveryTarget())
+
+
+def add_orphaned_log(store, series: Series, time: int, index: int) -> None:
+    del store.objects[add_timeline(store, series, time, index, "S.")["snapshot0"]]
+
+
+COPY = build_copy(b"\xbb", Origin("aa", 11))
+OTHER_SCHEDULE = Series("cluster", "hourly", SOURCE.series_id)
+OTHER_CLUSTER = Series("other", "daily", COPY.series_id)
+ORPHAN_CASES = {
+    "copy": (COPY, 2000, 50, "", {}, True),
+    "stored command": (COPY, 2000, 50, SOURCE.name, {}, True),
+    "copy of a copy": (build_copy(b"\xcc", Origin("bb", 60)), 2000, 70, "", {}, True),
+    "former clone": (build_copy(b"\xbb", Origin("aa", 0)), 2000, 50, "", {}, True),
+    "no origin": (build_copy(b"\xbb", None), 2000, 50, "", {}, True),
+    "clock behind": (build_copy(b"\xbb", Origin("aa", 11), 500), 500, 50, "", {}, True),
+    "obsolete copy": (build_copy(b"\xbb", Origin("aa", 9), 500), 500, 50, "", {}, False),
+    "obsolete predecessor": (build_copy(b"\xbb", None, 500), 500, 1, "", {}, False),
+    "running predecessor": (build_copy(b"\xbb", None, 500), 2000, 1, "", {}, True),
+    "time in the copy": (COPY, 3000, 50, "", {"time": 2000}, True),
+    "time before the copy": (COPY, 2000, 50, "", {"time": 1999}, False),
+    "reached index": (COPY, 2000, 50, "", {"index": 12}, False),
+    "schedule ahead": (OTHER_SCHEDULE, 1200, 12, "", {}, True),
+    "schedule level": (OTHER_SCHEDULE, 1200, 11, "", {}, False),
+    "reached time": (OTHER_SCHEDULE, 1200, 12, "", {"time": 1200}, False),
+    "unreached time": (OTHER_SCHEDULE, 1200, 12, "", {"time": 1201}, True),
+    "other cluster": (OTHER_CLUSTER, 2000, 50, "", {}, True),
+    "excluded cluster": (OTHER_CLUSTER, 2000, 50, "cluster/", {}, False),
+}
+
+
+@pytest.mark.parametrize("case", ORPHAN_CASES)
+async def test_log_without_a_snapshot_is_reported_if_the_recovery_may_lack_its_writes(case):
+    series, time, index, name_part, target, is_reported = ORPHAN_CASES[case]
+    store = MemoryObjectStore()
+    add_timeline(store, SOURCE, 1000, 10, "S..")
+    add_orphaned_log(store, series, time, index)
+    backup, warnings = await choose_backup(store, RecoveryTarget(**target), name_part)
+    assert backup.series == SOURCE
+    assert [series.name in warning for warning in warnings] == [True] * is_reported
+
+
+@pytest.mark.parametrize("series", [COPY, OTHER_SCHEDULE, OTHER_CLUSTER])
+async def test_key_set_alone_shows_a_later_history(series):
+    store = MemoryObjectStore()
+    add_timeline(store, SOURCE, 1000, 10, "S..")
+    add_timeline(store, series, 2000, 50, "")
+    backup, (warning,) = await choose_backup(store, RecoveryTarget())
+    assert (series.name in warning, backup.is_superseded) == (True, series != OTHER_CLUSTER)
+
+
+@pytest.mark.parametrize(("steps", "name_part", "index"), [("", "", None), ("S", COPY.name, None), ("S", "", 51)])
+async def test_error_names_the_log_without_a_snapshot(steps, name_part, index):
+    store = MemoryObjectStore()
+    add_timeline(store, SOURCE, 1000, 10, steps)
+    add_orphaned_log(store, COPY, 2000, 50)
+    with pytest.raises(ArchiveError, match=f"the history {COPY.name}, .* cannot be recovered"):
+        await choose_backup(store, RecoveryTarget(index=index), name_part)
+
+
+async def test_denied_listing_of_other_logs_is_only_a_warning():
+    class RestrictedStore(MemoryObjectStore):
+        async def list_directories(self, _prefix):
+            raise SystemRejected("status 403")
+
+    store = RestrictedStore()
+    add_timeline(store, SOURCE, 1000, 10, "S")
+    _, warnings = await choose_backup(store, RecoveryTarget())
+    assert warnings == ["the logs were not searched for a later history: status 403"]

@@ -124,6 +124,11 @@ async def test_listing_resumes_after_its_last_name(server, keys, monkeypatch):
     assert "start-after=prod%2Fa" in server.requests[-1].target
 
 
+async def test_directories_are_listed_despite_a_name_that_obstore_rejects(server, keys):
+    server.script("backups", list_page("log//stray"), list_page("log/a/b/1"))
+    assert await open_object_store("s3://backups/prod").list_directories("log/") == ["a"]
+
+
 class LimitedS3:
     """Serves every path, and rejects the headers that start with one of `unsupported`."""
 
