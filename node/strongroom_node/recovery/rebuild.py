@@ -137,7 +137,9 @@ class StateBuilder:
             except SnapshotRejected as error:
                 rejections.append(str(error))
             except (ArchiveError, RecoveryFailed) as error:
-                raise RecoveryFailed("; ".join([*notes[-_LISTED_ERRORS_MAX:], str(error)])) from error
+                others = [each.name for each in backup.alternatives if each.series != plan.snapshot.series]
+                advice = [f"to try another schedule, use -backup={name}" for name in others[:_LISTED_ERRORS_MAX]]
+                raise RecoveryFailed("; ".join([*notes[-_LISTED_ERRORS_MAX:], str(error), *advice])) from error
             else:
                 last_index = max((each.last_index for each in (*plan.segments, *plan.later_segments)), default=0)
                 has_later_writes = backup.is_superseded or any(each.index > last_index for each in backup.snapshots)

@@ -7,7 +7,7 @@ import shutil
 from asyncio import to_thread
 
 import pytest
-from support.harness.clusters.log_archive import use_object_store
+from support.harness.clusters.log_archive import AUTO, SCHEDULE, use_object_store
 from support.takeover.recovery import format_time, list_objects, open_shared_store, replace_recovery_keys, run_cli
 
 from strongroom_node.backup.log_archive.bundle import download_backup
@@ -162,3 +162,37 @@ async def test_recovered_cluster_whose_only_snapshot_is_missing_is_named(rig):
     assert f"Problem:   {warning}" in (await to_thread(run_cli, words, {}))[1]
     intact, orphan = json.loads((await to_thread(run_cli, [*words, "-format=json"], {}))[1])["backups"]
     assert (orphan.keys(), orphan["name"]) == (intact.keys(), series.name)
+
+
+async def create_two_backups(rig):
+    """Write snapshots of `other`, which has no log, before and after a write that `daily` archives."""
+    async with rig.run_source() as node:
+        schedules = node.cluster.snapshot_services.auto_snapshots
+        await node.request("update", f"{AUTO}/config/other", **SCHEDULE)
+        await schedules.take_snapshot("other")
+        index = await node.put("a")
+        await node.archive()
+        await schedules.take_snapshot("other")
+        series = schedules.get_series("other")
+    shutil.rmtree(rig.backup / series.log_prefix)
+    return node, index, list_objects(rig.backup / series.snapshot_prefix)
+
+
+@pytest.mark.parametrize(("truncated_count", "has_target"), [(1, False), (1, True), (2, False)])
+async def test_log_of_another_schedule_replaces_a_truncated_snapshot(rig, truncated_count, has_target):
+    node, index, snapshots = await create_two_backups(rig)
+    for path in snapshots[-truncated_count:]:
+        path.write_bytes(path.read_bytes()[:200])
+    report = await rig.recover(*[f"-to-time={format_time(node.clock())}"] * has_target)
+    assert report["recovered"]["index"] >= index
+    for rejection, substitution in (report["warnings"][:2], await read_undo_warnings(rig)):
+        assert (snapshots[-1].name in rejection, "/daily/" in substitution) == (True, True)
+
+
+async def test_corrupt_log_is_not_replaced_by_an_older_snapshot_but_the_error_names_its_schedule(rig):
+    _, index, snapshots = await create_two_backups(rig)
+    snapshots[-1].unlink()
+    list_objects(rig.backup, ".seg")[-1].write_bytes(b"")
+    code, _, err = await rig.command("-yes")
+    assert code == 1
+    assert (await rig.recover(err.split()[-1]))["recovered"]["index"] < index

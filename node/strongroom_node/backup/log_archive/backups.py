@@ -1,9 +1,11 @@
 """Choose among the backups below one prefix, which several clusters, their copies and their schedules may share."""
 
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, replace
 from typing import Final
+
+from msgspec import structs
 
 from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
@@ -27,6 +29,7 @@ class Backup:
     """The objects of one schedule of one running cluster. The times are those of its first and last snapshot.
 
     `is_superseded` means that a copy of the cluster has started a later series, or that an orphaned log goes further.
+    `alternatives` are the other schedules of the same running cluster that the operator's selection includes.
     """
 
     name: str
@@ -35,10 +38,26 @@ class Backup:
     last_time: int
     snapshots: tuple[StoredSnapshot, ...]
     is_superseded: bool = False
+    alternatives: tuple["Backup", ...] = ()
 
-    def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
-        """Yield the plans that reach the target, latest snapshot first. Raises ArchiveGap."""
-        return find_plans(store, self.snapshots, target)
+    async def iter_plans(self, store: ObjectStore, target: RecoveryTarget) -> AsyncGenerator[RecoveryPlan]:
+        """Yield the best plan, and then the others and those of the alternatives, closest first. Raises ArchiveGap."""
+        async with AsyncExitStack() as stack:
+            sources = [
+                await stack.enter_async_context(aclosing(find_plans(store, backup.snapshots, target)))
+                for backup in (self, *self.alternatives)
+            ]
+            yield await anext(sources[0])
+            next_plans = {}
+            for source in sources:
+                with suppress(ArchiveGap, StopAsyncIteration):
+                    next_plans[source] = await anext(source)
+            while next_plans:
+                source = max(next_plans, key=lambda each: _get_plan_end(next_plans[each]))
+                plan = next_plans.pop(source)
+                yield plan if source is sources[0] else _add_alternative_warning(plan)
+                with suppress(StopAsyncIteration):
+                    next_plans[source] = await anext(source)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +108,8 @@ async def _choose_among(store: ObjectStore, backups: list[Backup], target: Recov
         problem = f"{store.url} has backups of several copies of this cluster, whose histories may differ"
         raise await _build_choice_error(store, problem, usable)
     best = max(schedules, key=lambda each: _rank_candidate(each, target))
-    return best.backup, [
+    alternatives = tuple(other.backup for other in schedules if other is not best)
+    return replace(best.backup, alternatives=alternatives), [
         f"the backup {other.backup.name} was not used: {other.gap}"
         for other in schedules
         if other.gap is not None and other is not best and target.index is None
@@ -282,9 +302,20 @@ async def _assess_backup(store: ObjectStore, backup: Backup, target: RecoveryTar
             plan = await anext(plans)
     except ArchiveGap as gap:
         return _Candidate(backup, gap.reachable_time or 0.0, gap.reachable_index, gap)
+    index, time = _get_plan_end(plan)
+    return _Candidate(backup, time, index)
+
+
+def _get_plan_end(plan: RecoveryPlan) -> tuple[int, float]:
     if not plan.segments:
-        return _Candidate(backup, plan.snapshot.started_at, plan.snapshot.index)
-    return _Candidate(backup, plan.segments[-1].time, plan.segments[-1].last_index)
+        return plan.snapshot.index, plan.snapshot.started_at
+    return plan.segments[-1].last_index, plan.segments[-1].time
+
+
+def _add_alternative_warning(plan: RecoveryPlan) -> RecoveryPlan:
+    _, time = _get_plan_end(plan)
+    warning = f"another schedule was used: {plan.snapshot.backup_name}, without any write after {format_rfc3339(time)}"
+    return structs.replace(plan, warnings=(*plan.warnings, warning))
 
 
 async def _build_choice_error(store: ObjectStore, problem: str, backups: list[Backup]) -> ArchiveError:

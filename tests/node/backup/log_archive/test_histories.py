@@ -157,3 +157,17 @@ async def test_denied_listing_of_other_logs_is_only_a_warning():
     add_timeline(store, SOURCE, 1000, 10, "S")
     _, warnings = await choose_backup(store, RecoveryTarget())
     assert warnings == ["the logs were not searched for a later history: status 403"]
+
+
+@pytest.mark.parametrize(
+    ("name_part", "deleted", "indexes"),
+    [("", "", [20, 12, 10, 13]), ("hourly", "", [20, 13]), ("", "segment3", [20, 13])],
+)
+async def test_plans_of_the_selected_schedules_are_ordered_by_how_far_they_reach(name_part, deleted, indexes):
+    store = MemoryObjectStore()
+    names = add_timeline(store, SOURCE, 1000, 10, "S.S..")
+    store.objects.pop(names.get(deleted), None)
+    for time, index in ((1300, 13), (2000, 20)):
+        store.objects[OTHER_SCHEDULE.build_snapshot_name("vault", time, index, bytes(4))] = b""
+    backup, _ = await choose_backup(store, RecoveryTarget(), name_part)
+    assert [plan.snapshot.index async for plan in backup.iter_plans(store, RecoveryTarget())] == indexes
