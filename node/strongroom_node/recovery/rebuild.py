@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import shlex
 import shutil
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import closing, contextmanager
@@ -20,7 +21,7 @@ from strongroom_node.backup.log_archive.replay import has_root_key, install_keys
 from strongroom_node.backup.log_archive.selection import RecoveryPlan
 from strongroom_node.backup.object_stores.store import ObjectStore, read_object
 from strongroom_node.backup.seal_info import read_key_records
-from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, list_snapshots
+from strongroom_node.backup.snapshots.layout import SCHEDULE_PREFIX, list_snapshots, parse_snapshot_url
 from strongroom_node.backup.snapshots.schedule import decode_schedule
 from strongroom_node.backup.snapshots.verdict import VerificationFailed
 from strongroom_node.recovery.errors import RecoveryFailed
@@ -109,7 +110,7 @@ class StateBuilder:
         with self._create_store() as state, path.open("rb") as file:
             contents = self._load_snapshot(state, file, str(path))
             root_key = self._unlock_snapshot(state, contents, str(path))
-            warnings = tuple(_describe_unused_archives(state))
+            warnings = (*_describe_unused_archives(state), *_describe_later_files(path))
         time = datetime.fromisoformat(contents.meta["created"]).timestamp()
         return RebuiltState(
             root_key=root_key,
@@ -236,6 +237,18 @@ async def _read_segment(store: ObjectStore, name: str, bytes_max: int) -> bytes:
     except RequestError as error:
         await list_snapshots(store)  # an outage must not cost later writes and revocations
         raise ObjectUnusable(*error.messages) from error
+
+
+def _describe_later_files(path: Path) -> Iterator[str]:
+    """Yield a warning if a file's schedule has saved a later one. The recovery command of 0.6.0 names one file."""
+    path = path.absolute()
+    if (used := parse_snapshot_url(str(path))) is None:
+        return
+    snapshots = filter(None, (parse_snapshot_url(str(file)) for file in path.parent.glob("*.snap")))
+    positions = ((each.started_at, each.index) for each in snapshots if each.backup_name == used.backup_name)
+    if any(position > (used.started_at, used.index) for position in positions):
+        flags = [f"-from={str(path).removesuffix(used.name)}", f"-backup={used.backup_name}"]
+        yield f"the directory has a later snapshot; to recover the latest state, use {shlex.join(flags)}"
 
 
 def _describe_unused_archives(state: ScratchStore) -> Iterator[str]:

@@ -3,6 +3,7 @@
 import base64
 import io
 import json
+import shlex
 import shutil
 from asyncio import to_thread
 
@@ -196,3 +197,47 @@ async def test_corrupt_log_is_not_replaced_by_an_older_snapshot_but_the_error_na
     code, _, err = await rig.command("-yes")
     assert code == 1
     assert (await rig.recover(err.split()[-1]))["recovered"]["index"] < index
+
+
+async def read_stored_flags(node):
+    return shlex.split((await node.read_status())["recovery_command"])[4:]
+
+
+@pytest.mark.parametrize("retain", [1, 2])
+async def test_stored_command_of_a_local_schedule_recovers_its_later_snapshots(rig, retain):
+    async with rig.run_source(archive_log=False, retain=retain) as node:
+        flags = await read_stored_flags(node)
+        index = await node.put("a")
+        await node.take_snapshot()
+    report = await rig.recover(*flags)
+    assert (report["recovered"]["index"] >= index, report["warnings"]) == (True, [])
+
+
+@pytest.mark.parametrize("archive_log", [False, True])
+async def test_file_that_is_not_the_latest_of_its_schedule_is_reported(rig, archive_log):
+    async with rig.run_source(archive_log=archive_log) as node:
+        index = await node.put("a")
+        await node.take_snapshot()
+    first, last = list_objects(rig.backup if archive_log else node.folder / "snapshots/daily", ".snap")
+    warning = (await rig.recover(source=first))["warnings"][-1]
+    assert (await rig.recover(*shlex.split(warning.split(", use ")[1])))["recovered"]["index"] >= index
+    last.with_name("other-20990101T000000Z-1.snap").touch()
+    assert "later snapshot" not in str((await rig.recover(source=last))["warnings"])
+
+
+@pytest.mark.parametrize(
+    ("archive_log", "changes"),
+    [(False, {"archive_log": True}), (True, {"archive_log": False}), (False, {"file_prefix": "new"})],
+    ids=["archive enabled", "archive disabled", "files renamed"],
+)
+async def test_stored_command_warns_if_a_local_schedule_continues_under_another_name(rig, archive_log, changes):
+    async with rig.run_source(archive_log=archive_log) as node:
+        stored_name = (await node.read_status())["backup_name"]
+        await node.request("update", f"{AUTO}/config/daily", **changes)
+        index = await node.put("a")
+        await node.take_snapshot()
+    shutil.copytree(node.folder / "snapshots/daily", rig.backup, dirs_exist_ok=True)
+    (rig.backup / "other-cluster-20990101T000000Z-999.snap").touch()
+    [warning] = (await rig.recover(f"-backup={stored_name}"))["warnings"]
+    report = await rig.recover(warning.split()[-1])
+    assert (report["recovered"]["index"] >= index, report["warnings"]) == (True, [])

@@ -64,8 +64,6 @@ def build_recovery_command(schedule: SnapshotSchedule, url: str) -> str:
     if (snapshot := parse_snapshot_url(url)) is None:
         return ""
     words = ["strongroom", "operator", "recover", "-config=server.hcl"]
-    if snapshot.series is None:
-        return shlex.join([*words, f"-from={url.removeprefix('file://')}"])
     address = url.removesuffix(f"/{snapshot.name}").removeprefix("file://")
     variables = {} if schedule.bucket is None else _build_environment(schedule.bucket)
     assignments = [f"{name}={shlex.quote(value)}" for name, value in variables.items() if value]

@@ -250,18 +250,26 @@ async def _describe_later_schedule(
     store: ObjectStore, chosen: Backup, backups: list[Backup], target: RecoveryTarget
 ) -> list[str]:
     """Warn of a schedule that may have replaced the chosen one, which a stored command still names."""
-    if chosen.series is None or target != RecoveryTarget():  # a target that is not reached has its own warning
+    if target != RecoveryTarget():  # a target that is not reached has its own warning
         return []
-    successors = [
-        backup
-        for backup in backups
-        if _get_series_id(backup) == chosen.series.series_id and backup.snapshots[0].index > chosen.snapshots[-1].index
-    ]
-    latest = max(successors, key=lambda backup: backup.snapshots[-1].index, default=None)
-    if latest is None or latest.snapshots[-1].index <= (await _assess_backup(store, chosen, target)).index:
+    successors = [backup for backup in backups if await _may_replace_schedule(store, backup, chosen)]
+    if (latest := max(successors, key=lambda backup: backup.snapshots[-1].index, default=None)) is None:
+        return []
+    end = await _assess_backup(store, chosen, target)
+    has_same_log = latest.series is not None and chosen.series is not None
+    if latest.snapshots[-1].index <= end.index and (has_same_log or latest.last_time <= end.time):
         return []
     time = format_rfc3339(latest.last_time)
     return [f"another schedule has a later snapshot, of {time}; to recover any later writes, use -backup={latest.name}"]
+
+
+async def _may_replace_schedule(store: ObjectStore, other: Backup, chosen: Backup) -> bool:
+    if other.series is not None and chosen.series is not None:
+        is_later = other.snapshots[0].index > chosen.snapshots[-1].index
+        return is_later and other.series.series_id == chosen.series.series_id
+    # The name of a local file identifies neither its cluster nor its log.
+    is_later = (other.first_time, other.snapshots[0].index) > (chosen.last_time, chosen.snapshots[-1].index)
+    return is_later and await _read_cluster_id(store, other) == await _read_cluster_id(store, chosen)
 
 
 def _may_descend_from(copy: Series | None, source: Series | None) -> bool:

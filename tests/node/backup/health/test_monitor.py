@@ -160,7 +160,7 @@ async def test_local_file_that_is_deleted_or_bad_is_replaced_unless_another_node
         monkeypatch.setattr(schedules._verifier, "verify_file", verify_file)
         status = await node.settle(DAY)
         assert (status["recovery_result"], "failed verification" in status["last_defect"]) == ("good", True)
-        Path(status["recovery_command"].partition("-from=")[2]).unlink()
+        Path(status["last_snapshot_url"].removeprefix("file://")).unlink()
         with monkeypatch.context() as patch:
             patch.setattr(schedules, "node_id", "other")
             assert ((await node.settle())["recovery_result"], read_metric(node, "check.failing")) == ("not_verified", 0)
