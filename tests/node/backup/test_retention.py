@@ -1,6 +1,7 @@
 """Snapshots that the cluster takes on its own never shorten the retained period."""
 
 import os
+from datetime import datetime
 
 import pytest
 from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
@@ -127,3 +128,24 @@ async def test_full_storage_disk_neither_repeats_a_snapshot_nor_shortens_the_per
         assert (await node.settle(300))["recovery_result"] == "good"
         assert list_secrets(await node.recover(index=index)) == {"a"}
         assert list_secrets(await node.recover()) == {"a", "b"}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("delay_seconds", [0.3, 5, 100])
+async def test_recoverable_from_can_be_recovered_after_retention_if_snapshots_start_late(
+    tmp_path, monkeypatch, delay_seconds
+):
+    def open_late():
+        node.clock.advance(delay_seconds)
+        return open_stream()
+
+    async with running_backed_up_node(tmp_path) as node:
+        streamer = node.cluster.snapshot_services.snapshots
+        open_stream = streamer.open_stream
+        monkeypatch.setattr(streamer, "open_stream", open_late)
+        for name in "ab":
+            await node.write(name)
+            status = await node.settle(DAY + 0.9)
+        time = datetime.fromisoformat(status["recoverable_from"]).timestamp()
+        assert list_secrets(await node.recover(time=time)) == {"a"}
+        assert status["recoverable_from"] == status["recoverable_periods"][0]["from"]

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.errors import ClusterError, LogTruncated
 from strongroom_node.backup.log_archive.backlog import Backlog
+from strongroom_node.backup.log_archive.names import NO_PARENT, SegmentName
 from strongroom_node.backup.log_archive.progress import ArchiveProgress, ProgressStore
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.log_archive.writer import LogSource, SavedSnapshot, SegmentWriter
@@ -105,12 +106,14 @@ class LogArchiver:
                 self._needs_timeline = False
                 _log.info("log archive timeline started", schedule=self._name, timeline=progress.segment.timeline)
 
-    async def record_oldest_snapshot(self, started_at: int) -> None:
-        """Advance `recoverable_from` after snapshots were deleted. `started_at` is rounded down to a second."""
+    async def record_oldest_snapshot(self, anchor: SegmentName) -> None:
+        """Advance `recoverable_from` to the segment that authenticates the oldest remaining snapshot."""
         async with self._lock:
             progress = self._progress
-            if self._backlog is not None and progress is not None and started_at > progress.recoverable_from:
-                self._progress = replace(progress, recoverable_from=started_at + 1.0)
+            if self._backlog is None or progress is None or anchor.timeline != progress.segment.timeline:
+                return
+            if anchor.parent_id != NO_PARENT and anchor.time > progress.recoverable_from:
+                self._progress = replace(progress, recoverable_from=anchor.time)
                 await self._progress_store.put(self._name, self._progress)
 
     async def wait_until_idle(self) -> None:

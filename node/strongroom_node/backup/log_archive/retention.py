@@ -8,11 +8,14 @@ from typing import Final
 from strongroom_node.backup.log_archive.names import (
     KEY_SETS,
     SEGMENTS,
+    SegmentName,
     build_segment_bound,
     compute_earliest_micros,
+    compute_snapshot_tag,
     parse_key_set_name,
     parse_segment_name,
 )
+from strongroom_node.backup.log_archive.selection import iter_stored_segments
 from strongroom_node.backup.object_stores.store import ObjectStore
 from strongroom_node.backup.snapshots.layout import Series, list_snapshots
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
@@ -22,17 +25,23 @@ CONCURRENT_DELETES_MAX: Final = 8
 
 
 async def delete_obsolete_objects(
-    store: ObjectStore, series: Series, now: float, on_start: Callable[[int], Awaitable[None]]
+    store: ObjectStore, series: Series, now: float, on_start: Callable[[SegmentName], Awaitable[None]]
 ) -> None:
-    """Delete the segments and key sets that no snapshot needs. `on_start` first receives the oldest snapshot's time.
+    """Delete the segments and key sets that no snapshot needs.
 
-    Names sort by time, so only the objects to delete are listed.
+    `on_start` first receives the earliest segment that authenticates a snapshot. Names sort by time, so the listings
+    end there.
     """
     snapshots = await list_snapshots(store, series)
     if not snapshots:
         return
     oldest_time = min(snapshot.started_at for snapshot in snapshots)
-    await on_start(oldest_time)
+    tags = {compute_snapshot_tag(snapshot.name) for snapshot in snapshots}
+    async with aclosing(iter_stored_segments(store, series, oldest_time)) as segments:
+        async for segment, _ in segments:
+            if segment.snapshot_tag in tags:
+                await on_start(segment)
+                break
     earliest_micros = compute_earliest_micros(min(oldest_time, now))
     for directory, parse_name in ((SEGMENTS, parse_segment_name), (KEY_SETS, parse_key_set_name)):
         batch: list[str] = []

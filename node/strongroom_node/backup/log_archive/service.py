@@ -14,6 +14,7 @@ import structlog
 
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.port import OrderedLog
+from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.snapshots.automated import AutoSnapshots
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
@@ -25,6 +26,7 @@ from strongroom_storage.errors import NotActive, StorageError
 
 if TYPE_CHECKING:
     from strongroom_node.backup.log_archive.archiver import LogArchiver
+    from strongroom_node.backup.log_archive.names import SegmentName
     from strongroom_node.backup.log_archive.progress import ArchiveProgress
     from strongroom_node.backup.log_archive.writer import WriterCache
 
@@ -154,7 +156,7 @@ class LogArchiveService:
                 await delete_obsolete_objects(
                     destination.store, destination.series, self._now(), partial(self._record_oldest, name)
                 )
-        except (RequestError, StorageError) as error:
+        except (ArchiveError, RequestError, StorageError) as error:
             _log.warning("old log segments not deleted", schedule=name, reason=str(error))
 
     async def close(self) -> None:
@@ -168,9 +170,9 @@ class LogArchiveService:
             snapshot = SavedSnapshot(object_name, stream.index, stream.state_time, stream.sums)
             await self._get_archiver(name).add_snapshot(snapshot)
 
-    async def _record_oldest(self, name: str, started_at: int) -> None:
+    async def _record_oldest(self, name: str, anchor: "SegmentName") -> None:
         if name in self._archivers:
-            await self._archivers[name][0].record_oldest_snapshot(started_at)
+            await self._archivers[name][0].record_oldest_snapshot(anchor)
 
     def _on_schedule_changed(self, name: str) -> None:
         self._names_to_prune.add(name)

@@ -324,7 +324,7 @@ async def test_retain_deletes_the_log_before_the_oldest_snapshot(node):
     await node.service.prune("daily")
     assert node.bucket.objects.pop(foreign) == b""
     assert [len(node.list_objects(suffix)) for suffix in (".snap", ".keys", ".seg")] == [2, 2, 5]
-    assert (await node.read_status())["recoverable_from"] == format_time(snapshot_times[1] + 1)
+    assert (await node.read_status())["recoverable_from"] == format_time(snapshot_times[1] + 1e-6)
     assert (await node.recover(index=indexes[2])).state == node.states[indexes[2]]
     with pytest.raises(ArchiveGap, match="no snapshot that precedes"):
         await node.recover(index=indexes[1])
