@@ -5,9 +5,11 @@ from datetime import datetime
 
 import pytest
 from support.harness.clusters.backups import DAY, list_secrets, running_backed_up_node
+from support.harness.clusters.log_archive import AUTO
 
 from strongroom_cluster.errors import ProposalDiskFull
 from strongroom_node.backup.object_stores.buckets import S3Bucket
+from strongroom_node.backup.snapshots.directory import SnapshotDirectory
 from strongroom_node.backup.snapshots.schedule import (
     ScheduleStatus,
     SnapshotSchedule,
@@ -15,6 +17,8 @@ from strongroom_node.backup.snapshots.schedule import (
     is_on_schedule,
     record_snapshot,
 )
+from strongroom_node.backup.snapshots.verdict import Verdict
+from strongroom_node.sdk.errors import SystemRejected
 
 
 @pytest.mark.integration
@@ -149,3 +153,46 @@ async def test_recoverable_from_can_be_recovered_after_retention_if_snapshots_st
         time = datetime.fromisoformat(status["recoverable_from"]).timestamp()
         assert list_secrets(await node.recover(time=time)) == {"a"}
         assert status["recoverable_from"] == status["recoverable_periods"][0]["from"]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("denied", [".snap", ".seg", ".keys", "local file"])
+async def test_status_warns_of_denied_deletions_until_they_succeed(tmp_path, monkeypatch, denied):
+    async def delete_object(name):
+        if name.endswith(denied):
+            raise SystemRejected("access denied")
+        del node.bucket.objects[name]
+
+    def delete_file(_directory, _name):
+        raise PermissionError("access denied")
+
+    async def read_retention():
+        response = await node.request("read", f"{AUTO}/status/daily")
+        return list(response.warnings), response.data["last_retention_error"]
+
+    async with running_backed_up_node(tmp_path, archive_log=denied != "local file") as node:
+        with monkeypatch.context() as patch:
+            patch.setattr(node.bucket, "delete", delete_object)
+            patch.setattr(SnapshotDirectory, "delete", delete_file)
+            for _ in range(2):
+                assert (await node.settle(DAY))["recovery_result"] == "good"
+        await node.restart()
+        assert await read_retention() == (["expired backups were not deleted: access denied"], "access denied")
+        await node.settle(DAY)
+        assert await read_retention() == ([], "")
+
+
+@pytest.mark.integration
+async def test_status_keeps_both_a_verdict_and_a_retention_error_from_during_the_verification(tmp_path, monkeypatch):
+    async def verify(*_arguments):
+        node.bucket.is_down = True
+        await node.service.prune("daily")
+        node.bucket.is_down = False
+        return Verdict()
+
+    async with running_backed_up_node(tmp_path) as node:
+        await node.take_snapshot()
+        monkeypatch.setattr("support.harness.clusters.log_archive._UnverifiedDestination.verify", verify)
+        await node.cluster.snapshot_services.auto_snapshots.verify_snapshot("daily")
+        status = await node.read_status()
+    assert (status["verified_result"], "cannot list" in status["last_retention_error"]) == ("good", True)

@@ -16,10 +16,10 @@ from strongroom_cluster.history import LogHistory
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.status import ArchiveStatus
-from strongroom_node.backup.snapshots.automated import AutoSnapshots
+from strongroom_node.backup.snapshots.automated import AutoSnapshots, describe_failure
 from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
 from strongroom_node.backup.snapshots.stream import ArchiveStream
-from strongroom_node.sdk.errors import RequestError
+from strongroom_node.sdk.errors import ClusterOnHold, RequestError
 from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.errors import NotActive, StorageError
@@ -158,6 +158,10 @@ class LogArchiveService:
                 )
         except (ArchiveError, RequestError, StorageError) as error:
             _log.warning("old log segments not deleted", schedule=name, reason=str(error))
+            if not isinstance(error, ClusterOnHold | StorageError):
+                await self._schedules.record_log_retention(name, schedule, describe_failure(error))
+        else:
+            await self._schedules.record_log_retention(name, schedule, "")
 
     async def close(self) -> None:
         """Close the archivers. The next ones start from the stored progress, which another node may have advanced."""

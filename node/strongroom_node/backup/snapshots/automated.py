@@ -227,6 +227,13 @@ class AutoSnapshots:
             _log.error("backup is defective", schedule=name, reason=defect)
             self._defects[name] = (defect, self._now())
 
+    async def record_log_retention(self, name: str, schedule: SnapshotSchedule, error: str) -> None:
+        """Store why the obsolete part of a schedule's log was not deleted, or "" if it was."""
+        with suppress(StorageError):  # the next attempt stores it
+            status = self.get_status(name)
+            if status.url and status.log_retention_error != error:
+                await self._store_status(name, schedule, replace(status, log_retention_error=error))
+
     def request_snapshot(self, name: str, defect: str = "") -> None:
         """Take a snapshot now, or after the retry delay if the last one failed. `defect` is reported."""
         if defect:
@@ -329,9 +336,10 @@ class AutoSnapshots:
                     verification_passed_at=min(previous_status.verification_passed_at, started_at),
                 )
                 if not schedule.has_series:  # first, because the status needs space on the same disk
-                    await self._rotate(name, target, status)
+                    status = await self._delete_expired(name, target, status)
+                    self._notify(name)
                 if await self._store_status(name, schedule, status) and schedule.has_series:
-                    await self._rotate(name, target, status)
+                    await self._rotate(name, schedule, target, status)
         except BACKUP_FAILURES as error:
             errors = previous_status.consecutive_errors + 1
             reason = describe_failure(error)
@@ -341,7 +349,7 @@ class AutoSnapshots:
             failed = replace(failed, verified_at=min(failed.verified_at, started_at))
             if await self._store_status(name, schedule, failed) and isinstance(error, SpaceExceeded):
                 with suppress(*BACKUP_FAILURES), closing(await self.destinations.open(name, schedule)) as target:
-                    await self._rotate(name, target, failed, error.size_bytes)  # or every retry would fail too
+                    await self._rotate(name, schedule, target, failed, error.size_bytes)  # or every retry would fail
 
     async def _store_position(self, name: str, schedule: SnapshotSchedule) -> ScheduleStatus:
         """Store the series and the index of this write, so that a cluster restored from the snapshot knows both."""
@@ -364,7 +372,7 @@ class AutoSnapshots:
                     name, schedule, status, verdict, snapshot.etag if snapshot else ""
                 )
                 if verified is not None and schedule.has_series:  # the previous verified one is no longer needed
-                    await self._rotate(name, target, verified)
+                    await self._rotate(name, schedule, target, verified)
         except BACKUP_FAILURES as error:
             failure = VerificationFailed(FailureReason.IO_ERROR, describe_failure(error))
             await self._record_verdict(name, schedule, status, Verdict().with_failure(failure))
@@ -392,9 +400,18 @@ class AutoSnapshots:
                 "automatic snapshot failed verification", schedule=name, result=verdict.result, reason=verdict.error
             )
         self._observer().record_snapshot_verified(name, verdict.result)
-        if self.get_status(name) != status:  # the schedule was deleted and created again
-            return None
-        return verified if await self._store_status(name, schedule, verified) else None
+        return verified if await self._replace_status(name, schedule, status, verified) else None
+
+    async def _replace_status(
+        self, name: str, schedule: SnapshotSchedule, expected: ScheduleStatus, status: ScheduleStatus
+    ) -> bool:
+        """Store a status unless the schedule was deleted and created again. The log's retention runs concurrently."""
+        current = self.get_status(name)
+        if current != replace(expected, log_retention_error=current.log_retention_error):
+            return False
+        return await self._store_status(
+            name, schedule, replace(status, log_retention_error=current.log_retention_error)
+        )
 
     async def _store_status(self, name: str, schedule: SnapshotSchedule, status: ScheduleStatus) -> bool:
         """Store a status, and return whether it was committed, which a deposed leader cannot achieve."""
@@ -432,9 +449,25 @@ class AutoSnapshots:
         return url, chunks.size
 
     async def _rotate(
-        self, name: str, target: Destination | FlatFiles, status: ScheduleStatus, needed_bytes: int = 0
+        self,
+        name: str,
+        schedule: SnapshotSchedule,
+        target: Destination | FlatFiles,
+        status: ScheduleStatus,
+        needed_bytes: int = 0,
     ) -> None:
+        updated = await self._delete_expired(name, target, status, needed_bytes)
+        with suppress(StorageError):
+            if updated != status:
+                await self._replace_status(name, schedule, status, updated)
+        self._notify(name)
+
+    async def _delete_expired(
+        self, name: str, target: Destination | FlatFiles, status: ScheduleStatus, needed_bytes: int = 0
+    ) -> ScheduleStatus:
+        """Apply retention, and return the status with its outcome."""
         deleted_paths = []
+        reason = ""
 
         def record_deletion(path: str) -> None:
             deleted_paths.append(path)
@@ -445,15 +478,11 @@ class AutoSnapshots:
             sizes = await target.rotate(status, record_deletion, needed_bytes)
             self.usage[name] = (len(sizes), sum(sizes))
         except BACKUP_FAILURES as error:
-            _log.error("old automatic snapshots not deleted", schedule=name, reason=describe_failure(error))
+            reason = describe_failure(error)
+            _log.error("old automatic snapshots not deleted", schedule=name, reason=reason)
         if deleted_paths:
             self._observer().record_snapshots_rotated(name, time.monotonic() - timer_start)
-        updated = record_deletions(status, deleted_paths)
-        if isinstance(target, Destination) and updated != status:
-            with suppress(StorageError):
-                if self.get_status(name) == status:  # or the schedule was deleted and created again
-                    await self._store_status(name, target.schedule, updated)
-        self._notify(name)
+        return replace(record_deletions(status, deleted_paths), retention_error=reason)
 
 
 def _has_moved(before: SnapshotSchedule, after: SnapshotSchedule) -> bool:

@@ -113,7 +113,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
 
     A state with this record has the writes of `series_id` up to `log_index`, which tells a copy where it branched.
     `defect` is the latest reason for a repair, and was found at `defect_found_at`. `deleted_names` are those of
-    `scheduled_names` that retention has deleted early, such as for lack of space.
+    `scheduled_names` that retention has deleted early, such as for lack of space. `retention_error` and
+    `log_retention_error` say why its last attempt to delete snapshots or the log failed.
     """
 
     consecutive_errors: int = field(name="errors", default=0)
@@ -140,6 +141,8 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     local_names: tuple[str, ...] = ()
     verified_etag: str = ""
     deleted_names: tuple[str, ...] = ()
+    retention_error: str = ""
+    log_retention_error: str = ""
 
     @property
     def scheduled_names(self) -> list[str]:

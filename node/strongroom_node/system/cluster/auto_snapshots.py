@@ -72,6 +72,7 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
     is_verdict_outdated = status.verified_result == GOOD and check.url == status.url and check.error
     snapshot = parse_snapshot_url(status.url)
     defect, defect_time = auto_snapshots.get_last_defect(name)
+    retention_error = status.retention_error or status.log_retention_error
     return Response(
         data={
             "consecutive_errors": status.consecutive_errors,
@@ -89,9 +90,11 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "recovery_command": build_recovery_command(schedule, status.url),
             "last_defect": defect,
             "last_defect_time": _format_time(defect_time),
+            "last_retention_error": retention_error,
             **_describe_recovery(services.backup_monitor.build_report(name, schedule)),
             **_describe_archive(services.log_archives.get_status(name), check),
-        }
+        },
+        warnings=[f"expired backups were not deleted: {retention_error}"] if retention_error else [],
     )
 
 

@@ -53,6 +53,7 @@ function Period({ name, config, status }) {
 		status.last_defect &&
 			!problems.has(status.last_defect) &&
 			Help("A defect was found ", Time(status.last_defect_time), `: ${status.last_defect}`),
+		status.last_retention_error && Help(`Expired backups were not deleted: ${status.last_retention_error}`),
 		status.last_gap_time && Help("The log had a gap ", Time(status.last_gap_time), "."),
 		status.recovery_command && CodeBlock(status.recovery_command, "command"),
 	);
