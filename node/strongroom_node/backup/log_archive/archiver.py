@@ -1,8 +1,8 @@
 """Archive the log for one schedule, during one period in which this node is active."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 import structlog
@@ -25,6 +25,9 @@ _ERROR_CHARACTERS_MAX: Final = 500
 
 STALL_SECONDS: Final = 10.0
 """After this long, the status reports an upload that the object store is still retrying."""
+
+STORE_LAG_DELAY_SECONDS: Final = 1.0
+"""After this long, an upload in flight stores its lag. That is within the time that a shutdown waits for it."""
 
 
 class LogArchiver:
@@ -51,6 +54,9 @@ class LogArchiver:
         self._is_loaded = False
         self._backlog: Backlog | None = None  # None while no timeline can be continued
         self._interrupted_at = source.now()
+        # The log has no times, so only a previous leader may know the age of the writes up to this index.
+        self._inherited_index = source.history.last_entry.log_index
+        self._inherited_since = self._progress_store.get_unarchived_since(name)
         self._is_on_hold = False
         self._gap_message = ""
         self._error = ""
@@ -66,7 +72,7 @@ class LogArchiver:
     def status(self) -> ArchiveStatus:
         """Return the status as of the last attempt."""
         since = self._interrupted_at if self._backlog is None else self._backlog.oldest_write_time or 0.0
-        since = 0.0 if self._is_on_hold else since
+        since = 0.0 if self._is_on_hold else min(since, self._inherited_since or since)
         error = "; ".join(filter(None, (self._gap_message, self._error or self._describe_stall())))
         progress = self._progress
         if progress is None:
@@ -79,7 +85,7 @@ class LogArchiver:
 
     async def archive(self) -> None:
         """Upload the entries that are due. A failure is recorded in the status, and the next call retries."""
-        async with self._lock:
+        async with self._track_lag(), self._lock:
             try:
                 await self._catch_up()
                 if self._backlog is None or self._needs_timeline:
@@ -93,7 +99,7 @@ class LogArchiver:
 
     async def add_snapshot(self, snapshot: SavedSnapshot) -> None:
         """Authenticate a saved snapshot in the log, or start a timeline with it. Raises Unavailable."""
-        async with self._lock:
+        async with self._track_lag(), self._lock:
             try:
                 writer = await self._catch_up(snapshot.index) or await self._open_writer()
                 continued = None if self._needs_timeline else self.progress
@@ -120,6 +126,32 @@ class LogArchiver:
         """Wait until no upload is in flight."""
         async with self._lock:
             return
+
+    @asynccontextmanager
+    async def _track_lag(self) -> AsyncIterator[None]:
+        """Store the lag for the next leader if an upload is slow or fails, and delete it once one succeeds."""
+
+        async def store_periodically() -> None:
+            while True:
+                await asyncio.sleep(STORE_LAG_DELAY_SECONDS)
+                if unarchived_since := self.status.unarchived_since:  # also 0 until the backlog has been scanned
+                    await self._store_lag(unarchived_since)
+
+        timer = asyncio.create_task(store_periodically())
+        try:
+            yield
+        finally:
+            timer.cancel()
+        if self._error or self._backlog is None:
+            await self._store_lag(self.status.unarchived_since)
+        else:
+            self._inherited_since = 0.0
+            await self._store_lag(0.0)
+
+    async def _store_lag(self, unarchived_since: float) -> None:
+        with suppress(StorageError, ClusterError):  # the next upload retries
+            if unarchived_since != self._progress_store.get_unarchived_since(self._name):
+                await self._progress_store.put_unarchived_since(self._name, unarchived_since)
 
     async def _catch_up(self, required_index: int = 0) -> SegmentWriter | None:
         """Upload what is due now, and at least up to `required_index`. Return the writer if it was needed."""
@@ -182,6 +214,8 @@ class LogArchiver:
         self._backlog = Backlog(self._source.history, self._source.apply_times, progress.segment.last_index)
         self._is_loaded = True
         self._gap_message = self._error = ""
+        if progress.segment.last_index >= self._inherited_index:
+            self._inherited_since = 0.0
         with suppress(LogFull):  # would fail a complete snapshot, and each retry would add another
             await self._progress_store.put(self._name, progress)
 

@@ -10,7 +10,7 @@ from strongroom_cluster.history import LogHistory
 from strongroom_node.backup.log_archive.key_set import KeySet
 from strongroom_node.backup.log_archive.names import KeySetName, SegmentName
 from strongroom_node.backup.seal_info import read_key_records
-from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
+from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, UNARCHIVED_PREFIX
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.barrier.keyring import Keyring, KeyTerm
 from strongroom_storage.entry import FLAGS_OFFSET, read_record_index
@@ -71,6 +71,19 @@ class ProgressStore:
         """Store a schedule's record."""
         with self._view.transaction() as tx:
             tx.put(name, msgspec.msgpack.encode(progress))
+        await tx.commit()
+
+    def get_unarchived_since(self, name: str) -> float:
+        """Return the stored time of the oldest write that a schedule's archive lacks, or 0."""
+        return float(self._view.get(UNARCHIVED_PREFIX + name) or 0)
+
+    async def put_unarchived_since(self, name: str, time: float) -> None:
+        """Store the time of the oldest write that a schedule's archive lacks, or delete it if `time` is 0."""
+        with self._view.transaction() as tx:
+            if time:
+                tx.put(UNARCHIVED_PREFIX + name, str(time).encode())
+            else:
+                tx.delete(UNARCHIVED_PREFIX + name)
         await tx.commit()
 
     async def require_own_log(self, name: str, history: LogHistory, keyring: Keyring) -> None:

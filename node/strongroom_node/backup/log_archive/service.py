@@ -17,7 +17,7 @@ from strongroom_cluster.port import OrderedLog
 from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.status import ArchiveStatus
 from strongroom_node.backup.snapshots.automated import AutoSnapshots, describe_failure
-from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX
+from strongroom_node.backup.snapshots.layout import PROGRESS_PREFIX, UNARCHIVED_PREFIX
 from strongroom_node.backup.snapshots.stream import ArchiveStream
 from strongroom_node.sdk.errors import ClusterOnHold, RequestError
 from strongroom_storage.aligned_timers import sleep_aligned
@@ -228,7 +228,8 @@ class LogArchiveService:
 
     async def _delete_unused_progress(self) -> None:
         try:
-            for name in set(self._progress_view.list_page()).difference(self._schedules.list_names()):
+            used_names = {*self._schedules.list_names(), *(UNARCHIVED_PREFIX + name for name in self._list_intervals())}
+            for name in set(self._progress_view.list_page()) - used_names:
                 with self._progress_view.transaction() as tx:
                     tx.delete(name)
                 await tx.commit()

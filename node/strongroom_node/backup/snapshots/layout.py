@@ -36,6 +36,12 @@ STATUS_PREFIX: Final = "core/raft/snapshot-status/"
 PROGRESS_PREFIX: Final = "core/raft/log-archive/"
 """The records with the progress of each schedule's log archive."""
 
+UNARCHIVED_PREFIX: Final = ".unarchived-"
+"""Below `PROGRESS_PREFIX`, the time of a lagging archive's oldest missing write. No schedule's name starts with a dot.
+
+Version 0.6 would not update these records, and deletes them as those of unknown schedules.
+"""
+
 CLOCK_SKEW_SECONDS_MAX: Final = 5
 """How far a stored time may lie in the future, as after a failover, before a clock is considered wrong."""
 

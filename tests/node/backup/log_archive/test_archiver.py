@@ -19,7 +19,7 @@ from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_node.backup.log_archive import backlog, writer
+from strongroom_node.backup.log_archive import archiver, backlog, writer
 from strongroom_node.backup.log_archive.errors import ArchiveGap
 from strongroom_node.backup.log_archive.progress import ProgressStore
 from strongroom_node.backup.log_archive.service import KEEP_LOG_BYTES
@@ -352,3 +352,48 @@ async def test_archive_continues_after_the_restore_of_a_snapshot_from_before_its
     index = await node.put("a")
     await node.archive()
     assert (await node.recover()).state == node.states[index]
+
+
+@pytest.mark.parametrize("cause", ["failed upload", "hung upload", "gap", "no timeline"])
+async def test_lag_outlasts_restarts_but_not_the_outage(node, monkeypatch, cause):
+    if cause == "no timeline":
+        await node.restore(await node.save())
+    node.bucket.is_down = True
+    since = node.times[await node.put("a")]
+    if cause == "hung upload":
+        monkeypatch.setattr(archiver, "STORE_LAG_DELAY_SECONDS", 0.01)
+        node.bucket.responsive.clear()
+        upload = asyncio.ensure_future(node.archive())
+        await wait_until(lambda: ProgressStore(node.store.barrier).get_unarchived_since("daily"))
+        upload.cancel()
+        node.bucket.responsive.set()
+    else:
+        await node.service.archive("daily")
+    for _ in range(2):
+        node.clock.advance(100)
+        await node.restart()
+        await node.service._delete_unused_progress()
+        if cause == "gap":
+            truncate_log(node, monkeypatch)
+        await node.archive()
+        assert read_lag(node) == node.clock() - since
+    node.bucket.is_down = False
+    await (node.archive() if "upload" in cause else node.take_snapshot())
+    assert read_lag(node) == 0
+    await node.restart()
+    node.bucket.is_down = True
+    await node.archive()
+    await node.put("b")
+    await node.archive()
+    assert read_lag(node) == 1
+
+
+async def test_disabled_archive_leaves_no_stored_lag(node):
+    node.bucket.is_down = True
+    await node.put("a")
+    await node.archive()
+    progress_store = ProgressStore(node.store.barrier)
+    assert progress_store.get_unarchived_since("daily")
+    await node.configure(archive_log=False)
+    await node.service._delete_unused_progress()
+    assert not progress_store.get_unarchived_since("daily")
