@@ -98,13 +98,17 @@ def _list_objects(objects, query):
     prefix = query.get("prefix", "")
     start = query.get("continuation-token") or query.get("start-after", "")
     names = sorted(name for name in list(objects) if name.startswith(prefix) and name > start)
+    directories = []
     if delimiter := query.get("delimiter"):
+        if "continuation-token" not in query:
+            directories = sorted({name[: end + 1] for name in names if (end := name.find(delimiter, len(prefix))) >= 0})
         names = [name for name in names if delimiter not in name.removeprefix(prefix)]
     fields = "".join(
         f"<Contents><Key>{escape(name)}</Key><Size>{len(objects.get(name, b''))}</Size>"
         "<LastModified>2026-03-01T09:14:00.000Z</LastModified></Contents>"
         for name in names[:PAGE_OBJECTS]
     )
+    fields += "".join(f"<CommonPrefixes><Prefix>{escape(name)}</Prefix></CommonPrefixes>" for name in directories)
     if len(names) > PAGE_OBJECTS:
         fields += f"<NextContinuationToken>{escape(names[PAGE_OBJECTS - 1])}</NextContinuationToken>"
     return f"<ListBucketResult>{fields}</ListBucketResult>".encode()
