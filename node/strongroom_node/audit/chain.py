@@ -101,6 +101,7 @@ def verify_lines(
     *,
     is_archive: bool = False,
     get_optional_file: Callable[[], str] = str,
+    may_have_gaps: Callable[[str], bool] = lambda _chain: True,
 ) -> VerificationReport:
     """Verify lines, which must include their newlines.
 
@@ -110,6 +111,7 @@ def verify_lines(
 
     `get_optional_file` returns the current line's file if that file is optional. A break in the chain after such a
     file, and its foreign lines and chains, are only warnings: `copytruncate` or an earlier server causes them too.
+    The break remains a fault in a chain for which `may_have_gaps` returns False.
     """
     ranges: dict[str, ChainRange] = {}
     anchored: dict[str, Mapping[int, str]] = {}
@@ -131,7 +133,8 @@ def verify_lines(
                 anchored[record.chain] = get_anchors(record.chain)
             chain_range = ranges.get(record.chain)
             first, last, last_anchored = chain_range or ChainRange(number, ChainLink())
-            if number != last.number + 1 and optional_files.get(record.chain, "") not in {"", optional_file}:
+            follows_optional_file = optional_files.get(record.chain, "") not in {"", optional_file}
+            if number != last.number + 1 and follows_optional_file and may_have_gaps(record.chain):
                 warnings.append(ChainFault(line_number, f"record {number} follows record {last.number}"))
                 chain_range = None
             anchored_hash = anchored[record.chain].get(number)

@@ -71,6 +71,8 @@ class LogReader:
         """Why files that the device rotated could not be read."""
         self.optional_file = ""
         """The path of the file being read, if the command does not name it and it precedes the device's own files."""
+        self.has_retained_files = False
+        """Whether the manifest of the log being read shows where the device's own files start."""
         self.fingerprints: set[str] = set()
         self.file_starts: list[tuple[int, str]] = []
         """For each file that was read, the number of lines before it, and its path."""
@@ -115,6 +117,7 @@ class LogReader:
         self._last_line = b""
         read_numbers = {chain: number for chain, (number, _) in self._last_records.items()}
         retained = set(_read_unverified_manifest(log).retained.values())  # these files may have been renamed
+        self.has_retained_files = bool(retained)
         has_device_rotated = False
         for index, file in enumerate(_follow_rotations(log)):
             path = str(log.directory / file.name)

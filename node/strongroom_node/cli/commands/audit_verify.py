@@ -25,14 +25,14 @@ _LAST_ANCHORED_FIELD: Final = "known_to"
 
 def _verify_log(context: Context) -> int:
     latest_links: dict[str, dict[str, Any]] = {}
-    public_keys: set[str] = set()
+    public_keys: dict[str, str] = {}  # by chain, if its device rotates
 
     def fetch_links(chain: str) -> dict[int, str]:
         response = context.call(_ERROR_PREFIX, "GET", f"sys/audit-chains/{chain}", not_found_ok=True)
         server_links = response.data().get("links") or []
         latest_links[chain] = server_links[-1] if server_links else {"node": "", "device": ""}
         if public_key := response.data().get("manifest_key"):
-            public_keys.add(public_key)
+            public_keys[chain] = public_key
         return {link["number"]: link["hash"] for link in server_links}
 
     prefix = context.flags.get_string("prefix").encode()
@@ -42,12 +42,18 @@ def _verify_log(context: Context) -> int:
         try:
             lines = reader.read_lines(progress, "Verifying")
             report = verify_lines(
-                lines, fetch_links, prefix, is_archive=is_archive, get_optional_file=lambda: reader.optional_file
+                lines,
+                fetch_links,
+                prefix,
+                is_archive=is_archive,
+                get_optional_file=lambda: reader.optional_file,
+                may_have_gaps=lambda chain: chain not in public_keys or reader.has_retained_files,
             )
         except FileUnreadable as error:
             raise CommandFailed(f"{_ERROR_PREFIX}: {error}") from error
         logs = [] if context.flags.get_bool("skip-retention") else reader.logs
-        retention = [check_retention(log, reader.fingerprints, public_keys, is_archive=is_archive) for log in logs]
+        keys = set(public_keys.values())
+        retention = [check_retention(log, reader.fingerprints, keys, is_archive=is_archive) for log in logs]
     faults = [_format_location(reader, fault.line) + fault.description for fault in report.faults]
     faults += [*reader.errors, *(fault for each in retention for fault in each.faults)]
     warnings = [_format_location(reader, warning.line) + warning.description for warning in report.warnings]
@@ -136,7 +142,7 @@ VERIFY: Final = Command(
 A log's current file stands for all its rotated and compressed files, unless some are named too. Pass files from
 other directories in chronological order; "-" is standard input. If the device rotates its file, a missing
 file is a fault unless retention deleted it. Otherwise the log may start at any record, and a gap after a file
-that is not named is only a warning, unless the device rotated an earlier file. The log must include the latest record.
+that is not named is only a warning, as is one before the device's own files. The log must include the latest record.
 With -archive it may end earlier, and truncation cannot be detected. "Known To"
 is the last record whose hash is stored in the cluster; each node stores its latest hash every five seconds.""",
     _verify_log,

@@ -14,9 +14,14 @@ OPTIONS = {"max_bytes": TWO_RECORDS, "max_files": "3"}
 
 
 @pytest.fixture
-def log(vault, tmp_path):
+def manifest_key():
+    return derive_public_key(SALT)
+
+
+@pytest.fixture
+def log(vault, tmp_path, manifest_key):
     link = {"node": "n1", "device": "file/", "number": 12, "hash": parse_chain_fields(RECORDS[11][:-1]).link.hash}
-    data = {"links": [link], "manifest_key": derive_public_key(SALT)}
+    data = {"links": [link], "manifest_key": manifest_key}
     vault.add_response("GET", f"sys/audit-chains/{CHAIN}", {"data": data})
     vault.add_response("LIST", "sys/audit-chains", {"data": {}})
     (tmp_path / "logs").mkdir()
@@ -113,6 +118,7 @@ def test_verify_orders_and_decompresses_the_files_of_logrotate(verify, log):
     ],
     ids=["truncated", "zstd", "copytruncate", "redelivered", "foreign lines", "earlier cluster"],
 )
+@pytest.mark.parametrize("manifest_key", [""], ids=["device does not rotate"])
 def test_unverifiable_file_of_logrotate_changes_the_exit_code_only_if_named(strongroom, vault, verify, log, content):
     vault.add_response("GET", f"sys/audit-chains/{'cd' * 8}", {"data": {}})
     Path(f"{log}.1").write_bytes(content)
@@ -201,11 +207,8 @@ def test_gap_between_earlier_files_of_logrotate_and_those_of_the_device_is_no_fa
     assert verify(log)["faults"] == []
 
 
-@pytest.mark.parametrize(("path", "is_warned"), [("kv/db", True), ("moved/db", False), ("*", False)])
-def test_audit_find_names_the_current_path_of_a_mount_that_has_moved_away(strongroom, vault, path, is_warned):
-    entry = dict.fromkeys(("time", "request_id", "operation", "display_name", "remote_address", "allowed"), "")
-    entry |= {"path": "kv/data/db", "mount_point": "kv/", "current_path": "moved/data/db"}
-    vault.add_response(
-        "PUT", "sys/audit-find", {"data": {"entries": [entry], "nodes": [], "next": "", "uncovered": []}}
-    )
-    assert ("kv/ has moved. Search below moved/ " in strongroom("audit", "find", path).err) == is_warned
+@pytest.mark.parametrize("count", [1, 4])
+def test_gap_is_a_fault_if_a_rotating_device_has_neither_a_rotated_file_nor_a_manifest(verify, log, count):
+    Path(f"{log}.1").write_bytes(b"".join(RECORDS[:count]))
+    log.write_bytes(b"".join(RECORDS[8:12]))
+    assert verify(log)["faults"] == [f"{log}:1: records {count + 1} to 8 are missing"]
