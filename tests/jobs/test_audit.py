@@ -84,7 +84,7 @@ def check_complete_log(deployment, reads):
     assert (len(report["entries"]), others) == (len(reads) + 3, ["open-share", "share", "create"])
     assert report["uncovered"] == []
     result = deployment.run_cli("audit", "find", "kv/shop/db")
-    assert (result.stdout.count("kv/data/shop/db"), "Search below secret/" in result.stderr) == (6, True)
+    assert (result.stdout.count("kv/data/shop/db"), "search below secret/" in result.stderr) == (6, True)
     for node in deployment:
         log = node.folder / "logs/audit.log"
         assert "WARNING" not in run_manual(deployment, "operations/audit-logging.md", "Detect tampering", log)
@@ -129,7 +129,6 @@ def test_search_shows_every_access_or_names_its_period_after_moves_and_replaceme
 
     output = run_manual(deployment, "troubleshooting/leaked-secret.md", "Rotate a leaked password or API key")
     assert len(re.findall(r"Z +\S+ +\w+/data/shop/db", output)) == len(report["entries"])
-    # The page searches 30 days, so one more warning names the time before the cluster's first record.
-    assert sorted(re.findall(r"WARNING!(?: The audit log of (\S+))?", output)) == sorted(["", *lost_names])
+    assert sorted(re.findall(r"WARNING!(?: The audit log of (\S+))?", output)) == sorted(lost_names)
     deployment.wait(lambda: datetime.now(UTC) > max(ends.values()), "the uncovered periods are over")
     assert find(deployment, f"-from={datetime.now(UTC).isoformat()}", "secret/shop/db")["uncovered"] == []

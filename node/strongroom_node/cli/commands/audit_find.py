@@ -35,7 +35,6 @@ def _find_entries(context: Context) -> int:
         print_value(context, report)
     else:
         _print_entries(context, entries, nodes, is_covered=not report["uncovered"])
-        _print_moved_mounts(context, entries)
         if report["truncated"]:
             context.streams.print_stderr(
                 f"Stopped after {format_count(limit, 'entry', 'entries')}. Use -limit=0 to see all."
@@ -119,21 +118,6 @@ def _print_entries(
             )
         elif node["searched_from"]:
             context.streams.print_stderr(escape_controls(f"Searched {name} back to {node['searched_from'][:19]}Z."))
-
-
-def _print_moved_mounts(context: Context, entries: list[dict[str, Any]]) -> None:
-    """Name the current path of each mount that has moved away from the searched path."""
-    stem = context.arguments[0].removeprefix("/").removesuffix("*")
-    moves = {
-        (former, entry["current_path"].removesuffix(entry["path"].removeprefix(former)))
-        for entry in entries
-        if (former := entry.get("mount_point")) and entry["current_path"]
-    }
-    for former, current in sorted(moves):
-        if not stem.startswith(current) and not current.startswith(stem):
-            context.streams.print_stderr(
-                escape_controls(f"WARNING! The mount {former} has moved. Search below {current} for later requests.")
-            )
 
 
 def _format_entry(entry: dict[str, Any]) -> list[str]:

@@ -22,6 +22,7 @@ from strongroom_node.audit.search import (
     search_device,
 )
 from strongroom_node.core.ceremonies.seal_peers import Peer
+from strongroom_node.core.mounts.table import PROTECTED_PATHS
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.sdk.errors import BadRequest, NotFound, RequestError
@@ -34,7 +35,7 @@ from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.treatment import OnSecondary
 from strongroom_node.system.audit.deny_filter import AuditFilter
 from strongroom_node.system.audit.patterns import CurrentPaths, SearchPatterns, build_patterns
-from strongroom_node.system.audit.uncovered import list_cluster_periods
+from strongroom_node.system.audit.uncovered import list_cluster_periods, list_move_periods
 from strongroom_node.system.usage.query import iter_cooperatively
 from strongroom_storage.errors import StorageError
 
@@ -46,6 +47,8 @@ PEER_REQUEST_KIND: Final = "audit-find"
 PEER_TIMEOUT_SECONDS: Final = 10.0
 ENTRIES_DEFAULT: Final = 100
 ENTRIES_MAX: Final = 1000
+INITIALIZATION_SECONDS: Final = 60.0
+"""How soon after the initialization a declared device must have a record to count as enabled from the start."""
 
 _OTHER_SITES: Final = "each site has its own files; also search any other that serves reads or has been the primary"
 
@@ -76,9 +79,12 @@ async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple
     results = dict(zip(node_ids, await asyncio.gather(*map(search_node, node_ids)), strict=True))
     data = await _merge_results(engine, results, patterns, audit_filter)
     periods = [(node_id, period) for node_id, result in results.items() for period in _list_uncovered(result, query)]
+    if audit_filter.denied_patterns:
+        patterns.secret = None  # its times would reveal that it exists
+    periods += list_move_periods(data["entries"], patterns)
     if not request.get("after"):
-        secret = None if audit_filter.denied_patterns else patterns.secret
-        periods += list_cluster_periods(query, results, core.audit_manager.anchors.list_chains(), secret)
+        anchors = core.audit_manager.anchors.list_chains()
+        periods += list_cluster_periods(query, results, anchors, patterns, _find_unused_until(core, query.device))
         if any(link.peer_keys for link in core.replication.store.state.links.values()):
             periods.append(("", build_period(0, 0, _OTHER_SITES)))
     data["uncovered"] = [
@@ -116,6 +122,17 @@ async def _search_locally(core: "Core", query: SearchQuery) -> SearchResult:
     head = core.audit_manager.spool.heads.get(device.uuid)
     origin = LogOrigin(result.origin.first, head.id if head else "", core.audit_manager.start_time)
     return msgspec.structs.replace(result, origin=origin)
+
+
+def _find_unused_until(core: "Core", device_path: str) -> float:
+    """Return until when the cluster was new and had no secrets engine, or 0 unless a stanza declares the device."""
+    device = core.audit_manager.table.all().get(device_path)
+    if device is None or not device.is_declared:
+        return 0.0
+    return min(
+        mount.created + (INITIALIZATION_SECONDS if path.startswith(PROTECTED_PATHS) else 0)
+        for path, mount in core.components.mounts.all().items()
+    )
 
 
 def _list_uncovered(result: SearchResult, query: SearchQuery) -> tuple[UncoveredPeriod, ...]:

@@ -1,11 +1,13 @@
 """Derive from the path of an audit search what its records may contain, although mounts have moved or changed since."""
 
+import math
 from contextlib import suppress
 from dataclasses import dataclass, field
 
 from strongroom_node.audit.search import MOUNT_DEPTH_MAX, Access, matches_any
 from strongroom_node.core.components import Components
 from strongroom_node.core.dependencies import DescendantAccess
+from strongroom_node.core.mounts.table import PROTECTED_PATHS
 from strongroom_node.engines.kv.catalog import (
     VERSIONED_PREFIXES,
     has_secret,
@@ -32,6 +34,8 @@ class SearchPatterns:
     """Whether the path is in a current KV v2 mount."""
     secret: SecretMetadata | None = None
     """The KV v2 secret that the path names, if it exists."""
+    mount_created: float = math.inf
+    """The Unix time at which the oldest secrets engine among `mount_points` was enabled."""
 
     def list_all(self) -> tuple[str, ...]:
         """Return every pattern that a matching record can have."""
@@ -60,6 +64,8 @@ def build_patterns(descendants: DescendantAccess, path: str) -> SearchPatterns:
         for mount in components.mounts.all().values():
             if f"{relative}/".startswith(mount.path) or (stem and mount.path.startswith(stem)):
                 patterns.mount_points[mount.accessor] = components.namespace.path + mount.path
+                if not mount.path.startswith(PROTECTED_PATHS):
+                    patterns.mount_created = min(patterns.mount_created, mount.created)
             if relative.startswith(mount.path) and is_versioned_mount(mount):
                 _add_secret(patterns, components, mount, relative.removeprefix(mount.path))
     return patterns

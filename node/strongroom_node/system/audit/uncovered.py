@@ -1,17 +1,19 @@
 """The periods that an audit search does not cover, beyond the gaps that a node sees in its own files. No I/O."""
 
 import math
-from collections.abc import Iterator, Mapping
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
 from strongroom_node.audit.anchors import Anchor
-from strongroom_node.audit.files.coverage import UncoveredPeriod, build_period, build_start_period
+from strongroom_node.audit.files.coverage import RecordStamp, UncoveredPeriod, build_period, build_start_period
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
-from strongroom_node.engines.kv.record import SecretMetadata
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
+from strongroom_node.system.audit.patterns import SearchPatterns
 
 UNANCHORED_SECONDS: Final = 10.0
 """How long after its last anchor a node may have served requests: two anchor intervals."""
+
+_TIME_ROUNDING_SECONDS: Final = 0.001
 
 NodePeriod = tuple[str, UncoveredPeriod]
 """A period and the ID of its node, which is empty if the period concerns all nodes."""
@@ -19,48 +21,102 @@ NodePeriod = tuple[str, UncoveredPeriod]
 _FORMER_MEMBER: Final = "the node is not a member of this cluster, so its files were not searched"
 _MISSING_CHAIN: Final = "the node wrote records that its files lack; its machine or the device may have been replaced"
 _OLDER_NODE: Final = "the node runs an older version, which overlooks moved mounts and replaced machines"
-_MOVED_SECRET: Final = "the secret was moved, copied, imported or restored then; search its previous path too"
+_MOVED_SECRET: Final = "a secret was moved, copied, imported or restored then; search its previous path or server too"
+_DEPARTED_SECRET: Final = "a secret was moved away then; search its new path too"
 
 
 def list_cluster_periods(
     query: SearchQuery,
     results: Mapping[str, SearchResult],
     anchors: Mapping[str, Anchor],
-    secret: SecretMetadata | None,
+    patterns: SearchPatterns,
+    unused_until: float = 0.0,
 ) -> list[NodePeriod]:
-    """Compare all members' first pages with each chain's latest anchor, and with the secret that is searched for."""
-    origins = {node_id: result.origin for node_id, result in results.items() if result.origin is not None}
-    periods = list(dict(_iter_missing_chains(query.device, results, anchors)).items())  # each node's latest
+    """Compare all members' first pages with each chain's latest anchor, and with the age of what is searched for.
+
+    A log that starts by the Unix time `unused_until` has the cluster's whole history.
+    """
+    # A node that joined later, or was idle, misses nothing. Only the time before every log is uncovered.
+    stamps = [result.origin.first for result in results.values() if result.origin is not None]
+    first = min(stamps, key=lambda stamp: stamp.time or math.inf, default=RecordStamp())
+    log_start = first.time if first.number <= 1 else 0.0  # otherwise, the scan reports the missing files
+    # A restore discards the later anchors, and a disabled device has none, so these periods last until the log starts.
+    ends = {node_id: (max(end, log_start), why) for node_id, end, why in _iter_missing_chains(query, results, anchors)}
+    periods = [(node_id, build_period(0, end, reason)) for node_id, (end, reason) in ends.items()]
+    secret = patterns.secret
+    arrival_time = 0.0 if secret is None else secret.at_path_since / MICROSECONDS
+    if arrival_time:
+        periods.append(("", build_period(0, arrival_time, _MOVED_SECRET)))
     periods += [
         (node_id, build_period(0, 0, _OLDER_NODE))
         for node_id, result in results.items()
         if result.origin is None and result.uncovered is not None
     ]
-    if secret is not None and secret.at_path_since:
-        periods.append(("", build_period(0, secret.at_path_since / MICROSECONDS, _MOVED_SECRET)))
-    if origins:
-        # A node that joined later, or was idle, misses nothing. Only the time before every log is uncovered.
-        first = min((origin.first for origin in origins.values()), key=lambda stamp: stamp.time or math.inf)
-        is_secret_older = secret is not None and secret.created // MICROSECONDS < int(first.time)
-        is_explained = bool(periods) or any(
-            not each.origin or each.origin.first.number > 1 for each in results.values()
-        )
-        if first.number <= 1 and (query.start_time or (is_secret_older and not is_explained)):
-            periods.append(("", build_start_period(first.time)))
+    if ends or not stamps or first.number > 1:
+        return periods
+    created = patterns.mount_created if secret is None else secret.created / MICROSECONDS
+    is_explained = arrival_time >= log_start or any(
+        not each.origin or each.origin.first.number > 1 for each in results.values()
+    )
+    is_target_older = created + _TIME_ROUNDING_SECONDS < log_start
+    if (query.start_time and not 0 < log_start <= unused_until) or (is_target_older and not is_explained):
+        periods.append(("", build_start_period(log_start)))
     return periods
 
 
+def list_move_periods(entries: Sequence[Mapping[str, Any]], patterns: SearchPatterns) -> list[NodePeriod]:
+    """Return the periods in which, according to a page's entries, a mount or a secret was outside the searched path."""
+    stem = patterns.current[0].removesuffix("*")
+    moves = {
+        (former, entry["current_path"].removesuffix(entry["path"].removeprefix(former)))
+        for entry in entries
+        if (former := entry["mount_point"]) and entry["current_path"] and entry["path"].startswith(former)
+    }
+    periods = [
+        build_period(0, 0, f"the mount {former} has moved; search below {current} for later requests")
+        for former, current in sorted(moves)
+        if not stem.startswith(current) and not current.startswith(stem)
+    ]
+    return [("", period) for period in (*periods, *_iter_secret_moves(entries, patterns))] if stem else []
+
+
+def _iter_secret_moves(entries: Sequence[Mapping[str, Any]], patterns: SearchPatterns) -> Iterator[UncoveredPeriod]:
+    """Report the requests to `sys/move` of which only the sources or only the targets match.
+
+    Their entries have numbered request IDs: a `delete` of each source's metadata, and then a `create` of its target.
+    """
+    by_request: dict[str, list[Mapping[str, Any]]] = {}
+    for entry in entries:
+        request_id, _, number = entry["request_id"].partition(".")
+        if number.isdecimal() and not entry["error"]:
+            by_request.setdefault(request_id, []).append({**entry, "is_even": not int(number) % 2})
+    departures = []
+    arrivals = []
+    for group in by_request.values():
+        if all(
+            each["operation"] == "delete" and each["path"].startswith(f"{each['mount_point']}metadata/")
+            for each in group
+        ):
+            departures.append(group[-1]["time"])
+        elif all(each["operation"] == "create" and each["is_even"] for each in group):
+            arrivals.append(group[0]["time"])
+    if departures:
+        yield UncoveredPeriod(min(departures), None, _DEPARTED_SECRET)
+    if arrivals and not (patterns.secret and patterns.secret.at_path_since):  # `list_cluster_periods` reports that
+        yield UncoveredPeriod(None, max(arrivals), _MOVED_SECRET)
+
+
 def _iter_missing_chains(
-    device: str, results: Mapping[str, SearchResult], anchors: Mapping[str, Anchor]
-) -> Iterator[NodePeriod]:
+    query: SearchQuery, results: Mapping[str, SearchResult], anchors: Mapping[str, Anchor]
+) -> Iterator[tuple[str, float, str]]:
+    """Yield the node, the end and the reason for each chain that no searched file has, oldest first."""
     for chain, anchor in sorted(anchors.items(), key=lambda item: item[1].time):
         if anchor.node not in results:
-            yield anchor.node, build_period(0, anchor.time + UNANCHORED_SECONDS, _FORMER_MEMBER)
-        elif (origin := results[anchor.node].origin) is not None and _precedes_log(chain, device, origin, anchors):
+            yield anchor.node, anchor.time + UNANCHORED_SECONDS, _FORMER_MEMBER
+        elif (origin := results[anchor.node].origin) and _precedes_log(chain, query.device, origin, anchors):
             # The chain's last records may have no anchor, but they are older than the next process and the next chain.
             ends = [time for time in (origin.process_start_time, origin.first.time) if time > anchor.time]
-            end = min(ends, default=anchor.time + UNANCHORED_SECONDS)
-            yield anchor.node, build_period(0, end, _MISSING_CHAIN)
+            yield anchor.node, min(ends, default=anchor.time + UNANCHORED_SECONDS), _MISSING_CHAIN
 
 
 def _precedes_log(chain: str, device: str, origin: LogOrigin, anchors: Mapping[str, Anchor]) -> bool:

@@ -23,6 +23,8 @@ from strongroom_node.sdk.names._equivalents import Reach
 from strongroom_node.sdk.path import Exposure, Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.system.kv_tools.audit import SecretAccess, audit_accesses
+from strongroom_node.system.kv_tools.location import load_caller
 from strongroom_node.system.mounts.entries import ENABLE_FIELDS, build_mount_entry
 from strongroom_node.system.self_service import deny_request
 
@@ -99,7 +101,11 @@ async def import_secret(engine: "SystemEngine", request: Request) -> None:
         await _authorize(components, request, Operation.UPDATE if cas else Operation.CREATE, f"{mount}{prefix}/{name}")
     if not name or name.endswith("/"):
         raise BadRequest("cannot write to a path ending in '/'")
-    await replace_history(cast("KVEngine", route.engine), name, parse_history(request.get("history", {})), cas)
+    history = parse_history(request.get("history", {}))
+    access = SecretAccess(Operation.UPDATE if cas else Operation.CREATE, route.mount, f"{mount}data/{name}")
+    async with audit_accesses(components.audit, await load_caller(components, request), [access]):
+        components.mounts.require_mounted(route.mount, path)
+        await replace_history(cast("KVEngine", route.engine), name, history, cas)
 
 
 async def import_transit_key(engine: "SystemEngine", request: Request) -> None:

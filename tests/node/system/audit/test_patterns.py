@@ -36,9 +36,9 @@ async def find(node, path, token="root", **fields):
     return await node.request("update", "sys/audit-find", token, path=path, **fields)
 
 
-async def list_paths(node, path, token="root"):
+async def list_paths(node, path, token="root", reasons=()):
     data = (await find(node, path, token)).data
-    assert data["uncovered"] == []
+    assert [row["reason"] for row in data["uncovered"]] == list(reasons)
     return [entry["path"] for entry in reversed(data["entries"])]
 
 
@@ -65,7 +65,9 @@ async def test_secret_is_found_under_the_name_that_it_had(node, change):
         await node.request("delete", "sys/namespaces/a" if change == "namespace deleted" else "a/sys/mounts/kv")
     if change == "replaced by version 1":
         await node.request("update", "a/sys/mounts/kv", type="kv")
-    assert await list_paths(node, "a/kv/db") == await list_paths(node, "a/kv/d*") == ["a/kv/data/db"]
+    reasons = ["the mount a/kv/ has moved; search below a/moved/ for later requests"] if change == "moved" else []
+    for path in ("a/kv/db", "a/kv/d*"):
+        assert await list_paths(node, path, reasons=reasons) == ["a/kv/data/db"]
 
 
 async def test_name_is_expanded_only_at_the_mount_of_the_record(node):
@@ -148,5 +150,25 @@ async def test_time_before_a_secret_was_moved_to_its_path_is_uncovered(node):
     data = (await find(node, "kv/renamed")).data
     [period] = data["uncovered"]
     assert (period["to"], "previous path" in period["reason"]) == (data["entries"][0]["time"], True)
+    token = await create_token(node, AUDITOR | {"kv/data/renamed": "deny"})
+    assert (await find(node, "kv/r*", token)).data["uncovered"] == []
     token = await create_token(node, AUDITOR | {"kv/destroy/renamed": "deny"})
-    assert (await find(node, "kv/renamed", token)).data["uncovered"] == []
+    assert (await find(node, "kv/renamed", token, to="2020-01-01T00:00:00Z")).data["uncovered"] == []
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+async def test_move_of_a_secret_is_reported_unless_the_search_covers_both_paths(node, is_copy):
+    await node.request("update", "sys/move", copy=is_copy, **{"from": "kv/db", "to": "kv/new/db"})
+    time = (await find(node, "kv/db")).data["entries"][0]["time"]
+    departure = [] if is_copy else [(time, None)]
+    for path, periods in {"kv/db": departure, "kv/db*": departure, "kv/new/*": [(None, time)], "kv/*": []}.items():
+        assert [(row["from"], row["to"]) for row in (await find(node, path)).data["uncovered"]] == periods, path
+
+
+@pytest.mark.parametrize("namespace", ["", "a/"])
+async def test_import_is_found_under_its_secret(node, namespace):
+    history = {"created": 1, "updated": 1, "current": 1, "versions": [{"created": 1, "data": "{}"}]}
+    await node.request("update", f"{namespace}sys/import/secret/kv/imported", history=history)
+    await move(node, f"{namespace}kv", f"{namespace}moved")
+    [entry] = (await find(node, f"{namespace}moved/imported")).data["entries"]
+    assert (entry["operation"], entry["path"]) == ("create", f"{namespace}kv/data/imported")

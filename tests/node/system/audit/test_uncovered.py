@@ -1,11 +1,19 @@
 """A search reports the chains that no file has, and no period in which a node merely did not exist or was idle."""
 
+from uuid import UUID
+
 import pytest
 from support.harness.audit import run_audited_node, wait_for_entries
+from support.harness.node import running_node
 
-from strongroom_node.audit.anchors import Anchor
+from strongroom_node.audit.anchors import Anchor, ReportedLink
+from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.files.coverage import RecordStamp, format_time
+from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
+from strongroom_node.audit.table import AuditDevice
+from strongroom_node.runtime.host import HostServices
+from strongroom_node.system.audit.patterns import SearchPatterns
 from strongroom_node.system.audit.uncovered import list_cluster_periods
 
 EMPTY = RecordStamp()
@@ -17,7 +25,9 @@ def list_ends(origin, anchors, start_time=0):
     origins = {"n0": LogOrigin(RecordStamp(100, "first", 1), "first", 90), "n1": origin}
     results = {node_id: SearchResult(uncovered=(), origin=each) for node_id, each in origins.items()}
     anchors = {chain: Anchor("n1", device, 2, "", time) for chain, (device, time) in anchors.items()}
-    periods = list_cluster_periods(SearchQuery("file/", ("*",), start_time, 0, 1), results, anchors, None)
+    periods = list_cluster_periods(
+        SearchQuery("file/", ("*",), start_time, 0, 1), results, anchors, SearchPatterns(["*"], {})
+    )
     return [(node_id, period.end) for node_id, period in periods]
 
 
@@ -29,6 +39,7 @@ CASES = {
     "replaced with a slow clock": (LogOrigin(NEW, "new", 400), {"old": ("file/", 700)}, 710),
     "replaced, then re-enabled": (LogOrigin(NEW, "next", 400), {"old": ("file/", 700), "new": ("file/", 800)}, 710),
     "earlier device": (LogOrigin(NEW, "new", 90), {"old": ("earlier/", 200)}, 500),
+    "restored, or restarted without a device": (LogOrigin(NEW, "new", 50), {"old": ("file/", 20)}, 100),
     "second device": (LogOrigin(NEW, "new", 90), {"other": ("socket/", 505)}, None),
     "later chains in the files": (LogOrigin(NEW, "last", 90), {"new": ("file/", 505), "next": ("file/", 600)}, None),
     "after retention": (LogOrigin(RecordStamp(500, "new", 9), "new", 400), {"old": ("file/", 200)}, None),
@@ -41,7 +52,7 @@ CASES = {
 def test_chain_that_precedes_the_files_of_its_node_is_uncovered(origin, anchors, end):
     expected = [("n1", format_time(end))] if end else []
     assert list_ends(origin, anchors) == expected
-    assert list_ends(origin, anchors, start_time=1) == [*expected, ("", format_time(100))]
+    assert list_ends(origin, anchors, start_time=1) == (expected or [("", format_time(100))])
 
 
 def test_node_of_the_previous_release_is_uncovered():
@@ -63,3 +74,58 @@ async def test_search_without_a_start_reports_the_time_before_a_new_log(tmp_path
         await wait_for_entries(node, tmp_path / "new")
         [period] = (await node.request("update", "sys/audit-find", path="secret/db")).data["uncovered"]
         assert (period["from"], period["to"], reason in period["reason"]) == (None, format_time(node.time), True)
+
+
+@pytest.fixture
+async def unaudited_node(tmp_path):
+    restrictions = DeviceRestrictions(directories=AllowedDirectories((tmp_path,)))
+    async with running_node(host=HostServices(audit_restrictions=restrictions)) as node:
+        yield node
+
+
+async def enable_device(node, folder, *, is_declared=False):
+    options = {"file_path": str(folder / "audit.log")}
+    device = AuditDevice(
+        uuid=str(UUID(int=1)), path="file/", type="file", options=options, salt=bytes(32), is_declared=is_declared
+    )
+    await node.core.audit_manager.enable(device)
+    await wait_for_entries(node, folder)
+
+
+async def find_ends(node, path, **fields):
+    return [
+        row["to"] for row in (await node.request("update", "sys/audit-find", path=path, **fields)).data["uncovered"]
+    ]
+
+
+@pytest.mark.parametrize("path", ["v1/db", "secret/*", "secret/db", "secret/moved"])
+async def test_time_before_the_device_was_enabled_is_uncovered_for_older_secrets(unaudited_node, tmp_path, path):
+    node = unaudited_node
+    await node.request("update", "sys/mounts/v1", type="kv")
+    for secret in ("v1/db", "secret/data/db"):
+        await node.request("update", secret, data={"k": "v"})
+    await node.request("update", "sys/move", **{"from": "secret/db", "to": "secret/moved"})
+    node.time += 0.5
+    await enable_device(node, tmp_path)
+    assert format_time(node.time) in await find_ends(node, path)
+    await node.request("update", "sys/mounts/new", type="kv")
+    await node.request("update", "secret/data/new", data={"k": "v"})
+    assert await find_ends(node, "new/db") == await find_ends(node, "secret/new") == []
+
+
+async def test_former_member_is_uncovered_until_the_log_of_a_recovered_cluster_starts(unaudited_node, tmp_path):
+    node = unaudited_node
+    await node.core.audit_manager.anchors.store_links("lost", [ReportedLink("ab" * 8, "file/", 2, "ab" * 32)])
+    node.time += 3600
+    await enable_device(node, tmp_path)
+    assert await find_ends(node, "secret/db") == [format_time(node.time)]
+
+
+@pytest.mark.parametrize("doubt", ["", "late device", "undeclared device", "earlier mount"])
+async def test_time_before_the_cluster_existed_is_not_uncovered(unaudited_node, tmp_path, doubt):
+    node = unaudited_node
+    if doubt != "earlier mount":
+        await node.request("delete", "sys/mounts/secret")
+    node.time += 61 if doubt == "late device" else 1
+    await enable_device(node, tmp_path, is_declared=doubt != "undeclared device")
+    assert await find_ends(node, "*", **{"from": format_time(1)}) == ([format_time(node.time)] if doubt else [])

@@ -87,3 +87,12 @@ async def test_kv_tools_reject_a_mount_that_is_being_disabled(node):
         await node.request("update", "sys/move", to="other/db", **{"from": "secret/db"})
     with pytest.raises(BadRequest, match="not in a KV version 2 mount"):
         await node.request("update", "sys/import/secret/other/db")
+
+
+async def test_import_changes_nothing_if_its_mount_is_disabled_meanwhile(node, run_during_audit):
+    history = {"created": 1, "updated": 1, "current": 1, "versions": [{"created": 1, "data": "{}"}]}
+    run_during_audit(lambda: node.request("delete", "sys/mounts/secret"))
+    with pytest.raises(NotFound, match="no handler for route"):
+        await node.request("update", "sys/import/secret/secret/new", history=history)
+    await node.request("update", "sys/trash/mounts/secret")
+    assert await get(node, "secret/new") is None
