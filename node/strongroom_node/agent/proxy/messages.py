@@ -33,6 +33,8 @@ class ProxyRequest:
     target: str
     headers: tuple[tuple[str, str], ...] = ()
     body: bytes = b""
+    may_retry: bool = True
+    """Whether `num_retries` applies."""
 
     @property
     def path(self) -> str:

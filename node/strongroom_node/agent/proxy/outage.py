@@ -23,6 +23,9 @@ LOOKUP_INTERVAL_SECONDS_MIN: Final = 1.0
 LOOKUP_INTERVAL_SECONDS_MAX: Final = 300.0
 """The default interval of Vault Proxy's capability checks, so that the audit log grows no faster than with those."""
 
+OUTAGE_RECHECK_SECONDS: Final = 5.0
+"""How long a failed read shortens its token's next reads. On a slow link, it can delay a denial by this much."""
+
 _NAMESPACE_LOCKED: Final = "namespace has been locked"
 
 _log: Final = structlog.get_logger("agent.cache")
@@ -42,6 +45,7 @@ def is_outage(response: Response) -> bool:
 class _TrackedToken:
     cancel: Callable[[], None] = field(init=False)
     expires_at: float = -math.inf
+    recheck_at: float = -math.inf
     renewed: asyncio.Event = field(default_factory=asyncio.Event)
     lookup: Response | None = None
     details: Body = field(default_factory=dict)
@@ -61,11 +65,20 @@ class OutagePolicy:
         """Return whether a tracked token may get a secret that was fresh until a monotonic time."""
         return self._clock.monotonic() < min(fresh_until + self.stale_seconds_max, self._tokens[token].expires_at)
 
-    def track_token(self, token: str, namespace: str) -> None:
+    def has_recent_failure(self, token: str) -> bool:
+        """Return whether a read with a tracked token has just detected an outage."""
+        return self._clock.monotonic() < self._tokens[token].recheck_at
+
+    def record_read(self, token: str, *, has_failed: bool) -> None:
+        """Record whether a read has detected an outage. Each token has its own state, as a 503 may affect only one."""
+        if (tracked := self._tokens.get(token)) is not None:
+            tracked.recheck_at = self._clock.monotonic() + OUTAGE_RECHECK_SECONDS if has_failed else -math.inf
+
+    def track_token(self, token: str) -> None:
         """Keep a token's expiry current until `release_token`."""
         if token not in self._tokens:
             tracked = self._tokens[token] = _TrackedToken()
-            tracked.cancel = self._jobs.start(partial(self._follow_expiry, token, namespace, tracked))
+            tracked.cancel = self._jobs.start(partial(self._follow_expiry, token, tracked))
 
     def get_details(self, token: str) -> Body:
         """Return the data of a tracked token's latest lookup, which is empty before the first."""
@@ -88,14 +101,15 @@ class OutagePolicy:
         if (tracked := self._tokens.get(token)) is not None:
             tracked.renewed.set()
 
-    async def _follow_expiry(self, token: str, namespace: str, tracked: _TrackedToken) -> None:
+    async def _follow_expiry(self, token: str, tracked: _TrackedToken) -> None:
         failures = 0
         while True:
             tracked.renewed.clear()
             started_at = self._clock.monotonic()
             try:
+                # The server finds the token's own namespace. That of one of its secrets may be locked or deleted.
                 response = await self._session.request(
-                    "GET", "auth/token/lookup-self", token=token, headers={NAMESPACE_HEADER: namespace}, retries=0
+                    "GET", "auth/token/lookup-self", token=token, headers={NAMESPACE_HEADER: ""}, retries=0
                 )
                 details = response.data()
             except ClientError as error:

@@ -99,6 +99,7 @@ class ProxyService:
                 self._runtime.metrics.tick()
                 if self._static_secrets is not None:
                     self._static_secrets.evict_unused()
+                    self._static_secrets.schedule_refetches()
 
     def reload_tls(self) -> bool:
         """Reload the certificates, and return whether all loaded. A listener that fails keeps its previous one."""

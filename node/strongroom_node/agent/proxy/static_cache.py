@@ -1,9 +1,11 @@
 """The cache of KV secrets. Each entry is validated by a watch on the server, with the token that read it."""
 
 import asyncio
+import math
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -23,6 +25,7 @@ from strongroom_node.agent.proxy.static_entry import (
     MountLookup,
     build_entry_key,
     build_read,
+    compute_seconds_until_deletion,
     is_static_secret,
     list_children,
     parse_mount_lookup,
@@ -45,6 +48,9 @@ WATCH_START_TIMEOUT_SECONDS: Final = 2.0
 
 STALE_TIMEOUT_SECONDS: Final = 2.0
 """How long a read waits for the server if a stale response is available. That is enough for an election."""
+
+OUTAGE_TIMEOUT_SECONDS: Final = 0.1
+"""The timeout just after a failed read. An application reads its secrets one by one, so the timeouts add up."""
 
 _TRANSIENT_STATUSES: Final = frozenset({408, 412, 429, 500})
 """Errors that are no outage, and say nothing about the secret or the token's access."""
@@ -93,8 +99,10 @@ class StaticSecretCache:
         key = build_entry_key(request)
         if key is None or (key.is_for_outage_only and self._outage_policy is None):
             return await forward(request)
+        if key.has_batch_token and key.token != self._auto_auth_token:  # clients use too many to watch each
+            return await forward(request)
         if key.path.startswith(MOUNT_LOOKUP_PREFIX) or key.path == _TOKEN_LOOKUP_PATH:
-            return await _read_or_serve_stale(partial(forward, request), partial(self._lookup_stale_preflight, key))
+            return await self._read_or_serve_stale(request, forward, partial(self._lookup_stale_preflight, key))
         first_response = None
         if key not in self._entries:
             # Only the response shows whether the path is a KV secret. Read it, start the watch, then read it again.
@@ -110,13 +118,31 @@ class StaticSecretCache:
                         await entry.changed.wait()
                 if not entry.subscription.index:
                     return first_response
-            return await _read_or_serve_stale(
-                partial(self._refresh, entry, request), partial(self._lookup_stale, entry)
+            return await self._read_or_serve_stale(
+                request, partial(self._refresh, entry), partial(self._lookup_stale, entry)
             )
         finally:
             entry.reads_in_flight -= 1
             if entry.needs_refetch:
                 self._refetch_requested.set()
+
+    async def _read_or_serve_stale(
+        self, request: ProxyRequest, read: Send, lookup_stale: Callable[[], Response | None]
+    ) -> Response:
+        policy = self._outage_policy
+        if policy is None or lookup_stale() is None:
+            return await read(request)
+        # Every read tries the server first, so that a denial takes effect as soon as the outage ends.
+        is_known_outage = policy.has_recent_failure(request.token)
+        with suppress(ConnectionFailed, TimeoutError):
+            async with asyncio.timeout(OUTAGE_TIMEOUT_SECONDS if is_known_outage else STALE_TIMEOUT_SECONDS):
+                response = await read(replace(request, may_retry=not is_known_outage))
+            if not is_outage(response):
+                policy.record_read(request.token, has_failed=False)
+                return response
+        if not is_known_outage:  # a healthy server can miss the short timeout
+            policy.record_read(request.token, has_failed=True)
+        return lookup_stale() or await read(request)  # the entry may have expired meanwhile
 
     def _has_access_expired(self, entry: Entry) -> bool:
         expires_at = entry.subscription.access_expires_at
@@ -124,6 +150,8 @@ class StaticSecretCache:
 
     def _may_serve_stale(self, entry: Entry) -> bool:
         if self._outage_policy is None or entry.response is None or self._has_access_expired(entry):
+            return False
+        if self._clock.monotonic() >= entry.deleted_at:
             return False
         fresh_until = max(entry.fetched_at, entry.subscription.last_open_at)
         if entry.subscription.access_expires_at is None:  # an older server's watch can outlast a policy's expiry
@@ -164,7 +192,9 @@ class StaticSecretCache:
     def _is_cacheable(self, key: EntryKey, response: Response) -> bool:
         if response.status == 404 and not is_stale(response):  # a deleted secret is still listed, and therefore read
             return any(key.path in (entry.children or ()) for entry in self._list_caller_entries(key))
-        return is_static_secret(response)
+        if not is_static_secret(response):
+            return False
+        return self._outage_policy is not None or math.isinf(compute_seconds_until_deletion(response))
 
     async def _refresh(self, entry: Entry, request: ProxyRequest) -> Response:
         index = entry.subscription.index
@@ -188,8 +218,9 @@ class StaticSecretCache:
             entry.response = response if index and is_cacheable else None
             entry.index = index
             entry.fetched_at = started_at
+            entry.deleted_at = started_at + compute_seconds_until_deletion(response)
             is_plain_secret = response.status == 200 and not entry.key.is_for_outage_only
-            entry.is_fresh = is_plain_secret and entry.write_count == write_count
+            entry.is_fresh = is_plain_secret and math.isinf(entry.deleted_at) and entry.write_count == write_count
             entry.needs_refetch = entry.response is not None and self._outage_policy is not None
             self._enforce_limits()
             if entry.needs_refetch:
@@ -243,6 +274,18 @@ class StaticSecretCache:
                 request = request.with_header(TOKEN_HEADER, token)
             self._prefetch(request, entry.forward, entry.children)
 
+    def schedule_refetches(self) -> None:
+        """Refetch the old responses that can change although their watch reports nothing.
+
+        A policy can deny the `version` parameter or filter a listing, and a version can reach its deletion time.
+        """
+        now = self._clock.monotonic()
+        for key, entry in self._entries.items():
+            is_old = entry.response is not None and now >= entry.fetched_at + self._age_seconds_max
+            if is_old and entry.subscription.is_open and (key.query or key.is_listing or now >= entry.deleted_at):
+                entry.needs_refetch = True
+                self._refetch_requested.set()
+
     async def run_refetches(self) -> None:
         """Read invalidated entries again until cancelled, one at a time, because their clients may not."""
         failures = 0
@@ -265,7 +308,7 @@ class StaticSecretCache:
         subscription = watcher.watch_path(key.path, on_change=partial(self._handle_change, entry))
         entry.subscription = entry.cleanup.enter_context(subscription)
         if self._outage_policy is not None:
-            self._outage_policy.track_token(key.token, key.namespace)
+            self._outage_policy.track_token(key.token)
         if len(variants := self._list_variants(key)) > VARIANTS_MAX:
             self._remove(variants[0])
         self._enforce_limits()
@@ -396,17 +439,3 @@ def _is_inconclusive(response: Response) -> bool:
 
 def _is_refetch_due(entry: Entry) -> bool:
     return entry.needs_refetch and bool(entry.subscription.index) and not (entry.reads_in_flight or entry.is_evicted)
-
-
-async def _read_or_serve_stale(
-    read: Callable[[], Awaitable[Response]], lookup_stale: Callable[[], Response | None]
-) -> Response:
-    if lookup_stale() is None:
-        return await read()
-    # Every read tries the server first, so that a denial takes effect as soon as the outage ends.
-    with suppress(ConnectionFailed, TimeoutError):
-        async with asyncio.timeout(STALE_TIMEOUT_SECONDS):
-            response = await read()
-        if not is_outage(response):
-            return response
-    return lookup_stale() or await read()  # the entry may have expired meanwhile

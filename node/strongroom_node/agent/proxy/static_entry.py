@@ -1,9 +1,12 @@
 """An entry of the static secret cache, and the requests and responses that it can hold. No I/O."""
 
 import asyncio
+import math
 import re
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
+from datetime import datetime
+from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
@@ -20,7 +23,7 @@ _HEADERS_OMITTED_FROM_KEY: Final = frozenset(
 """Headers that the cache key omits, so that different programs with the same token share an entry."""
 
 _BATCH_TOKEN_PREFIXES: Final = ("hvb.", "b.")
-"""The prefixes of batch tokens. Their reads are not cached: a watch does not detect their expiry in time."""
+"""The prefixes of batch tokens. Their reads are never a hit: a watch does not detect their expiry in time."""
 
 _VERSION_QUERY: Final = re.compile(r"(version=\d{1,9})?")
 _LIST_REQUESTS: Final = frozenset({("LIST", ""), ("LIST", "list=true"), ("GET", "list=true")})
@@ -43,9 +46,14 @@ class EntryKey(NamedTuple):
         return self.path.endswith("/")
 
     @property
+    def has_batch_token(self) -> bool:
+        """Whether the caller's token is a batch token."""
+        return self.token.startswith(_BATCH_TOKEN_PREFIXES)
+
+    @property
     def is_for_outage_only(self) -> bool:
         """Whether the request is always forwarded while the server responds."""
-        return self.is_listing or bool(self.query)
+        return self.is_listing or bool(self.query) or self.has_batch_token
 
 
 class MountLookup(NamedTuple):
@@ -79,6 +87,8 @@ class Entry:
     index: int | None = None
     """The watch's index when `response` was read."""
     fetched_at: float = 0.0
+    deleted_at: float = math.inf
+    """The monotonic time at which `delete_version_after` deletes the version in `response`."""
     mount: MountLookup | None = None
     is_fresh: bool = False
     """Whether `response` can be a hit. Otherwise it is only served during an outage."""
@@ -101,7 +111,6 @@ def build_entry_key(request: ProxyRequest) -> EntryKey | None:
         and raw_path.startswith("/v1/")
         and not (request.body or request.is_wrapped)
         and request.token
-        and not request.token.startswith(_BATCH_TOKEN_PREFIXES)
     ):
         return None
     caller = ProxyRequest("", "", request.headers).compute_cache_key(_HEADERS_OMITTED_FROM_KEY)
@@ -139,12 +148,23 @@ def _parse_data(response: Response) -> Body:
 
 
 def is_static_secret(response: Response) -> bool:
-    """Return whether a response is from a KV engine, and changes only with a write."""
+    """Return whether a response is from a KV engine, and has neither a lease nor a wrapping token."""
     try:
         envelope = response.envelope() if response.status == 200 and not is_stale(response) else None
     except ResponseInvalid:
         return False
-    if envelope is None or envelope.mount_type not in ("kv", "generic") or envelope.lease_id or envelope.wrap_info:
+    if envelope is None or envelope.lease_id or envelope.wrap_info:
         return False
-    metadata = (envelope.data or {}).get("metadata")
-    return not (isinstance(metadata, dict) and metadata.get("deletion_time"))  # set by `delete_version_after`
+    return envelope.mount_type in ("kv", "generic")
+
+
+def compute_seconds_until_deletion(response: Response) -> float:
+    """Return how long a version remains readable by the server's clock: infinity without a limit, and 0 if unknown."""
+    metadata = _parse_data(response).get("metadata")
+    if not (isinstance(metadata, dict) and (deletion_time := metadata.get("deletion_time"))):
+        return math.inf
+    try:
+        remaining = datetime.fromisoformat(deletion_time) - parsedate_to_datetime(response.get_header("Date"))
+    except (TypeError, ValueError):
+        return 0.0
+    return remaining.total_seconds() - 1  # `Date` is rounded down

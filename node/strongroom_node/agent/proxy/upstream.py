@@ -35,6 +35,7 @@ class Upstream:
         Raises ConnectionFailed or ContentInvalid.
         """
         failures = stale_retries = 0
+        retries_max = self._retries_max if request.may_retry else 0
         clock = self._session.clock
         deadline = clock.monotonic() + OVERLOAD_WAIT_SECONDS_MAX
         while True:
@@ -43,12 +44,12 @@ class Upstream:
                 response = await self._session.forward(request.method, request.target, headers, request.body)
             except ConnectionFailed as error:
                 failures += 1
-                if failures > self._retries_max or not error.is_retryable or (error.was_sent and not request.is_read):
+                if failures > retries_max or not error.is_retryable or (error.was_sent and not request.is_read):
                     raise
                 await clock.sleep(REQUEST_BACKOFF.compute_delay(failures, clock.random()))
                 continue
             delay = compute_overload_delay(failures + 1, response, clock.random(), deadline - clock.monotonic())
-            if delay is not None and failures < self._retries_max:
+            if delay is not None and failures < retries_max:
                 failures += 1
                 await clock.sleep(delay)
                 continue

@@ -15,7 +15,7 @@ from strongroom_node.agent.options import AgentOptions
 from strongroom_node.agent.plan import load_plan
 from strongroom_node.agent.proxy import static_cache
 from strongroom_node.agent.proxy.messages import is_stale
-from strongroom_node.agent.proxy.outage import LOOKUP_INTERVAL_SECONDS_MAX
+from strongroom_node.agent.proxy.outage import LOOKUP_INTERVAL_SECONDS_MAX, OUTAGE_RECHECK_SECONDS
 from strongroom_node.watch import protocol
 
 pytestmark = pytest.mark.integration
@@ -51,12 +51,13 @@ def outage(app, upstream, clock, monkeypatch):
     """Return a context in which the token `t` has cached `kv/a` and `kv/b`, and the server responds with 503."""
     monkeypatch.setattr(static_cache, "WATCH_START_TIMEOUT_SECONDS", 60)
     monkeypatch.setattr(static_cache, "STALE_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr(static_cache, "OUTAGE_TIMEOUT_SECONDS", 60)
 
     @asynccontextmanager
-    async def outage(lookup=None, block=STALE):
+    async def outage(lookup=None, block=STALE, vault=NO_RETRIES):
         upstream.script(LOOKUP, lookup or describe_token(0), fail(503))
         upstream.script("sys/watch", report_first_indexes)
-        async with running_proxy(app, block, address=upstream.address, vault=NO_RETRIES, clock=clock) as proxy:
+        async with running_proxy(app, block, address=upstream.address, vault=vault, clock=clock) as proxy:
             for path in ("kv/a", "kv/b"):
                 upstream.script(path, respond(body=SECRET))
                 await proxy.get(path, "t")
@@ -75,6 +76,34 @@ async def test_stale_secret_is_served_if_the_server_cannot_respond(outage, upstr
         response = await proxy.get("kv/a", "t")
         assert (response.json(), is_stale(response), response.get_header("Age")) == (SECRET, True, "1000")
         assert proxy.running.metric("cache.stale") == 1
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [fail(503, Retry_After="1", X_Strongroom_Outcome="rejected"), DISCONNECT, hang],
+    ids=["503", "disconnect", "hang"],
+)
+async def test_only_the_first_read_of_a_start_waits_for_the_server(outage, upstream, monkeypatch, failure):
+    async with outage(vault="") as proxy:  # the clock stands still, so a retry would never be sent
+        assert is_stale(await proxy.get("kv/a", "t"))
+        monkeypatch.setattr(static_cache, "STALE_TIMEOUT_SECONDS", None)
+        monkeypatch.setattr(static_cache, "OUTAGE_TIMEOUT_SECONDS", 0.01 if failure is hang else None)
+        for path in ("kv/b", LOOKUP):
+            upstream.script(path, failure)
+            assert is_stale(await proxy.get(path, "t"))
+
+
+@pytest.mark.parametrize("has_recovered", [True, False])
+async def test_slow_denial_arrives_after_a_recovery_or_a_recheck(outage, upstream, clock, monkeypatch, has_recovered):
+    async with outage() as proxy:
+        assert is_stale(await proxy.get("kv/a", "t"))
+        clock.advance(OUTAGE_RECHECK_SECONDS - 1)
+        upstream.script("kv/b", respond(body=SECRET) if has_recovered else fail(503))
+        await proxy.get("kv/b", "t")
+        clock.advance(0 if has_recovered else 1)
+        monkeypatch.setattr(static_cache, "OUTAGE_TIMEOUT_SECONDS", 0)
+        upstream.script("kv/a", fail(403))
+        assert (await proxy.get("kv/a", "t")).status == 403
 
 
 @pytest.mark.parametrize(("ttl", "seconds"), [(0, 3600), (9000, 3600), (100, 100)])
@@ -323,6 +352,7 @@ async def test_secret_in_a_namespace_outlasts_an_outage_but_not_a_lock(app, rela
     path = "kv/a" if is_in_header else f"{app.name}/kv/a"
     headers = {"X_Vault_Namespace": app.name} if is_in_header else {}
     monkeypatch.setattr(static_cache, "STALE_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr(static_cache, "OUTAGE_TIMEOUT_SECONDS", 60)
     async with running_proxy(app, STALE, address=f"http://{relay.address}", vault=NO_RETRIES, clock=clock) as proxy:
         await proxy.get_until(path, is_hit, token, **headers)
         await wait_until(lambda: LOOKUP_INTERVAL_SECONDS_MAX in clock.delays)
@@ -352,6 +382,7 @@ async def test_cached_secret_is_served_without_a_quorum_until_a_revocation_or_th
             assert (is_stale(response), response.data()["data"]) == (True, {"value": "MARKED"})
 
             monkeypatch.setattr(static_cache, "STALE_TIMEOUT_SECONDS", 60)  # a busy host must not count as an outage
+            monkeypatch.setattr(static_cache, "OUTAGE_TIMEOUT_SECONDS", 60)
             await asyncio.to_thread(cluster.start, others[0])
             cluster.wait(lambda: cluster.health(survivor) in {200, 429}, "the quorum is back")
             app.write("auth/token/revoke", token=token)

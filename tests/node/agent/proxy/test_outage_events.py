@@ -7,6 +7,7 @@ from support.servers.proxies import AUTO_TOKEN, get_token, is_hit, running_proxy
 
 from strongroom_node.agent.proxy import static_cache
 from strongroom_node.agent.proxy.messages import is_stale
+from strongroom_node.agent.proxy.outage import LOOKUP_INTERVAL_SECONDS_MAX
 
 pytestmark = pytest.mark.integration
 
@@ -187,3 +188,68 @@ async def test_locked_namespace_has_no_stale_secret_until_it_is_unlocked(app, pr
     await cut_off(proxy, relay)
     for target in (path, f"{MOUNTS}/{path}"):
         assert (await proxy.get(target, **headers)).status == (200 if is_unlocked else 500)
+
+
+@pytest.mark.parametrize("operation", ["delete", "destroy"])
+async def test_earlier_version_is_not_served_after_its_deletion(app, proxy, relay, path, operation):
+    app.put("a", "rotated")
+    await proxy.get(f"{path}?version=1")
+    await wait_for_entries(proxy, 1, "MARKED")
+    app.write(f"secret/{operation}/{app.name}/a", versions=[1])
+    await wait_for_entries(proxy, 0, "MARKED")
+    await cut_off(proxy, relay)
+    assert (await proxy.get(f"{path}?version=1")).status == 500
+
+
+async def test_version_is_not_served_after_a_policy_denies_the_parameter(app, proxy, relay, clock, path):
+    text = f'path "{path}" {{\n capabilities = ["read"]\n%s }}'
+    app.write(f"sys/policies/acl/{app.name}", policy=text % "")
+    targets = [path, f"{path}?version=1"]
+    for target in targets:
+        await proxy.get(target)
+    await wait_for_entries(proxy, 2)
+    app.write(f"sys/policies/acl/{app.name}", policy=text % 'denied_parameters = { "version" = [] }')
+    clock.advance(300)
+    await wait_for_entries(proxy, 1)
+    await cut_off(proxy, relay)
+    assert [(await proxy.get(target)).status for target in targets] == [200, 500]
+
+
+async def test_version_with_a_deletion_time_is_served_until_then(app, proxy, relay, clock, path):
+    app.write(f"secret/metadata/{app.name}/a", delete_version_after="1000s")
+    app.put("a", "temporary")
+    await proxy.get(path)
+    await wait_for_entries(proxy, 1)
+    assert not is_hit(await proxy.get(path))
+    await cut_off(proxy, relay)
+    for status in (200, 500):
+        clock.advance(500)
+        assert (await proxy.get(path)).status == status
+
+
+async def test_batch_token_of_auto_auth_gets_secrets_until_it_expires(app, proxy, relay, clock, path):
+    app.write(app.role_path, token_type="batch", token_ttl=1000)
+    await proxy.get(path)
+    app.write("auth/token/revoke", token=app.read("token"))
+    await proxy.running.wait_for(lambda: app.read("token").startswith("hvb."), step=0.1)
+    await wait_for_entries(proxy, 1)
+    assert not is_hit(await proxy.get(path))
+    await cut_off(proxy, relay)
+    for status in (200, 500):
+        clock.advance(500)
+        assert (await proxy.get(path)).status == status
+
+
+async def test_locked_namespace_does_not_affect_the_other_secrets_of_a_token(app, proxy, relay, clock, path):
+    app.write(f"sys/namespaces/{app.name}")
+    app.write(f"{app.name}/sys/mounts/kv", type="kv")
+    app.write(f"{app.name}/kv/a", value="MARKED")
+    await proxy.get("kv/a", X_Vault_Namespace=app.name)
+    await proxy.get(path)
+    await wait_for_entries(proxy, 2)
+    app.write(f"sys/namespaces/api-lock/lock/{app.name}")
+    await wait_for_entries(proxy, 1)
+    clock.advance(LOOKUP_INTERVAL_SECONDS_MAX)
+    await wait_until(lambda: pytest.approx(LOOKUP_INTERVAL_SECONDS_MAX) in clock.delays)
+    await cut_off(proxy, relay)
+    assert is_stale(await proxy.get(path))
