@@ -225,6 +225,23 @@ class Ledger:
             await tx.commit()
             after = keys[-1]
 
+    async def schedule_migration(self) -> None:
+        """Schedule every namespace's periodic work, which migrates older records. An idle one would never run it."""
+        after = ""
+        while namespace_ids := self._store.records_view.list_page("", after, _ADVANCE_BATCH_SIZE):
+            with self._store.transaction() as tx:
+                for namespace_id in namespace_ids:
+                    if self._store.get(namespace_id, tx) is not None:
+                        entry = self.get(namespace_id, tx)
+                        # Counted as a write, so that a job that began in the older format is repeated.
+                        due_entry = replace(entry, periodic_due=self._now(), writes=entry.writes + 1)
+                        self._put_entry(tx.for_view(self._entries), namespace_id, entry, due_entry)
+            await tx.commit()
+            after = namespace_ids[-1]
+        with self._store.transaction() as tx:
+            self._store.mark_migration_scheduled(tx)
+        await tx.commit()
+
     def delete_due(self, tx: Transaction, work: DueWork) -> None:
         """Delete an entry of the due index whose namespace does not exist."""
         tx.for_view(self._due_index).delete(work.key)

@@ -1,8 +1,8 @@
 """Runs the scheduled work of all namespaces other than root, on the active node.
 
 A job opens (loads) one namespace, runs its due work, and stores the next due time in the ledger, which holds each
-namespace's usage and due times. An idle namespace is never opened. Jobs run concurrently. All background lease work
-shares one rate limiter, so a namespace with many due leases cannot starve the others.
+namespace's usage and due times. An idle namespace is opened only to migrate its records. Jobs run concurrently. All
+background lease work shares one rate limiter, so a namespace with many due leases cannot starve the others.
 """
 
 import asyncio
@@ -90,6 +90,8 @@ class NamespaceScheduler:
         """Start the jobs that are due, as fast as the rate limiter allows. Return the next job's due time."""
         if not self._store.has_ever_had_namespaces:
             return math.inf
+        if self._store.needs_migration:
+            await self._ledger.schedule_migration()
         if self._clock_step_detector.needs_correction():
             await self._ledger.correct_due_times()
             self._clock_step_detector.mark_due_times_corrected()

@@ -11,6 +11,7 @@ import msgspec
 
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX, is_valid_name, parse_namespace_suffix
 from strongroom_node.sdk.errors import NamespaceLocked, NotFound
+from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.namespace import ROOT_ID, ROOT_NAMESPACE, Namespace
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.entry import NAMESPACE_PREFIX
@@ -28,6 +29,9 @@ It is four times the number of namespaces that can be loaded at once, because mi
 
 _GENERATION_NAME: Final = "records"
 """Name of the generation counter that changes with every write of a record, and so invalidates the lookup caches."""
+
+_MIGRATION_MARKER: Final = f"format-{KEYED_HASH_FORMAT}"
+"""Written once every namespace from before this storage format has its periodic work scheduled."""
 
 
 class NamespaceLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -127,6 +131,15 @@ class NamespaceStore:
         return self._scope.generation(_GENERATION_NAME) != 0
 
     @property
+    def needs_migration(self) -> bool:
+        """Return whether the storage format has been raised, and the namespaces' migration is not yet scheduled."""
+        return not self._scope.generation(_MIGRATION_MARKER) and self._barrier.is_format_readable(KEYED_HASH_FORMAT)
+
+    def mark_migration_scheduled(self, tx: Transaction) -> None:
+        """Record that no namespace waits for its migration to be scheduled."""
+        self._scope.mark_changed(tx, _MIGRATION_MARKER)
+
+    @property
     def records_view(self) -> StorageView:
         """Return the view of all records, by namespace ID."""
         return self._records
@@ -163,6 +176,8 @@ class NamespaceStore:
 
     def put(self, tx: Transaction, record: NamespaceRecord) -> None:
         """Store a record."""
+        if not self.has_ever_had_namespaces and self.needs_migration:  # the first namespace has no older data
+            self.mark_migration_scheduled(tx)
         tx.for_view(self._records).put(record.id, msgspec.msgpack.encode(record))
         tx.for_view(self.get_child_names_view(record.parent_id)).put(record.name, record.id.encode())
         self._scope.mark_changed(tx, _GENERATION_NAME)

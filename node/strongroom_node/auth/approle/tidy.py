@@ -1,7 +1,6 @@
 """Delete expired secret IDs and those of deleted roles, and move the role ID index of earlier releases."""
 
 import math
-from contextlib import suppress
 from typing import Final
 
 from strongroom_node.auth.approle import role_id_index
@@ -13,7 +12,6 @@ from strongroom_node.auth.approle.secret_id_store import (
     delete_secret_id,
     parse_expiry_key,
 )
-from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.sdk.internal._keyed_hash import KEYED_HASH_FORMAT
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -27,8 +25,7 @@ PAGES_MAX: Final = 64
 
 async def run_periodic_work(engine: AppRoleEngine) -> float:
     """Tidy the mount, and return the next due time."""
-    with suppress(TooManyRequests):  # the namespace is full; the write that frees space schedules another run
-        await _rehash_role_ids(engine)
+    await _rehash_role_ids(engine)
     return await delete_obsolete_secret_ids(engine)
 
 

@@ -1,12 +1,10 @@
 """Move the index entries of AppRole aliases to keyed hashes, also for the roles that never log in again."""
 
-from contextlib import suppress
 from typing import Final
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity import alias_index, entities, keys
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
-from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_storage.view import StorageView
 
 _PAGE_SIZE: Final = 64
@@ -19,8 +17,7 @@ async def rehash_role_id_aliases(engine: IdentityEngine) -> None:
     async for directory in iter_time_sliced(view.list_page(keys.ALIAS_NAME)):
         mount = engine.find_mount(directory.removesuffix("/"))
         if mount is not None and mount.type == "approle":
-            with suppress(TooManyRequests):  # the namespace is full; the write that frees space schedules another run
-                await _rehash_mount(view, mount.accessor)
+            await _rehash_mount(view, mount.accessor)
 
 
 async def _rehash_mount(view: StorageView, accessor: str) -> None:

@@ -3,12 +3,14 @@
 from hashlib import blake2b, sha256
 
 import pytest
+from support.harness.namespaces import create_namespaces, run_due_work
 from support.harness.node import running_node
 from support.pytest_plugins import request_observer
 
 from strongroom_node.auth.approle import tidy
 from strongroom_node.engines.identity import role_id_aliases
 from strongroom_node.identity.imported_lockouts import ImportedLockout
+from strongroom_node.namespaces import ledger
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.barrier.barrier import Barrier
 
@@ -22,9 +24,9 @@ async def node():
         yield running
 
 
-async def write_role(node, name, role_id):
+async def write_role(node, name, role_id, namespace=""):
     fields = {"role_id": role_id, "bind_secret_id": False, "token_bound_cidrs": "127.0.0.0/8"}
-    await node.request("update", f"auth/approle/role/{name}", **fields)
+    await node.request("update", f"{namespace}auth/approle/role/{name}", **fields)
 
 
 async def log_in(node, role_id):
@@ -103,3 +105,25 @@ async def test_replaced_role_id_of_an_older_format_stops_working(node, monkeypat
     await write_role(node, "web", "new")
     with pytest.raises(BadRequest):
         await log_in(node, "old")
+
+
+async def test_idle_namespaces_move_their_entries_once_the_format_is_raised(node, monkeypatch):
+    def count_public_hashes():
+        return sum(b"/role-id/" in key or b"/#" in key for key in list_keys(node))
+
+    monkeypatch.setattr(ledger, "_ADVANCE_BATCH_SIZE", 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(Barrier, "is_format_readable", lambda _barrier, number: number <= 6)
+        for path in ("a", "a/b"):
+            await create_namespaces(node, path)
+            await node.request("update", f"{path}/sys/auth/approle", type="approle")
+            await write_role(node, "web", "guess", f"{path}/")
+            await node.request("update", f"{path}/auth/approle/login", "", role_id="guess")
+        await node.request("update", "sys/quotas/namespace/a", max_bytes=1)
+        for _ in range(3):
+            await run_due_work(node, 61)
+        assert count_public_hashes() == 4
+    await create_namespaces(node, "new")
+    await run_due_work(node, 1)
+    assert count_public_hashes() == 0
+    assert not node.core.namespaces.store.needs_migration
