@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import replace
 from typing import NamedTuple
 
 import structlog
@@ -9,6 +10,7 @@ import structlog
 from strongroom_node.core.hold import TakeoverHold, permit_own_credentials
 from strongroom_node.core.mounts.router import Route, Router
 from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.engines import registry as engine_registry
 from strongroom_node.lease_index.lease import Lease
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest, Internal, RequestError, SystemUnreachable
@@ -112,7 +114,11 @@ class LeasedSecrets:
         request = _build_request(Operation.RENEW, route, lease)
         request.increment = increment
         with self._permit_if_own(lease):
-            return await handler.secret_type.renew(route.engine, request) or Response()
+            response = await handler.secret_type.renew(route.engine, request) or Response()
+        if response.secret is not None and (route.mount.is_external or route.mount.type not in engine_registry.BUILTIN):
+            # A plugin may omit the limit at a renewal, which must not lift it.
+            response.secret = replace(response.secret, max_ttl=response.secret.max_ttl or lease.max_ttl)
+        return response
 
     async def extend_expiry(self, lease: Lease, expire_time: float) -> None:
         """Have the engine set a lease's new expiry in the external system."""

@@ -120,8 +120,7 @@ class LeaseStore:
             return response
         now = self.now()
         secret = response.secret
-        # A plugin may omit the limit at a renewal, which must not lift it.
-        requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=secret.max_ttl or lease.max_ttl)
+        requested_ttl = RequestedTTL(increment, ttl=secret.ttl, max_ttl=secret.max_ttl)
         granted_ttl = compute_ttl(requested_ttl, limits(lease.path), lease.issue_time, now)
         expire_time = (
             min(granted_ttl.expire_time, lease.expiry_limit) if lease.expiry_limit else granted_ttl.expire_time
@@ -138,6 +137,7 @@ class LeaseStore:
             renewed_lease = replace(
                 stored_lease,
                 ttl=ttl,
+                max_ttl=secret.max_ttl,
                 expire_time=expire_time,
                 due=expire_time,
                 last_renewal=now,

@@ -16,7 +16,7 @@ from strongroom_storage.crypto.entropy import random_base62
 
 
 async def renew_secret(lease, increment):
-    return Response(secret=Secret(kind="creds", ttl=600.0))
+    return Response(secret=Secret(kind="creds", ttl=600.0, max_ttl=lease.max_ttl))
 
 
 async def test_lease_id_is_prefixed_with_the_request_path(harness):
@@ -333,7 +333,7 @@ async def test_expired_lease_is_rejected_before_its_engine_is_called(harness):
 
 
 @pytest.mark.parametrize(
-    ("engine_max", "mount_max", "ttl"), [(2000, 9000, 2000), (0, 9000, 1000), (700, 9000, 700), (0, 800, 800)]
+    ("engine_max", "mount_max", "ttl"), [(2000, 9000, 2000), (0, 9000, 5000), (700, 9000, 700), (0, 800, 800)]
 )
 async def test_renewal_is_capped_by_the_current_max_ttl_of_the_engine_and_the_mount(
     harness, engine_max, mount_max, ttl

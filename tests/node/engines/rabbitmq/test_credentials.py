@@ -5,6 +5,7 @@ import itertools
 import pytest
 from support.fakes.scripted_auth import log_in, mount_scripted
 
+from strongroom_node.engines import registry
 from strongroom_node.sdk.errors import BadRequest, SystemRejected, SystemUnreachable
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
@@ -122,3 +123,16 @@ async def test_404_from_a_wrong_url_does_not_count_as_revoked(node, rabbitmq):
 
 async def test_credentials_for_an_unknown_role_are_rejected(node):
     assert (await node.expect_error("read", "rabbitmq/creds/other")).messages == ("unknown role: other",)
+
+
+@pytest.mark.parametrize(("is_plugin", "last_ttl"), [(False, 5000), (True, 700)])
+async def test_renewal_follows_a_max_ttl_that_is_lowered_raised_or_removed(node, monkeypatch, is_plugin, last_ttl):
+    await node.request("update", "rabbitmq/config/lease", ttl=60, max_ttl=100)
+    lease_id = (await node.request("read", "rabbitmq/creds/app")).secret.lease_id
+    if is_plugin:
+        monkeypatch.setattr(registry, "BUILTIN", {})
+    for seconds, max_ttl, expected in ((0, 80, 80), (0, 900, 900), (200, 0, last_ttl)):
+        node.time += seconds
+        await node.request("update", "rabbitmq/config/lease", ttl=60, max_ttl=max_ttl)
+        renewed = await node.request("update", "sys/leases/renew", lease_id=lease_id, increment=5000)
+        assert renewed.secret.ttl == expected
