@@ -37,8 +37,9 @@ async def invite(engine: IdentityEngine, request: Request) -> Response:
 async def _authorize_reset(engine: IdentityEngine, request: Request) -> None:
     """Apply the restrictions on `admin-destroy`, because an invitation's holder can replace the entity's factor."""
     authorizer = await engine.load_authorizer(request)
+    parameters = {name: value for name, value in request.data.items() if name in _METHOD_AND_ENTITY}
     for method_type in ("totp", "webauthn"):  # one by one, so that `webauthn/*` needs no grant for TOTP
-        query = Query((Operation.UPDATE,), f"identity/mfa/method/{method_type}/admin-destroy", request.data)
+        query = Query((Operation.UPDATE,), f"identity/mfa/method/{method_type}/admin-destroy", parameters)
         await authorizer.require_equivalents(request, [query])
 
 

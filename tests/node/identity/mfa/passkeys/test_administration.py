@@ -152,3 +152,16 @@ async def test_invitation_fails_if_an_enrollment_was_in_flight_during_its_author
     monkeypatch.setattr(EntityPasskeys, "is_entity_enrolled", lambda _passkeys: False)
     with pytest.raises(BadRequest, match="has just enrolled"):
         await ann.invite()
+
+
+async def test_constraints_on_admin_destroy_restrict_the_entity_of_an_invitation_but_not_its_ttl(node, party, ann, bob):
+    async def invite_ann(allowed_person):
+        constraint = f'allowed_parameters = {{ method_id = [], entity_id = ["{allowed_person.entity_id}"] }}'
+        rules = allow(f"{METHODS}/*", "update") + allow(f"{METHODS}/admin-destroy", "update", extra=constraint)
+        await node.policy("desk", rules)
+        fields = {"method_id": party.method_id, "entity_id": ann.entity_id, "ttl": "1h"}
+        await node.request("update", f"{METHODS}/admin-invite", await node.token("desk"), **fields)
+
+    await invite_ann(ann)
+    with pytest.raises(PermissionDenied):
+        await invite_ann(bob)
