@@ -107,6 +107,8 @@ class ClusterJoiner:
     def _retry_request(self, request: _JoinRequest) -> None:
         """Retry a request in the background. Each loop serves one position of the queue, so none is ever canceled."""
         if request in self._retried_requests:
+            self._retried_requests.remove(request)
+            self._retried_requests.append(request)
             return
         position = len(self._retried_requests)
         self._retried_requests.append(request)

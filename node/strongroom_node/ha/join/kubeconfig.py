@@ -62,10 +62,12 @@ def _create_pod_client(environ: Mapping[str, str], searched_paths: str) -> Kuber
 
 
 def _load_kubeconfig(path: Path) -> KubernetesClient:
-    if path.stat().st_size > _FILE_BYTES_MAX:
+    with path.open("rb") as file:  # a file in /proc reports the size 0, however long it is
+        content = file.read(_FILE_BYTES_MAX + 1)
+    if len(content) > _FILE_BYTES_MAX:
         raise OSError(f"{path} is too large for a kubeconfig")
     try:
-        document = yaml.safe_load(path.read_bytes())
+        document = yaml.safe_load(content)
         context = _find_entry(document, "context", document["current-context"])
         cluster = _find_entry(document, "cluster", context["cluster"])
         user = _find_entry(document, "user", context["user"]) if context.get("user") else {}

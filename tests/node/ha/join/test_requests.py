@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 
 from strongroom_node.ha.join.client import JoinUnavailable
+from strongroom_node.ha.join.kubeconfig import load_client
 from strongroom_node.ha.join.targets import JoinTarget
 from strongroom_node.runtime import join
 from strongroom_node.sdk.errors import BadRequest
@@ -39,12 +40,13 @@ async def test_only_the_latest_different_requests_are_retried_beside_retry_join(
     monkeypatch.setattr(JoinTarget, "create_tls_context", lambda _target: None)  # loading the system's CAs is slow
     configured, *requested = (f"http://node-{number}.test" for number in range(20))
     joiner.start([JoinTarget(configured)], non_voter=False)
-    for address in requested + requested[-1:] * 20:
+    repeated = requested[-join.RETRIED_REQUESTS_MAX - 1]  # the oldest one when it is sent again
+    for address in [*requested[:-1], repeated, *requested[-1:] * 20]:
         assert await joiner.handle_join_request({"leader_api_addr": address, "retry": True}) == {"joined": True}
         await asyncio.sleep(0)
     attempts.clear()
     await wait_until(lambda: len(attempts) > 50)
-    assert set(attempts) == {configured, *requested[-join.RETRIED_REQUESTS_MAX :]}
+    assert set(attempts) == {configured, repeated, *requested[1 - join.RETRIED_REQUESTS_MAX :]}
     assert sum(task.get_name() == "joining" for task in asyncio.all_tasks()) == 1 + join.RETRIED_REQUESTS_MAX
 
 
@@ -60,3 +62,14 @@ async def test_caller_gets_the_same_error_for_every_file_that_it_names(joiner, t
         await joiner.handle_join_request({"auto_join": f"provider=k8s kubeconfig={file}"})
     assert str(error.value) == "failed to join raft cluster: the node's log has the cause"
     assert cause in str(logs)
+
+
+def test_size_limit_applies_to_a_file_that_reports_no_size(tmp_path, monkeypatch):
+    file = tmp_path / "file"
+    file.touch()
+    empty_status = file.stat()  # as for the files in /proc
+    os.truncate(file, 9 << 20)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(file), "stat", lambda _path, **_options: empty_status)
+        with pytest.raises(OSError, match="too large"):
+            load_client(str(file), {})
