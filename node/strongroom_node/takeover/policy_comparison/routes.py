@@ -146,7 +146,8 @@ class RouteIndex:
     ) -> None:
         """Index mounts, each with its path relative to the namespace. A plugin's routes are unknown.
 
-        `has_secret` returns whether a KV v2 secret exists, given its mount's path and its name.
+        `has_secret` returns whether a KV v2 secret exists, given its mount's path and its name, which may have
+        `ANY_NAME` as a wildcard.
         """
         mounts = list(mounts)
         self._has_secret = has_secret
@@ -204,6 +205,8 @@ class RouteIndex:
         There, a rule for `kv/metadata/a/` decides whether the secret `a` is read or deleted. With `needs_secret`,
         only the requests for existing secrets count.
         """
+        if needs_secret and "{{" in pattern:  # a template names one folder for each caller, not every secret
+            return
         for mount_path, route in self._slashed_routes.find(pattern):
             path = build_common_path(mount_path + route.pattern, pattern)
             if path is None or product not in route.products:

@@ -33,12 +33,14 @@ from strongroom_node.policy.query import Query
 from strongroom_node.policy.rules import PathRule, Policy
 from strongroom_node.sdk.names.validation import PATH_METACHARACTERS
 from strongroom_node.takeover.errors import Obsolete, Omitted
+from strongroom_node.takeover.policy_comparison.examples import ANY_NAME
 from strongroom_node.takeover.policy_comparison.index import PatternIndex
 from strongroom_node.takeover.policy_comparison.pairs import PolicyComparison, list_folders
 from strongroom_node.takeover.policy_comparison.routes import RouteIndex
 from strongroom_node.takeover.policy_comparison.single_rules import OWN_ENTITY_RULE, describe_rule_differences
 from strongroom_storage.codec import unpack
 from strongroom_storage.errors import KeyInvalid, KeyTooLong
+from strongroom_storage.view import StorageView
 
 _ACL_PREFIX: Final = "sys/policy/acl/"
 _ACL_FIELDS: Final = frozenset({"name", "text", "modified", "version", "expires_at", "cas_required"})
@@ -94,7 +96,7 @@ class _PolicyContext:
 
     def _has_secret(self, mount_path: str, name: str) -> bool:
         try:
-            return self._mounts[mount_path].view.get(METADATA + name) is not None
+            return _has_matching_key(self._mounts[mount_path].view, METADATA, name)
         except (KeyInvalid, KeyTooLong):
             return False
 
@@ -107,6 +109,15 @@ class _PolicyContext:
             for path, mount in mounts.items()
             for route in second_paths.list_openbao_routes([replace(mount.entry, path=path)])
         )
+
+
+def _has_matching_key(view: StorageView, prefix: str, path: str) -> bool:
+    """Return whether a key below a prefix matches a path, in which `ANY_NAME` stands for any segment."""
+    if ANY_NAME not in path:
+        return view.get(prefix + path) is not None
+    directory, _, rest = path.partition(ANY_NAME)
+    names = (name for name in view.list_page(prefix + directory) if name.endswith("/") == bool(rest))
+    return any(_has_matching_key(view, prefix + directory + name, rest.removeprefix("/")) for name in names)
 
 
 def _has_case_sensitive_names(mount: HandbackMount) -> bool:

@@ -143,19 +143,24 @@ async def test_rule_that_a_slash_after_a_secret_escapes_needs_consent(node, tmp_
         "conditional": rule("@/*", "read") + rule("@/metadata/a", "read", MFA),
         "read-only": rule("@/*", ALL) + rule("@/metadata/a", "read list"),
         "namesake": rule("@/metadata/a/*", "delete"),
+        "any-namesake": rule("@/metadata/+/*", "delete"),
+        "nested-namesake": rule("@/metadata/+/c/*", "delete"),
         "policy": rule(f"{PREFIX}a", "deny"),
         "system": rule("sys/host-info", "deny"),
     }
     others = {
         "both": rule("@/*", "read") + rule("@/metadata/a", "deny") + rule("@/metadata/a/", "deny"),
         "folder": rule("@/metadata/ab", "list") + rule("@/metadata/ab/*", ALL),
+        "any-folder": rule("@/metadata/+/a/*", ALL),
+        "own-folder": rule("@/metadata/{{identity.entity.id}}/*", ALL),
         "granted": rule("@/metadata/a", ALL) + rule("@/metadata/a/*", ALL),
         "invalid": rule(f"@/metadata/{'a' * 600}/*", "read") + rule("@/metadata/../*", "read"),
     }
     (escaped if target == "openbao" else others)["data"] = rule("@/*", ALL) + rule("@/data/a", "deny")
     for name, text in (escaped | others).items():
         await node.request("update", f"sys/mounts/{name}", type="kv-v2")
-        await node.request("update", f"{name}/data/a", data={"value": "1"})
+        for secret in ("a", "b/c"):
+            await node.request("update", f"{name}/data/{secret}", data={"value": "1"})
         await write_policies(node, {name: text.replace("@", name)})
     consents = select_policies((await hand_back_node(node, tmp_path, target)).omitted)
     assert {path.removesuffix("/slash") for path in consents if path.endswith("/slash")} == escaped.keys()
