@@ -35,6 +35,7 @@ PROGRAMS = {
     "namespaces": "benchmarks.macro.namespaces",
     "scim": "benchmarks.macro.scim",
     "search": "benchmarks.macro.search",
+    "sizes": "benchmarks.macro.sizes",
     "sync": "benchmarks.macro.sync",
     "usage": "benchmarks.macro.usage",
     "soak": "benchmarks.macro.soak",

@@ -41,6 +41,11 @@ class Tally:
             status = response[9:12].decode("latin-1") or "closed"
             self.bad[status] = self.bad.get(status, 0) + 1
 
+    def summarize(self, seconds: float) -> dict:
+        """Return the result of a measurement that took `seconds`."""
+        latency_us = compute_percentiles(self.latencies)
+        return {"requests": len(self.latencies), "seconds": seconds, "bad": self.bad, "latency_us": latency_us}
+
 
 class PlainChannel:
     """A connection without TLS."""
@@ -265,14 +270,18 @@ def compute_percentiles(seconds: list[float]) -> dict[str, float]:
     return {name: round(times[min(last, int(share * len(times)))] * 1e6) for name, share in shares.items()}
 
 
+def create_tls_context(curve: str = "") -> ssl.SSLContext:
+    """Create a client context that verifies nothing. With `curve`, it offers only that key exchange group."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if curve:
+        context.set_ecdh_curve(curve)
+    return context
+
+
 def run(job: dict, report: Callable[[str], None]) -> None:
     """Run a job with the fields that `rounds.measure` sends."""
-    context = None
-    if job["tls"]:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        if job["curve"]:
-            context.set_ecdh_curve(job["curve"])
+    context = create_tls_context(job["curve"]) if job["tls"] else None
     callers, tally = Callers(context, reconnects=job["reconnects"]), Tally()
     requests = [request.encode() for request in job["requests"]]
     for number in range(job["connections"]):
@@ -293,13 +302,7 @@ def run(job: dict, report: Callable[[str], None]) -> None:
         run_open(callers, rate, max(1, int(rate * seconds)), tally)
     else:
         run_closed(callers, seconds, tally)
-    result = {
-        "requests": len(tally.latencies),
-        "seconds": time.perf_counter() - start,
-        "own_cpu_seconds": time.process_time() - cpu_start,
-        "bad": tally.bad,
-        "latency_us": compute_percentiles(tally.latencies),
-    }
+    result = tally.summarize(time.perf_counter() - start) | {"own_cpu_seconds": time.process_time() - cpu_start}
     report(json.dumps(result))
     callers.stop()
     run_closed(callers, DRAIN_SECONDS_MAX, Tally())

@@ -37,8 +37,11 @@ listener "tcp" {{
   cluster_address = "127.0.0.1:{cluster_port}"
   tls_cert_file   = "{certificate}"
   tls_key_file    = "{certificate}"
+  {limits}
 }}
 """
+OPENBAO_LIMITS = "max_request_json_strings = 10000"
+"""OpenBao's default rejects a batch of 1,000 items."""
 
 
 def add_configuration_option(parser: argparse.ArgumentParser) -> None:
@@ -70,6 +73,7 @@ class Peer:
     name: str
     cluster: Cluster
     tls_ports: dict[str, int]
+    ca_pem: bytes
     token: str = ""
     """The token of all workload requests. It has one policy."""
     _items: dict[tuple[ItemFactory, int], Items] = field(default_factory=dict)
@@ -185,14 +189,14 @@ def running_peer(
     for node in cluster:
         prepare_node(node)
     ca = trustme.CA()
-    ports = {node.name: _listen_with_tls(node, ca) for node in cluster}
+    ports = {node.name: _listen_with_tls(node, ca, OPENBAO_LIMITS if name == THEIRS else "") for node in cluster}
     with create_offline_environment() as environment:
         if name != OURS:
             for node in cluster:
                 node.environment |= environment
         try:
             cluster.bootstrap()
-            peer = Peer(name, cluster, ports)
+            peer = Peer(name, cluster, ports, ca.cert_pem.bytes())
             peer.provision()
             yield peer
         finally:
@@ -204,11 +208,11 @@ def find_binary(name: str) -> Path:
     return find_program("vault", "vault") if name == VAULT else BINARIES[name]
 
 
-def _listen_with_tls(node: Node, ca: trustme.CA) -> int:
+def _listen_with_tls(node: Node, ca: trustme.CA, limits: str) -> int:
     certificate, port = node.folder / "tls.pem", free_port()
     issued = ca.issue_cert(node.host, key_type=trustme.KeyType.ECDSA)
     issued.private_key_and_cert_chain_pem.write_to_path(certificate)
-    node.extra = TLS_LISTENER.format(port=port, cluster_port=free_port(), certificate=certificate)
+    node.extra = TLS_LISTENER.format(port=port, cluster_port=free_port(), certificate=certificate, limits=limits)
     return port
 
 

@@ -22,9 +22,9 @@ VARIANTS = {
 }
 
 
-def measure_cpu_seconds(words: list[str], environment: dict[str, str]) -> float:
+def measure_cpu_seconds(words: list[str], environment: dict[str, str], binary: Path = BINARY) -> float:
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    subprocess.run([BINARY, *words], env=environment, cwd=environment["HOME"], stdout=subprocess.DEVNULL, check=True)
+    subprocess.run([binary, *words], env=environment, cwd=environment["HOME"], stdout=subprocess.DEVNULL, check=True)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 

@@ -322,6 +322,7 @@ path "kv/metadata/*"          { capabilities = ["read", "list"] }
 path "transit/encrypt/bench"  { capabilities = ["update"] }
 path "transit/decrypt/bench"  { capabilities = ["update"] }
 path "transit/sign/signer"    { capabilities = ["update"] }
+path "transit/verify/signer"  { capabilities = ["update"] }
 path "transit/sign/mldsa"     { capabilities = ["update"] }
 path "auth/token/create"      { capabilities = ["update"] }
 path "pki/*"                  { capabilities = ["update"] }

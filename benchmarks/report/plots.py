@@ -8,6 +8,7 @@ import matplotlib as mpl
 from matplotlib import pyplot as plt
 
 from benchmarks.macro.cases import CLOSED, OPEN, Case
+from benchmarks.macro.sizes import BATCH_VALUE_BYTES, TITLES, format_size
 from benchmarks.results import load_latest
 
 OURS, THEIRS = "#0072b2", "#d55e00"  # distinguishable with any kind of colour vision
@@ -107,12 +108,46 @@ def plot_overload() -> Any:
     return figure
 
 
+def plot_sizes() -> Any:
+    """Plot each operation against the size of its value, and below that against the size of its batch."""
+    result = load_latest("sizes") or {"rows": []}
+    figure, (upper, lower) = plt.subplots(2, 4, figsize=(WIDTH + 2, 5.6), sharey="row", layout="constrained")
+    for panels, field, label, format_tick in (
+        (upper, "value_bytes", "size of the value", lambda size: format_size(size).replace(" ", "\n")),
+        (lower, "batch_size", f"batch items of {BATCH_VALUE_BYTES} B", "{:,}".format),
+    ):
+        rows = [row for row in result["rows"] if bool(row["batch_size"]) == (field == "batch_size")]
+        for axes, operation in zip(panels, dict.fromkeys(row["operation"] for row in rows), strict=False):
+            series = [row for row in rows if row["operation"] == operation]
+            _plot_series(axes, series, field)
+            axes.set_xticks([row[field] for row in series], [format_tick(row[field]) for row in series])
+            axes.set(title=TITLES[operation], xlabel=label)
+        panels[0].set_ylabel("CPU ms per request (lower is better)")
+    figure.legend(*upper[0].get_legend_handles_labels(), frameon=False, ncols=2, loc="outside upper center")
+    return figure
+
+
+def _plot_series(axes: Any, rows: Sequence[dict[str, Any]], field: str) -> None:
+    """Plot both servers on logarithmic axes, with the lead below each of our points."""
+    for label, peer, colour in (("Strongroom, with its lead", "strongroom", OURS), ("OpenBao", "openbao", THEIRS)):
+        milliseconds = [row[peer] / 1000 for row in rows]
+        axes.loglog([row[field] for row in rows], milliseconds, color=colour, marker="o", markersize=3, label=label)
+    for row in rows:
+        position = row[field], min(row["strongroom"], row["openbao"]) / 1000
+        axes.annotate(f"{row['cpu_ratio']:.1f}x", position, (-3, -12), textcoords="offset points", color=OURS, size=8)
+    axes.margins(0.14)
+    axes.minorticks_off()
+    axes.yaxis.set_major_formatter("{x:g}")
+    axes.grid(axis="y", color="#e5e5e5")
+
+
 PLOTTERS: dict[str, Callable[[], Any]] = {
     "cpu": plot_cpu,
     "latency": plot_latency,
     "overload": plot_overload,
     "steps": plot_steps,
     "scale": plot_scale,
+    "sizes": plot_sizes,
 }
 
 

@@ -8,16 +8,17 @@ from collections.abc import Mapping, Sequence
 
 from benchmarks.report.plots import draw
 from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
-from benchmarks.report.summary import build_headline, build_summary
+from benchmarks.report.summary import build_headline, build_size_summary, build_summary
 from benchmarks.results import FOLDER, PROJECT, load_latest_results
 
 PAGE = PROJECT / "docs" / "performance.md"
+PAGE_PLOT = PROJECT / "docs" / "images" / "sizes.png"
 README = PROJECT / "README.md"
 DETAILS = FOLDER / "README.md"
 PLOTS = FOLDER / "plots"
 HTML = PROJECT / "run" / "performance.html"
 GENERATED_PART = re.compile(r"(?<=<!-- make bench B=report -->\n).*?(?=<!-- end -->)", re.DOTALL)
-NUMBER = re.compile(r"[\d,.]+(x|%| µs| MiB)?|\*\*[\d.]+x, behind\*\*")
+NUMBER = re.compile(r"[\d,.]+(x|%| [µm]s| [KM]iB)?|\*\*[\d.]+x, behind\*\*")
 
 INTRODUCTION = (
     "`make bench B=report` generates this page from the latest result of each kind, whose file also describes the machine. "
@@ -86,9 +87,14 @@ def main(arguments: Sequence[str]) -> int:
         (PLOTS / f"{name}.png").write_bytes(image)
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
-    PAGE.write_text(replace_generated_part(PAGE.read_text(), build_summary(latest["cost"])))
+    summary = [*build_summary(latest["cost"]), *build_size_summary(latest["sizes"])]
+    PAGE.write_text(replace_generated_part(PAGE.read_text(), summary))
+    PAGE_PLOT.write_bytes(draw("sizes"))
     README.write_text(replace_generated_part(README.read_text(), build_headline(latest["cost"])))
     HTML.parent.mkdir(exist_ok=True)
     HTML.write_text(render_page(sections, images))
-    print("written:", ", ".join(str(path.relative_to(PROJECT)) for path in (PAGE, README, DETAILS, PLOTS, HTML)))
+    print(
+        "written:",
+        ", ".join(str(path.relative_to(PROJECT)) for path in (PAGE, PAGE_PLOT, README, DETAILS, PLOTS, HTML)),
+    )
     return 0

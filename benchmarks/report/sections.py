@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from benchmarks.macro.cases import ALL_WORKLOADS, CLOSED, OPEN, Case, get_cpu_target
-from benchmarks.macro.peers import OURS, VAULT
+from benchmarks.macro.peers import OURS, THEIRS, VAULT
+from benchmarks.macro.sizes import describe_point
 from benchmarks.results import Result
 
 
@@ -130,6 +131,16 @@ def report_cost(result: Result) -> list[Part]:
         for server, figures in row["servers"].items()
     ]
     text = "`docs/performance.md` has the CPU times of this run, and its machine."
+    return [text, Table(lines), *list_missed_targets(result)]
+
+
+def report_sizes(result: Result) -> list[Part]:
+    lines = [["", "Strongroom, CPU us", "OpenBao, CPU us", "lead", "range of the rounds"]]
+    for row in result["rows"]:
+        costs = (f"{row[name]:,.0f}" for name in (OURS, THEIRS))
+        spread = "{:.1f} to {:.1f}".format(*row["cpu_ratios"])
+        lines.append([describe_point(row), *costs, f"{row['cpu_ratio']:.1f}x", spread])
+    text = "`docs/performance.md` has the plot of this run, its memory and its machine."
     return [text, Table(lines), *list_missed_targets(result)]
 
 
@@ -260,6 +271,7 @@ def report_overload(result: Result) -> list[Part]:
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("compare", "Comparison with OpenBao", report_comparison),
     ("cost", "Cost from idle to saturated", report_cost),
+    ("sizes", "Sizes and batches", report_sizes),
     ("certificates", "PKI comparison with OpenBao", report_certificates),
     ("databases", "Dynamic database credentials", report_credentials),
     ("profile", "CPU profile", report_profile),

@@ -1,10 +1,11 @@
-"""The tables of the performance page and of the README, which come from one run of the benchmark `cost`."""
+"""The tables of the performance page and of the README, which come from the benchmarks `cost` and `sizes`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from benchmarks.macro.cost import ROWS, WITH_WORKERS
 from benchmarks.macro.peers import OURS, THEIRS
+from benchmarks.macro.sizes import describe_point
 from benchmarks.report.sections import Part, Table, describe_conditions
 from benchmarks.results import Result
 
@@ -46,10 +47,10 @@ def list_costs(result: Result) -> Iterator[Cost]:
         yield Cost(title, template.format(ours), template.format(theirs), theirs / ours)
 
 
-def tabulate_costs(result: Result) -> Table:
+def tabulate_costs(costs: Iterable[Cost], heading: str = "CPU time per request, or idle cost") -> Table:
     """Return the table of costs, which marks the rows in which OpenBao is cheaper."""
-    lines = [["CPU time per request, or idle cost", "Strongroom", "OpenBao", "Lead"]]
-    for cost in list_costs(result):
+    lines = [[heading, "Strongroom", "OpenBao", "Lead"]]
+    for cost in costs:
         lead = round(cost.lead, 1)
         lines.append([cost.title, cost.ours, cost.theirs, f"{lead}x" if lead >= 1 else f"**{lead}x, behind**"])
     return Table(lines)
@@ -71,10 +72,30 @@ def tabulate_workers(result: Result) -> list[Part]:
 
 def build_headline(result: Result) -> list[Part]:
     """Return the generated part of the README."""
-    head, *rows = tabulate_costs(result).rows
+    head, *rows = tabulate_costs(list_costs(result)).rows
     return [Table([head, *(row for row in rows if row[0] in HEADLINE_TITLES)])]
 
 
 def build_summary(result: Result) -> list[Part]:
     """Return the generated part of the performance page."""
-    return [tabulate_costs(result), describe_conditions(result), *tabulate_workers(result)]
+    return [tabulate_costs(list_costs(result)), describe_conditions(result), *tabulate_workers(result)]
+
+
+def list_size_costs(result: Result) -> Iterator[Cost]:
+    """Yield the costs of the batches of 100, of the CLI, and of memory."""
+    for row in result["rows"]:
+        if row["batch_size"] == 100:
+            yield Cost(describe_point(row), f"{row[OURS]:,.0f} µs", f"{row[THEIRS]:,.0f} µs", row["cpu_ratio"])
+    for row in result["footprints"]:
+        ours, theirs = (f"{row[name]:,.0f} {row['unit']}" for name in (OURS, THEIRS))
+        yield Cost(row["title"], ours, theirs, row[THEIRS] / row[OURS])
+
+
+def build_size_summary(result: Result) -> list[Part]:
+    """Return the performance page's section on the benchmark `sizes`."""
+    return [
+        "## Sizes, batches, the CLI and memory",
+        "![CPU time per request on one node, by the size of the value and of the batch](images/sizes.png)",
+        tabulate_costs(list_size_costs(result), "One node: CPU time or memory"),
+        describe_conditions(result),
+    ]

@@ -4,12 +4,12 @@ import subprocess
 
 import pytest
 
-from benchmarks.macro import cost
+from benchmarks.macro import cost, footprint, sizes
 from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import build_sections
-from benchmarks.report.summary import build_headline, build_summary
+from benchmarks.report.summary import build_headline, build_size_summary, build_summary
 from benchmarks.results import PROJECT, describe_machine
 
 
@@ -38,6 +38,23 @@ def build_cost(*, workers=3, login_us=250):
     idle = {"strongroom": {"core_percent": 0.5, "private_mib": 60}, "openbao": {"core_percent": 1, "private_mib": 20}}
     rows += [{"name": name, "servers": idle} for name in cost.IDLE_ROWS]
     return build_result("ccccccc", rows=rows, method={"workers": workers})
+
+
+def build_sizes():
+    figures = {"strongroom": 100, "openbao": 200, "cpu_ratio": 2.0, "cpu_ratios": [1.5, 2.5]}
+    rows = [point._asdict() | figures for point in sizes.POINTS]
+    rows[-1]["cpu_ratio"] = 0.9
+    footprints = [
+        footprint.build_row(title, unit, {"strongroom": ours, "openbao": 60}, target)
+        for title, unit, ours, target in (
+            ("CLI", "ms", 50, 1.1),
+            ("Connection, private", "KiB", 50, 1.8),
+            ("Before, private", "MiB", 70, 0),
+            ("Later, private", "MiB", 120, 0),
+            ("Later, resident", "MiB", 200, 0),
+        )
+    ]
+    return build_result("ddddddd", rows=rows, footprints=footprints, method={})
 
 
 def render(**latest):
@@ -75,6 +92,23 @@ def test_cost_benchmark_lists_its_missed_targets():
         "write: CPU 5.0x, wanted 5.5x",
         "node-read: with workers, the core process spends 60% as much, wanted 50%",
         "kubernetes: CPU 1.0x, wanted 1.8x",
+    ]
+
+
+def test_report_shows_sizes_batches_and_memory():
+    page = replace_generated_part(PAGE.read_text(), build_size_summary(build_sizes()))
+    assert "| Ed25519 verify, batch of 100 | 100 µs | 200 µs | 2.0x |" in page
+    assert "| Later, resident | 200 MiB | 60 MiB | **0.3x, behind** |" in page
+    details = render(compare=build_comparison(), sizes=build_sizes())["Sizes and batches"]
+    assert "| Encrypt, 512 KiB | 100 | 200 | 2.0x | 1.5 to 2.5 |" in details
+
+
+def test_sizes_benchmark_lists_its_missed_targets():
+    result = build_sizes()
+    assert list(sizes.list_missed_targets(result["rows"], result["footprints"])) == [
+        "KV write, 512 KiB: CPU 0.9x, wanted 1.0x",
+        "Connection, private: 1.20x, wanted 1.8x",
+        "Later, private: 120 MiB, wanted 105 MiB",
     ]
 
 
