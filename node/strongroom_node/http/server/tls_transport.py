@@ -11,23 +11,28 @@ from contextlib import suppress
 from typing import Any, Final
 
 RECORD_BYTES_MAX: Final = 16 << 10
-"""The plaintext of a full record. OpenSSL's memory buffers never shrink, so they get no more than this at a time."""
+"""The plaintext of a full record, and the size of a read.
+
+uvloop reads a socket up to 32 times in an iteration, so this also limits how long tiny records block the loop.
+"""
 
 HALF_CLOSED_SECONDS_MAX: Final = 5.0
 """Time to respond after a half-close. Most such clients have left, so a watch or a stream must not continue."""
 
 
-class _ReadBuffer(threading.local):
-    """The buffer into which all connections of a thread read. It holds only ciphertext, for the time of one call.
+class _SharedBuffers(threading.local):
+    """The buffers for the ciphertext of all connections of a thread. They never shrink, so no connection has its own.
 
-    uvloop reads a socket up to 32 times in an iteration, so its size also limits how long tiny records block the loop.
+    A caller of OpenSSL must empty both BIOs before any other code runs, or the remainder breaks the next connection.
     """
 
     def __init__(self) -> None:
-        self.view = memoryview(bytearray(RECORD_BYTES_MAX))
+        self.read_view = memoryview(bytearray(RECORD_BYTES_MAX))
+        self.incoming = ssl.MemoryBIO()
+        self.outgoing = ssl.MemoryBIO()
 
 
-_read_buffer: Final = _ReadBuffer()
+_buffers: Final = _SharedBuffers()
 
 
 class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
@@ -37,13 +42,14 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
         self, context: ssl.SSLContext, create_protocol: Callable[[], asyncio.Protocol], handshake_seconds: float
     ) -> None:
         """Prepare the server's side of a session. `handshake_seconds` is a timeout; 0 means none."""
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
+        self._incoming = _buffers.incoming
+        self._outgoing = _buffers.outgoing
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._create_protocol = create_protocol
         self._protocol: asyncio.Protocol | None = None
         self._handshake_seconds = handshake_seconds
         self._timer: asyncio.TimerHandle | None = None  # for the handshake, and later for a half-close
+        self._is_established = False
         self._has_received_eof = False
         self._has_sent_eof = False
         self.handshake: asyncio.Future[OSError | None] = asyncio.get_running_loop().create_future()
@@ -59,26 +65,25 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 -- the protocol's signature
         """Return the buffer for the next read."""
-        return _read_buffer.view
+        return _buffers.read_view
 
     def buffer_updated(self, nbytes: int) -> None:
         """Continue the handshake, and pass on the plaintext of the complete records."""
         if self._has_received_eof or self._has_sent_eof:
             return
-        self._incoming.write(_read_buffer.view[:nbytes])
         try:
-            if (protocol := self._protocol or self._continue_handshake()) is None:
-                return
-            data, is_eof = self._decrypt()
+            data, is_eof = self._decrypt(_buffers.read_view[:nbytes])
         except ssl.SSLError as error:
             self._fail(error.with_traceback(None))  # the traceback would be a reference cycle
             return
-        if self._outgoing.pending:  # an alert that rejects a renegotiation
-            if self._socket.get_write_buffer_size():  # a client that never reads could accumulate them without limit
-                self.abort()
-            self._flush()
+        if not self._is_established or self._socket.is_closing():
+            return
+        if self._protocol is None:
+            self._stop_waiting(None)
+            self._protocol = self._create_protocol()
+            self._protocol.connection_made(self)
         if data and not self._socket.is_closing():
-            protocol.data_received(data)
+            self._protocol.data_received(data)
         if is_eof:
             self.eof_received()
 
@@ -112,29 +117,26 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
         if self._protocol is not None:
             self._protocol.resume_writing()
 
-    def _continue_handshake(self) -> asyncio.Protocol | None:
-        """Return the connected protocol if the handshake is now complete. Raises SSLError."""
-        try:
-            self._session.do_handshake()
-        except ssl.SSLWantReadError:
-            return None
-        finally:
-            self._flush()
-        self._stop_waiting(None)
-        self._protocol = protocol = self._create_protocol()
-        protocol.connection_made(self)
-        return protocol
-
-    def _decrypt(self) -> tuple[bytes, bool]:
+    def _decrypt(self, ciphertext: memoryview) -> tuple[bytes, bool]:
         """Return the plaintext of the complete records, and whether `close_notify` follows. Raises SSLError."""
         data = b""
+        self._incoming.write(ciphertext)
         try:
+            if not self._is_established:
+                self._session.do_handshake()
+                self._is_established = True
             while self._incoming.pending:
                 if not (record := self._session.read(RECORD_BYTES_MAX)):
                     return data, True
                 data += record
         except ssl.SSLWantReadError:
             pass  # OpenSSL retains the start of the next record
+        finally:
+            self._incoming.read()  # whatever follows an error or `close_notify`
+            if self._outgoing.pending:  # a handshake message or an alert
+                if self._protocol is not None and self._socket.get_write_buffer_size():
+                    self.abort()  # a client that never reads could accumulate the alerts that reject renegotiation
+                self._flush()
         return data, False
 
     def _flush(self) -> None:
@@ -143,7 +145,6 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _fail(self, error: OSError) -> None:
         self._stop_waiting(error)
-        self._flush()  # OpenSSL's alert names the reason
         self.abort()
 
     def _stop_waiting(self, error: OSError | None) -> None:
@@ -165,6 +166,7 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
                 self._session.write(data[start : start + RECORD_BYTES_MAX])
                 records.append(self._outgoing.read())
         except ssl.SSLError as error:  # such as in the middle of a client's key update; callers expect no exception
+            self._flush()
             self._fail(error)
         else:
             self._socket.write(b"".join(records))

@@ -190,6 +190,35 @@ async def test_corrupt_record_gets_an_alert(tls, context):
             await session.read_to_end()
 
 
+@pytest.mark.parametrize("fault", ["plaintext", "partial record", "corrupt record", "data after close_notify", "abort"])
+async def test_connection_leaves_nothing_in_the_buffers_that_it_shares_with_others(tls, context, fault):
+    async with edge(tls=tls) as node:
+        bystander, session = await asyncio.gather(connect(node, context), connect(node, context))
+        request = bystander.encrypt(message("GET", "/v1/a", "Connection: close"))
+        bystander.client.send(request[:-20])
+        client = session.client
+        client.send(session.encrypt(b"GET"))
+        await node.until(lambda: any(connection.buffer for connection in node.listener.connections))
+        if fault == "plaintext":
+            client = await node.connect()
+            client.send(message("GET", "/v1/a"))
+        elif fault == "partial record":
+            client.send(session.encrypt(b" /")[:-1])
+            client.writer.write_eof()
+        elif fault == "corrupt record":
+            client.send(session.encrypt(b" /")[:-16] + bytes(100))
+        elif fault == "data after close_notify":
+            client.send(session.build_close_notify() + bytes(100))
+        else:
+            transport = next(connection.transport for connection in node.listener.connections if connection.buffer)
+            transport.abort()
+            transport.write(b"late")
+            transport.close()
+        await client.rest()
+        bystander.client.send(request[-20:])
+        assert (await bystander.read_to_end()).startswith(b"HTTP/1.1 200 ")
+
+
 async def test_incomplete_handshake_times_out(tls):
     async with edge(tls=tls, timeouts=Timeouts(tls_handshake=0.05)) as node:
         with socket.create_connection(("127.0.0.1", node.listener.port)) as client:
@@ -264,7 +293,7 @@ async def test_input_after_close_notify_is_discarded(tls, context, buffered_size
         send_and_half_close(session, message("GET", "/v1/a"), "close_notify")
         session.client.send(LARGE_BODY * 8)
         await session.client.writer.drain()
-    assert max(buffered_sizes) < 17 << 10
+    assert len(buffered_sizes) < 10
 
 
 async def test_closing_connection_is_aborted_if_its_client_does_not_read(tls, context):
