@@ -8,6 +8,7 @@ from support.harness.clusters.backups import DAY, list_secrets, running_backed_u
 from support.harness.clusters.log_archive import AUTO
 
 from strongroom_cluster.errors import ProposalDiskFull
+from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.object_stores.buckets import S3Bucket
 from strongroom_node.backup.snapshots.directory import SnapshotDirectory
 from strongroom_node.backup.snapshots.schedule import (
@@ -153,6 +154,8 @@ async def test_recoverable_from_can_be_recovered_after_retention_if_snapshots_st
         time = datetime.fromisoformat(status["recoverable_from"]).timestamp()
         assert list_secrets(await node.recover(time=time)) == {"a"}
         assert status["recoverable_from"] == status["recoverable_periods"][0]["from"]
+        with pytest.raises(ArchiveError, match=f"the earliest is of {status['recoverable_from']}$"):
+            await node.recover(time=time - DAY)
 
 
 @pytest.mark.integration

@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import Final
 
 from msgspec import structs
@@ -10,7 +11,7 @@ from msgspec import structs
 from strongroom_node.backup.log_archive.download import read_snapshot_meta
 from strongroom_node.backup.log_archive.errors import ArchiveError, ArchiveGap
 from strongroom_node.backup.log_archive.orphans import OrphanedLog, list_orphaned_logs
-from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_plans
+from strongroom_node.backup.log_archive.selection import RecoveryPlan, RecoveryTarget, find_first_anchor, find_plans
 from strongroom_node.backup.object_stores.store import ObjectStore
 from strongroom_node.backup.snapshots.layout import (
     Series,
@@ -89,6 +90,8 @@ async def choose_backup(store: ObjectStore, target: RecoveryTarget, name_part: s
         warnings += await _describe_lost_writes(store, chosen, orphans, target)
     warnings += _describe_copy(chosen, all_backups, name_part) + _describe_successor(chosen, all_backups, target)
     warnings += await _describe_later_schedule(store, chosen, all_backups, target)
+    if chosen.series is None and name_part not in {"", chosen.name}:  # a stored command whose own files are missing
+        warnings.append(f"no backup has exactly this name: {name_part}; {chosen.name} was used instead")
     return chosen, warnings + gap_warnings
 
 
@@ -98,7 +101,9 @@ async def _choose_among(store: ObjectStore, backups: list[Backup], target: Recov
         raise await _build_choice_error(store, f"{store.url} has backups that may be of different clusters", backups)
     usable = [backup for backup in backups if target.includes(0, seconds_to_micros(backup.first_time))]
     if not usable:
-        earliest = format_rfc3339(min(backup.first_time for backup in backups))
+        oldest = min(backups, key=lambda backup: backup.first_time)
+        anchor = await find_first_anchor(store, oldest.snapshots[:1])
+        earliest = format_rfc3339(anchor.time if anchor else oldest.first_time)
         raise ArchiveError(f"{store.url} has no snapshot that precedes the target; the earliest is of {earliest}")
     if len(usable) == 1:
         return usable[0], []
@@ -189,11 +194,15 @@ async def _describe_lost_writes(
             raise ArchiveError("\n".join([str(end.gap), *_describe_orphans(orphans)]))
         return []
     if target.time is not None:
-        started_by = format_timestamp(target.time + 1)  # a series' ID begins with the second of its start
-        orphans = [orphan for orphan in orphans if orphan.series.series_id < started_by]
+        orphans = [orphan for orphan in orphans if _has_started_by(orphan.series, target)]
         if end.time >= target.time:
             orphans = [orphan for orphan in orphans if orphan.series.series_id != _get_series_id(chosen)]
     return _describe_orphans(orphans)
+
+
+def _has_started_by(series: Series | None, target: RecoveryTarget) -> bool:
+    """Return whether a series existed at a target time. Its ID begins with the second of its start."""
+    return series is not None and target.time is not None and series.series_id < format_timestamp(target.time + 1)
 
 
 def _describe_orphans(orphans: list[OrphanedLog]) -> list[str]:
@@ -235,10 +244,15 @@ def _describe_successor(chosen: Backup, backups: list[Backup], target: RecoveryT
         and (backup.series.series_id > series.series_id or _may_descend_from(backup.series, series))
         and not _may_descend_from(series, backup.series)  # a wrong clock can date a copy before its source
         and backup.last_time >= chosen.last_time
-        and target.includes(0, seconds_to_micros(backup.first_time))
     ]
-    if (latest := max(successors, key=lambda backup: backup.last_time, default=None)) is None:
-        return []
+    usable = [backup for backup in successors if target.includes(0, seconds_to_micros(backup.first_time))]
+    if (latest := max(usable, key=lambda backup: backup.last_time, default=None)) is None:
+        return [
+            f"the history {backup.name} has no snapshot before {format_rfc3339(backup.first_time)}; its state at the"
+            " target cannot be recovered without a snapshot"
+            for backup in successors
+            if _has_started_by(backup.series, target)
+        ][:_LISTED_BACKUPS_MAX]
     warning = (
         f"this cluster or a copy continued in another series, with a snapshot of {format_rfc3339(latest.last_time)},"
         f" whose writes are not recovered; unless that was only a test, use -backup={latest.name}"
@@ -260,16 +274,23 @@ async def _describe_later_schedule(
     if latest.snapshots[-1].index <= end.index and (has_same_log or latest.last_time <= end.time):
         return []
     time = format_rfc3339(latest.last_time)
-    return [f"another schedule has a later snapshot, of {time}; to recover any later writes, use -backup={latest.name}"]
+    condition = "to recover any later writes" if has_same_log else "unless a copy that was only a test saved it"
+    return [f"another schedule has a later snapshot, of {time}; {condition}, use -backup={latest.name}"]
 
 
 async def _may_replace_schedule(store: ObjectStore, other: Backup, chosen: Backup) -> bool:
+    """Return whether another schedule started after the chosen one's last snapshot, or ran when the next was overdue.
+
+    A later snapshot alone is no evidence, because the log of an idle cluster ends before it too.
+    """
+    intervals = (later.started_at - earlier.started_at for earlier, later in pairwise(chosen.snapshots))
+    is_overdue = other.last_time > chosen.last_time + max(intervals, default=0)
     if other.series is not None and chosen.series is not None:
         is_later = other.snapshots[0].index > chosen.snapshots[-1].index
-        return is_later and other.series.series_id == chosen.series.series_id
+        return (is_later or is_overdue) and other.series.series_id == chosen.series.series_id
     # The name of a local file identifies neither its cluster nor its log.
     is_later = (other.first_time, other.snapshots[0].index) > (chosen.last_time, chosen.snapshots[-1].index)
-    return is_later and await _read_cluster_id(store, other) == await _read_cluster_id(store, chosen)
+    return (is_later or is_overdue) and await _read_cluster_id(store, other) == await _read_cluster_id(store, chosen)
 
 
 def _may_descend_from(copy: Series | None, source: Series | None) -> bool:

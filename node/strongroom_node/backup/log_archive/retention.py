@@ -11,11 +11,10 @@ from strongroom_node.backup.log_archive.names import (
     SegmentName,
     build_segment_bound,
     compute_earliest_micros,
-    compute_snapshot_tag,
     parse_key_set_name,
     parse_segment_name,
 )
-from strongroom_node.backup.log_archive.selection import iter_stored_segments
+from strongroom_node.backup.log_archive.selection import find_first_anchor
 from strongroom_node.backup.object_stores.store import ObjectStore
 from strongroom_node.backup.snapshots.layout import Series, list_snapshots
 from strongroom_node.sdk.parsing.timestamps import seconds_to_micros
@@ -36,12 +35,8 @@ async def delete_obsolete_objects(
     if not snapshots:
         return
     oldest_time = min(snapshot.started_at for snapshot in snapshots)
-    tags = {compute_snapshot_tag(snapshot.name) for snapshot in snapshots}
-    async with aclosing(iter_stored_segments(store, series, oldest_time)) as segments:
-        async for segment, _ in segments:
-            if segment.snapshot_tag in tags:
-                await on_start(segment)
-                break
+    if anchor := await find_first_anchor(store, snapshots):
+        await on_start(anchor)
     earliest_micros = compute_earliest_micros(min(oldest_time, now))
     for directory, parse_name in ((SEGMENTS, parse_segment_name), (KEY_SETS, parse_key_set_name)):
         batch: list[str] = []

@@ -5,6 +5,7 @@ Nothing here is authenticated. `LogReader` verifies that a plan's objects are wh
 
 import math
 from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
 from typing import Final
 
 import msgspec
@@ -169,6 +170,20 @@ async def iter_stored_segments(
         if count > SEGMENTS_MAX:
             raise ArchiveError(f"more than {SEGMENTS_MAX:,} segments follow {store.url}/{start_after}")
         await pacer.add_work()
+
+
+async def find_first_anchor(store: ObjectStore, snapshots: Sequence[StoredSnapshot]) -> SegmentName | None:
+    """Return the earliest segment that authenticates one of a backup's snapshots. Raises ArchiveError.
+
+    Its time is a valid target, whereas the time in a snapshot's name precedes the snapshot's state.
+    """
+    tags = {compute_snapshot_tag(snapshot.name) for snapshot in snapshots}
+    since = min(snapshot.started_at for snapshot in snapshots)
+    async with aclosing(iter_stored_segments(store, snapshots[0].series, since)) as segments:
+        async for segment, _ in segments:
+            if segment.snapshot_tag in tags:
+                return segment
+    return None
 
 
 def find_anchor(chains: SegmentChains, snapshot: StoredSnapshot) -> SegmentName | None:

@@ -8,7 +8,7 @@ from strongroom_node.backup.log_archive.errors import ArchiveError
 from strongroom_node.backup.log_archive.histories import list_histories
 from strongroom_node.backup.log_archive.names import NO_PARENT, KeySetName, SegmentName, compute_snapshot_tag
 from strongroom_node.backup.log_archive.selection import RecoveryTarget
-from strongroom_node.backup.snapshots.layout import Origin, Series, build_series_id
+from strongroom_node.backup.snapshots.layout import Origin, Series, build_series_id, format_timestamp
 from strongroom_node.sdk.errors import SystemRejected
 
 SOURCE = Series("cluster", "daily", build_series_id(1000, b"\xaa"))
@@ -171,3 +171,42 @@ async def test_plans_of_the_selected_schedules_are_ordered_by_how_far_they_reach
         store.objects[OTHER_SCHEDULE.build_snapshot_name("vault", time, index, bytes(4))] = b""
     backup, _ = await choose_backup(store, RecoveryTarget(), name_part)
     assert [plan.snapshot.index async for plan in backup.iter_plans(store, RecoveryTarget())] == indexes
+
+
+@pytest.mark.parametrize(("last_time", "is_reported"), [(1400, False), (1401, True)])
+async def test_overlapping_schedule_is_reported_once_the_named_one_is_overdue(last_time, is_reported):
+    store = MemoryObjectStore()
+    add_timeline(store, SOURCE, 1000, 10, "S.S")
+    for time, index in ((1100, 11), (last_time, 20)):
+        store.objects[OTHER_SCHEDULE.build_snapshot_name("vault", time, index, bytes(4))] = b""
+    _, warnings = await choose_backup(store, RecoveryTarget(), SOURCE.name)
+    assert [warning.endswith(OTHER_SCHEDULE.name) for warning in warnings] == [True] * is_reported
+
+
+@pytest.mark.parametrize(
+    ("first_time", "last_time", "is_reported"), [(1100, 1400, False), (1100, 1401, True), (1300, 1400, True)]
+)
+async def test_later_local_files_are_reported_as_a_possible_test(first_time, last_time, is_reported):
+    store = MemoryObjectStore()
+    for name, time in (("daily", 1000), ("daily", 1200), ("daily-bb", first_time), ("daily-bb", last_time)):
+        store.objects[f"vault-{name}-{format_timestamp(time)}-{time}.snap"] = b""
+    _, warnings = await choose_backup(store, RecoveryTarget(), "vault-daily")
+    assert ["only a test" in warning for warning in warnings] == [True] * is_reported
+
+
+@pytest.mark.parametrize("name", ["vault-daily", "vault-daily-bb", "vault-daily2", "staging-vault-daily"])
+async def test_local_files_whose_name_only_contains_the_requested_one_are_reported(name):
+    store = MemoryObjectStore()
+    store.objects[f"{name}-{format_timestamp(1000)}-10.snap"] = b""
+    _, warnings = await choose_backup(store, RecoveryTarget(), "vault-daily")
+    assert [f"{name} was used" in warning for warning in warnings] == [True] * (name != "vault-daily")
+
+
+@pytest.mark.parametrize("name_part", ["", SOURCE.name])
+@pytest.mark.parametrize(("time", "is_reported"), [(1999, False), (2000, True), (2199, True)])
+async def test_copy_that_ran_at_the_target_but_has_only_later_snapshots_is_reported(name_part, time, is_reported):
+    store = MemoryObjectStore()
+    add_timeline(store, SOURCE, 1000, 10, "S..")
+    del store.objects[add_timeline(store, COPY, 2000, 50, "S.S")["snapshot0"]]
+    _, warnings = await choose_backup(store, RecoveryTarget(time=time), name_part)
+    assert [f"{COPY.name} has no snapshot" in warning for warning in warnings] == [True] * is_reported
