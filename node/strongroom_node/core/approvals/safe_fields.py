@@ -121,8 +121,8 @@ _NAMES_BY_TYPE: Final = {
         identity_entity_ids identity_group_ids issuer key key_size limit max_age max_silence max_validation_attempts
         member_entity_ids member_group_ids method_id method_name mfa_method_ids mount_accessor name org_name passkey_id
         period plan_id policies primary_email production qr_size redirect_uri redirect_uris reject_unprovisioned_logins
-        response_type rotation_period rp_id rp_name scope scopes_supported skew startIndex template to_entity_id ttl
-        type unlink unlink-resources use_passcode username_format verification_ttl
+        remove_external_members response_type rotation_period rp_id rp_name scope scopes_supported skew startIndex
+        template to_entity_id ttl type unlink unlink-resources use_passcode username_format verification_ttl
     """,
     "kubernetes": """
         after allowed_kubernetes_namespace_selector allowed_kubernetes_namespaces audiences cluster_role_binding

@@ -21,7 +21,7 @@ from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.records import Group
 from strongroom_node.sdk.concurrency.pacing import KEY_COST, Pacer, iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Ignored, KeyValue, StringList, Text
+from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Field, Ignored, KeyValue, StringList, Text
 from strongroom_node.sdk.parsing.timestamps import format_micros
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -158,10 +158,12 @@ def _check_external_removals(
 ) -> None:
     """Raise BadRequest unless a request only removes members, none of whom the group's SCIM client has added.
 
-    A tool that writes a whole group with an empty list must not remove the members that logins have added.
+    Vault rejects these writes, so a tool's empty or stale list must not remove the members that logins have added.
     """
     if request.has("policies") or request.has("metadata") or any(is_added for _, is_added in changes):
         raise BadRequest(_EXTERNAL_MEMBERS_ERROR)
+    if not request.get("remove_external_members"):
+        raise BadRequest(f"{_EXTERNAL_MEMBERS_ERROR}; to remove those not listed, set remove_external_members=true")
     writers = (groups.get_writer(tx, group.id, entity_id) for entity_id, _ in changes)
     if scim.get_owner(tx, "group", group.id) is not None:
         scim.check_group_change(tx, group, group, changes_members=keys.WRITTEN_BY_SCIM in writers)
@@ -377,6 +379,7 @@ _FIELDS: Final[dict[str, Field]] = {
     "member_group_ids": StringList(
         "IDs of the member groups.", values_from="/identity/group/id", label="Member groups"
     ),
+    "remove_external_members": Bool("Confirm that an external group loses the members that the request does not list."),
 }
 _ID: Final[dict[str, Field]] = {"id": Text("ID of the group.")}
 

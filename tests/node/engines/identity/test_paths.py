@@ -317,11 +317,19 @@ async def test_members_of_an_external_group_can_only_be_removed_by_a_request_of_
     await identity.request("update", f"group/id/{group}", {"member_entity_ids": [], "policies": ["p"]})
     entity = await identity.engine.store.ensure_entity(LDAP, "ann", group_aliases=["admins"])
     other = await identity.engine.store.ensure_entity(LDAP, "bob")
-    for fields in ({"policies": ["p"]}, {"metadata": {"a": "b"}}, {"member_entity_ids": [entity, other]}):
+    removal = {"member_entity_ids": [], "remove_external_members": True}
+    for fields in (
+        {},
+        {"member_entity_ids": ""},
+        {"name": "x", "type": "external"},
+        {**removal, "policies": ["p"]},
+        {**removal, "metadata": {"a": "b"}},
+        {**removal, "member_entity_ids": [entity, other]},
+    ):
         with pytest.raises(BadRequest, match="member entities can't be set manually for external groups"):
             await identity.request("update", f"group/id/{group}", {"member_entity_ids": [], **fields})
     assert (await identity.body("read", f"group/id/{group}"))["member_entity_ids"] == [entity]
-    await identity.request("update", f"group/id/{group}", {"member_entity_ids": []})
+    await identity.request("update", f"group/id/{group}", removal)
     assert identity.engine.store.get_policies(entity) == ()
 
 

@@ -176,5 +176,6 @@ export async function changeMembers(groupID, { added = [], removed = [] }) {
 	if (group.type === "external" && added.length)
 		throw new Error(`${group.name} is an external group: its auth method sets the members.`);
 	const members = new Set([...subtract(group.member_entity_ids, removed), ...added]);
-	await write(GROUP + groupID, { member_entity_ids: [...members] });
+	const confirmation = group.type === "external" && { remove_external_members: true };
+	await write(GROUP + groupID, { member_entity_ids: [...members], ...confirmation });
 }

@@ -88,8 +88,8 @@ async def test_administrator_removes_only_members_that_the_provider_did_not_add(
     team_id = await create_nested_team(okta, ann)
     await okta.log_in("guest", groups=["team"])
     with pytest.raises(BadRequest, match="only the SCIM client"):
-        await node.request("update", f"identity/group/id/{team_id}", member_entity_ids=[])
-    await node.request("update", f"identity/group/id/{team_id}", member_entity_ids=[ann])
+        await node.request("update", f"identity/group/id/{team_id}", member_entity_ids=[], remove_external_members=True)
+    await node.request("update", f"identity/group/id/{team_id}", member_entity_ids=[ann], remove_external_members=True)
     assert await okta.list_members(team_id) == {ann}
 
 
