@@ -7,8 +7,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
+from strongroom_node.core.external_groups import apply_group_report, select_groups_to_leave
 from strongroom_node.core.mounts.router import Route
-from strongroom_node.core.rejected_logins import apply_group_report
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
 from strongroom_node.identity.mfa.pending import PendingLogin, PendingLogins
@@ -58,9 +58,7 @@ class LoginProcessor:
                 return await handler(route.engine, request)
             finally:  # a handler can also reject a login with an error page
                 for report in reports:
-                    await apply_group_report(
-                        self._components.identity, self._components.descendants, route.mount, report
-                    )
+                    await apply_group_report(self._components.identity, self._components.descendants, route, report)
 
     async def complete_login(self, request: Request, route: Route, response: Response) -> None:
         """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
@@ -185,7 +183,7 @@ class LoginProcessor:
         except PermissionDenied:
             if login.groups is not None:
                 report = GroupReport(login.groups, alias_name, login.alias_metadata.get("role", ""))
-                await apply_group_report(self._components.identity, self._components.descendants, route.mount, report)
+                await apply_group_report(self._components.identity, self._components.descendants, route, report)
             raise
         entity_id = await identity.ensure_entity(
             route.mount,
@@ -195,6 +193,7 @@ class LoginProcessor:
             is_user_input="{username}" in route.type.login_path or route.type.is_case_insensitive,
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
+            groups_to_leave=await select_groups_to_leave(identity, self._components.descendants, route, login),
         )
         if login.former_aliases:  # the alias with a former name may have been another caller's
             self._require_admission(route.mount, alias_name, ())

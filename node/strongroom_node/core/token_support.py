@@ -8,9 +8,9 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.authorizer import Authorizers
 from strongroom_node.core.dependencies import DescendantAccess
+from strongroom_node.core.external_groups import apply_group_report
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
-from strongroom_node.core.rejected_logins import apply_group_report
 from strongroom_node.expiration.worker import ExpirationWorker
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
@@ -123,7 +123,7 @@ class CoreTokenSupport:
                     if report.is_complete:
                         await self._identity.sync_external_groups(route.mount, entry.entity_id, report.groups)
                     else:
-                        await apply_group_report(self._identity, self._descendants, route.mount, report)
+                        await apply_group_report(self._identity, self._descendants, route, report)
                 raise
         login = None if response is None else response.login
         if login is None:

@@ -199,8 +199,8 @@ def move_memberships(tx: Transaction, source_id: str, target_id: str) -> None:
         member_key = f"{keys.GROUP_MEMBER}{group_id}/{target_id}"
         if tx.get(member_key) is None:
             # Without a writer, the membership would pass for one that the target's SCIM client wrote.
-            is_from_scim = get_writer(tx, group_id, source_id) == keys.WRITTEN_BY_SCIM
-            tx.put(member_key, keys.WRITTEN_BY_SCIM if is_from_scim else keys.WRITTEN_BY_LOGIN)
+            writer = get_writer(tx, group_id, source_id) or keys.PRESENT
+            tx.put(member_key, keys.WRITTEN_BY_LOGIN if writer == keys.PRESENT else writer)
             tx.put(f"{keys.ENTITY_GROUP}{target_id}/{group_id}", keys.PRESENT)
         else:
             _adjust_member_count(tx, group_id, -1)

@@ -172,11 +172,13 @@ class IdentityStore:
         is_user_input: bool = False,
         former_names: Sequence[str] = (),
         custom_metadata: Mapping[str, str] | None = None,
+        groups_to_leave: Container[str] | None = None,
     ) -> str:
         """Return the ID of the entity that has this alias on the mount, creating the entity if needed.
 
         An alias under one of `former_names` is renamed to `alias_name` if its last login had the same metadata, because
         equal metadata shows that it is the same user. `custom_metadata` is merged into the alias's custom metadata.
+        `groups_to_leave` limits the removals from external groups to these IDs.
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
         (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
@@ -199,7 +201,7 @@ class IdentityStore:
         if (
             existing is not None
             and is_alias_unchanged
-            and not self._has_group_changes(mount, existing.id, group_aliases)
+            and not self._has_group_changes(mount, existing.id, group_aliases, groups_to_leave)
         ):
             return existing.id
         with self.view.transaction() as tx:
@@ -208,7 +210,8 @@ class IdentityStore:
             else:
                 self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
-            memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
+            role = (metadata or {}).get("role", "")
+            memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
@@ -244,13 +247,14 @@ class IdentityStore:
     ) -> None:
         """Apply the removals of `sync_external_groups` to the groups whose IDs are in `only`."""
         with self.view.transaction() as tx:
-            for group_id in memberships.compute_external_changes(tx, mount.accessor, entity_id, group_aliases)[1]:
-                if group_id in only:
-                    groups.remove_member(tx, group_id, entity_id)
+            for group_id in memberships.compute_external_changes(tx, mount.accessor, entity_id, group_aliases, only)[1]:
+                groups.remove_member(tx, group_id, entity_id)
         await tx.commit()
 
-    def _has_group_changes(self, mount: Mount, entity_id: str, group_aliases: Sequence[str] | None) -> bool:
-        return any(memberships.compute_external_changes(self.view, mount.accessor, entity_id, group_aliases))
+    def _has_group_changes(
+        self, mount: Mount, entity_id: str, group_aliases: Sequence[str] | None, only: Container[str] | None = None
+    ) -> bool:
+        return any(memberships.compute_external_changes(self.view, mount.accessor, entity_id, group_aliases, only))
 
     def _rename_alias(
         self, tx: Transaction, mount: Mount, name: str, former_names: Sequence[str], metadata: dict[str, str] | None

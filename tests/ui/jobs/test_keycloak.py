@@ -169,4 +169,6 @@ def test_teams_sign_on_with_keycloak_and_people_lose_the_access_of_teams_that_th
             assert sign_on.log_in(name) is None
             assert sign_on.list_readable(logins[name]) == set()
         assert sign_on.list_readable(logins["bob"]) == {"search"}
+        # While payments both grants and denies, a role that reads no groups rejects its members.
+        api.write("identity/group/name/payments", policies=["keycloak-payments"])
         sign_on.check_restrictions()

@@ -12,6 +12,7 @@ from strongroom_node.auth.jwt.provider import DiscoveryDocument, ProviderClient
 from strongroom_node.auth.jwt.record import CONFIG, ROLES, Config, Role
 from strongroom_node.sdk.engine import Engine, MountContext
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.internal._group_report import GroupSourceByRole
 from strongroom_node.sdk.jwt._failures import translate_provider_error
 from strongroom_node.sdk.jwt.claims import Claims
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, SignedToken, load_pem_key
@@ -82,13 +83,18 @@ def parse_provider_config(config: Config) -> EntraSettings | GoogleSettings | No
     return None
 
 
-class JWTEngine(Engine):
+class JWTEngine(Engine, GroupSourceByRole):
     """A jwt or oidc mount: the configuration at `config`, roles at `role/<name>`."""
 
     def __init__(self, context: MountContext) -> None:
         """Start with no cached issuer. The cache is discarded whenever the configuration changes."""
         super().__init__(context)
         self._issuer: TokenIssuer | None = None
+
+    def get_group_source(self, role_name: str) -> str:
+        """Return a role's groups claim, or "" if the role has none or does not exist."""
+        role = self.get_role(role_name) if role_name else None
+        return "" if role is None else role.groups_claim.removeprefix("/")
 
     def require_issuer(self) -> TokenIssuer:
         """Return the token issuer of this mount. Raise BadRequest if the mount is not configured."""

@@ -1,10 +1,19 @@
-"""The groups of a caller whom an auth method has authenticated, but then rejects. See ADR 0137."""
+"""What an auth method reports about a caller's groups, apart from an accepted login. See ADR 0137."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Final
+
+
+class GroupSourceByRole(ABC):
+    """An auth method whose roles can see different groups of one caller. Its alias metadata has the `role`."""
+
+    @abstractmethod
+    def get_group_source(self, role_name: str) -> str:
+        """Return where a role reads groups, or "" if the role reads none or does not exist."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import msgspec
 
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.engines.identity.scim.messages import Change, build_conflict
-from strongroom_node.identity import groups, keys, scim
+from strongroom_node.identity import groups, keys, memberships, scim
 from strongroom_node.identity.groups import MemberChange, RecordReader
 from strongroom_node.identity.records import Group
 from strongroom_node.identity.scim import SCIMClient, SCIMResource
@@ -174,7 +174,8 @@ async def attribute_members_to_logins(store: IdentityStore, client: SCIMClient, 
                 return
             page = tx.list_page(f"{keys.GROUP_MEMBER}{group_id}/", after, MEMBERSHIP_BATCH_SIZE)
             for entity_id in page:
-                groups.set_writer(tx, group_id, entity_id, keys.WRITTEN_BY_LOGIN)
+                if not memberships.get_role(tx, group_id, entity_id):
+                    groups.set_writer(tx, group_id, entity_id, keys.WRITTEN_BY_LOGIN)
         await tx.commit()
         if len(page) < MEMBERSHIP_BATCH_SIZE:
             return

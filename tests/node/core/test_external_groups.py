@@ -1,11 +1,12 @@
-"""A rejected login ends the memberships that the provider no longer reports, but sheds no restriction."""
+"""An accepted or rejected login ends the memberships that the provider no longer reports, but sheds no restriction."""
 
 import pytest
 from support.harness.clients.external_groups import create_external_group
 from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
 from support.harness.node import running_node
 
-from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.identity import groups, keys
+from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
 ROLE = {**JWT_ROLE, "groups_claim": "groups", "bound_claims": {"groups": "search", "verified": True}}
 DENY = 'path "secret/*" { capabilities = ["deny"] }'
@@ -19,6 +20,10 @@ async def log_in(node, name="bob", role="ci", **claims):
 async def reject_and_list_groups(node, bob, **claims):
     with pytest.raises(BadRequest):
         await log_in(node, **claims)
+    return list_groups(node, bob)
+
+
+def list_groups(node, bob):
     return {group.name for group in node.core.components.identity.list_groups(bob) if group.type == "external"}
 
 
@@ -28,6 +33,8 @@ async def node():
         await node.request("update", "sys/auth/jwt", type="jwt")
         await node.request("update", "auth/jwt/config", **JWT_CONFIG)
         await node.request("update", "auth/jwt/role/ci", **ROLE)
+        for name, claim in (("plain", ""), ("teams", "teams"), ("same", "/groups")):
+            await node.request("update", f"auth/jwt/role/{name}", **JWT_ROLE, groups_claim=claim)
         await node.request("update", "sys/policies/acl/search", policy=DENY.replace("deny", "read"))
         for name in ("search", "staff", "other"):
             await create_external_group(node, "jwt", name)
@@ -62,14 +69,14 @@ async def test_login_that_does_not_prove_the_person_or_their_groups_changes_noth
     assert node.core.components.identity.count_entities() == 1
 
 
-@pytest.mark.parametrize("restriction", ["deny", "parent", "namespace", "mfa"])
-async def test_omitted_claim_or_another_role_sheds_no_restriction(node, bob, restriction):
+@pytest.fixture(params=["deny", "parent", "namespace", "mfa"])
+async def restricted_id(request, node, bob):
+    """Restrict the group `staff` after Bob has joined it, and return its ID."""
+    restriction = request.param
     staff_id = (await node.request("read", "identity/group/name/staff")).data["id"]
     if restriction == "deny":
         await node.request("update", "sys/policies/acl/staff", policy=DENY)
     elif restriction == "mfa":
-        accessor = (await node.request("read", "sys/auth/token")).data["accessor"]
-        await node.request("update", "identity/entity-alias", name="bob", canonical_id=bob, mount_accessor=accessor)
         method_id = (await node.request("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
         path = "identity/mfa/login-enforcement/staff"
         await node.request("update", path, mfa_method_ids=method_id, identity_group_ids=staff_id)
@@ -78,7 +85,53 @@ async def test_omitted_claim_or_another_role_sheds_no_restriction(node, bob, res
         prefix = "tenant/" if restriction == "namespace" else ""
         await node.request("update", f"{prefix}sys/policies/acl/limits", policy=DENY)
         await node.request("update", f"{prefix}identity/group", policies="limits", member_group_ids=staff_id)
+    return staff_id
+
+
+async def test_rejected_login_with_omitted_claim_or_another_role_sheds_no_restriction(node, bob, restricted_id):
     await node.request("update", "auth/jwt/role/apps", **JWT_ROLE, groups_claim="apps", bound_claims={"apps": "a"})
     assert await reject_and_list_groups(node, bob) == {"staff"}
     assert await reject_and_list_groups(node, bob, role="apps", apps=[], groups=["staff"]) == {"staff"}
     assert await reject_and_list_groups(node, bob, groups=[]) == set()
+
+
+@pytest.mark.parametrize("has_writer", [True, False])
+async def test_role_that_cannot_see_a_restrictive_group_keeps_it(node, bob, restricted_id, has_writer):
+    identity = node.core.components.identity
+    if not has_writer:  # as 0.6.0 stored it
+        with identity.view.transaction() as tx:
+            groups.set_writer(tx, restricted_id, bob, keys.PRESENT)
+        await tx.commit()
+    for role in ("plain", "plain", "teams", "teams"):
+        auth = await log_in(node, role=role, teams=[])
+        assert list_groups(node, bob) == {"staff"}
+        assert bool(auth.mfa_requirement) == identity.mfa.has_enforcements()
+    await log_in(node, role="same", groups=[])
+    assert list_groups(node, bob) == set()
+
+
+async def test_role_that_cannot_see_a_group_that_restricts_and_grants_is_rejected(node, bob, restricted_id):
+    await node.request("update", "identity/group/name/staff", policies="staff,search")
+    for role in ("plain", "teams"):
+        with pytest.raises(PermissionDenied, match='log in with the role "ci"'):
+            await log_in(node, role=role, teams=[])
+    assert list_groups(node, bob) == {"search", "staff"}
+    await node.request("delete", "auth/jwt/role/ci")  # a rejection would now lock Bob out
+    await log_in(node, role="plain")
+    assert list_groups(node, bob) == set()
+
+
+async def test_restrictive_group_is_kept_through_a_rename_until_its_alias_is_deleted(node, bob):
+    await node.request("update", "sys/policies/acl/staff", policy=DENY)
+    await node.request("update", "auth/jwt/role/plain", **JWT_ROLE, claim_mappings={"former": "previous_alias"})
+    assert (await log_in(node, "robert", "plain", former="bob")).identity_policies == ["staff"]
+    alias = (await node.request("read", "identity/group/name/staff")).data["alias"]
+    await node.request("delete", f"identity/group-alias/id/{alias['id']}")
+    await log_in(node, "robert", "plain", former="bob")
+    assert list_groups(node, bob) == set()
+
+
+async def test_rejected_login_through_another_role_with_the_same_claim_leaves_a_restrictive_group(node, bob):
+    await node.request("update", "sys/policies/acl/staff", policy=DENY)
+    await node.request("update", "auth/jwt/role/same", **ROLE)
+    assert await reject_and_list_groups(node, bob, role="same", groups=[]) == set()
