@@ -79,6 +79,7 @@ class IdentityGuard:
         self._own_nonces: set[str] = set()  # of the queries in flight
         self._accepted: dict[str, str] = {}  # the latest accepted fingerprint of each member
         self._known_copies: deque[str] = deque(maxlen=KNOWN_COPIES_MAX)  # their fingerprints
+        self._outdated_logs: deque[tuple[str, int | None]] = deque(maxlen=KNOWN_COPIES_MAX)  # fingerprint, last index
         self._connections: dict[asyncio.Transport, tuple[str, str]] = {}  # accepted, with ID and fingerprint
         self._reports: dict[tuple[str, str, bool], asyncio.Future[IdentityReport | None]] = {}
         self._logged_at: dict[str, float] = {}
@@ -271,7 +272,10 @@ class IdentityGuard:
             async with asyncio.timeout(3 * self.timeout_seconds):
                 query = msgspec.json.decode(await reader.readline(), type=IdentityQuery)
                 report = await self._build_report(peer, fingerprint, query)
-                if report.verdict.is_copy:
+                # The member's own log may have grown since it sent the query. Only a copy repeats the same index.
+                if report.verdict is Verdict.OUTDATED and (fingerprint, query.last_index) not in self._outdated_logs:
+                    self._outdated_logs.append((fingerprint, query.last_index))
+                elif report.verdict.is_copy:
                     self._report_duplicate(peer, report.verdict, remote_address)
                 if not writer.is_closing():
                     writer.write(msgspec.json.encode(report) + b"\n")

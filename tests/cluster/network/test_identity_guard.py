@@ -12,7 +12,7 @@ from support.servers.server import free_port
 
 from strongroom_cluster.forwarding.outcome import reject_request
 from strongroom_cluster.network import identity_guard, listener
-from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerState
+from strongroom_cluster.network.identity import DUPLICATE_EVENT, PROTOCOL, PeerState, Verdict
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.listener import ClusterListener
 from strongroom_cluster.network.peer_connections import PeerConnections
@@ -119,6 +119,17 @@ async def test_copy_is_rejected_and_reported_while_the_member_is_accepted(networ
         assert [await network.is_accepted(copy, protocol) for _ in range(2)] == [False, False]
     assert [(entry["event"], entry["node_id"]) for entry in logs] == [(DUPLICATE_EVENT, name)]
     assert network.server.guard.duplicate_count == 2
+
+
+@pytest.mark.parametrize(("last_indexes", "duplicate_count"), [((5, 7), 0), ((5, 5), 1)])
+async def test_outdated_log_is_reported_as_a_copy_only_if_it_does_not_grow(network, last_indexes, duplicate_count):
+    network.start_member()
+    network.addresses["n1"] = f"127.0.0.1:{free_port()}"  # as if the member were too busy to respond
+    network.server.peer_state = PeerState(durable_index=9)
+    for last_index in last_indexes:
+        report = await network.member.guard.query("n0", network.addresses["n0"], last_index=last_index)
+        assert report.verdict is Verdict.OUTDATED
+    assert network.server.guard.duplicate_count == duplicate_count
 
 
 @pytest.mark.parametrize("protocol", [RAFT, FORWARDING, STALLS])
