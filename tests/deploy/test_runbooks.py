@@ -170,10 +170,18 @@ def secrets_not_revoked(nodes, runbook, database):
     execute(database, "CREATE ROLE engine LOGIN CREATEROLE PASSWORD 'engine'")
     lease = make_credentials(nodes.leader(), database, "engine", "engine")
     execute(database, "ALTER ROLE engine NOCREATEROLE")
-    for number in range(ATTEMPTS_MAX):
+
+    def count_attempts():
+        return sum(node.log.count("leases not revoked") for node in nodes)
+
+    # Each jump causes an election, which can lose the record of the previous attempt.
+    while not runbook.is_needed:
+        attempts = count_attempts()
+        assert attempts < 10 * ATTEMPTS_MAX
         nodes.age(HOUR)
-        nodes.eventually(lambda: sum(node.log.count("leases not revoked") for node in nodes) > number, "an attempt")
-    runbook.comes()
+        nodes.eventually(lambda: runbook.is_needed or count_attempts() > attempts, "an attempt")
+        nodes.leader().request("POST", "cubbyhole/commit", {"after": "the attempt"})
+    assert count_attempts() >= ATTEMPTS_MAX
     runbook.look(nodes.leader(), "leases not revoked")
     assert lease in runbook.type(nodes.leader(), "strongroom read sys/leases type=irrevocable")
     execute(database, "ALTER ROLE engine CREATEROLE")
