@@ -7,7 +7,6 @@ import asyncio
 import ssl
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, Final
 
 RECORD_BYTES_MAX: Final = 16 << 10
@@ -165,9 +164,11 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
             for start in range(0, len(data), RECORD_BYTES_MAX):
                 self._session.write(data[start : start + RECORD_BYTES_MAX])
                 records.append(self._outgoing.read())
-        except ssl.SSLError as error:  # such as in the middle of a client's key update; callers expect no exception
+        except BaseException as error:
             self._flush()
-            self._fail(error)
+            self.abort()
+            if not isinstance(error, ssl.SSLError):  # a client can cause that, such as with half a key update
+                raise
         else:
             self._socket.write(b"".join(records))
 
@@ -189,9 +190,12 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
     def _send_close_notify(self) -> None:
         if not self._has_sent_eof:
             self._has_sent_eof = True
-            with suppress(ssl.SSLError):  # it wants to read the client's
+            try:
                 self._session.unwrap()
-            self._flush()
+            except ssl.SSLError:
+                pass  # it wants to read the client's
+            finally:
+                self._flush()
 
     def abort(self) -> None:
         """Close immediately. Without `close_notify`, the client can tell that a response is truncated."""

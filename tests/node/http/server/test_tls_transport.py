@@ -219,6 +219,26 @@ async def test_connection_leaves_nothing_in_the_buffers_that_it_shares_with_othe
         assert (await bystander.read_to_end()).startswith(b"HTTP/1.1 200 ")
 
 
+@pytest.mark.parametrize("error_type", [ssl.SSLError, OSError, MemoryError])
+@pytest.mark.parametrize("method", ["write", "unwrap"])
+async def test_failed_encryption_leaves_no_ciphertext_for_the_next_connection(tls, context, method, error_type):
+    def run_and_fail(*arguments):
+        with suppress(ssl.SSLWantReadError):
+            getattr(ssl.SSLObject, method)(session, *arguments)
+        raise error_type
+
+    async with edge(tls=tls) as node:
+        await node.connect(ssl=context)
+        transport = (await node.connection()).transport
+        session = transport.get_extra_info("ssl_object")
+        setattr(session, method, run_and_fail)
+        with suppress(error_type):
+            transport.write(b"response")
+            transport.close()
+        assert await (await node.connect(ssl=context)).is_alive()
+        transport.abort()
+
+
 async def test_incomplete_handshake_times_out(tls):
     async with edge(tls=tls, timeouts=Timeouts(tls_handshake=0.05)) as node:
         with socket.create_connection(("127.0.0.1", node.listener.port)) as client:
