@@ -29,8 +29,9 @@ class ClientCache:
 
     def invalidate(self) -> None:
         """Make the next client load the token and the TLS files again, which may have been renewed."""
+        reuse_seconds = self.pool.reuse_seconds
         self.pool.close()
-        self.pool = ConnectionPool(REUSE_SECONDS)
+        self.pool = ConnectionPool(reuse_seconds)
         self.helper_token = None
 
     def stop_reusing_connections(self) -> None:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongroom_node.cli import context
-from strongroom_node.cli.commands import health
+from strongroom_node.cli.commands import health, login_oidc
 from strongroom_node.cli.launcher import supervisor
 
 
@@ -36,6 +36,24 @@ def test_run_reads_a_dynamic_secret_on_a_new_connection(vault, strongroom, monke
     add_mount(vault, "database")
     strongroom("run", "-path=m/a", "/bin/true")
     assert (vault.paths()[1:], vault.connection_count) == (["GET m/a"], 2)
+
+
+def test_oidc_callback_is_not_repeated_if_its_response_is_lost(vault, strongroom, monkeypatch):
+    def return_from_provider(*_):
+        vault.disconnects = 1
+        return {"method": "GET", "state": "s", "code": "c"}
+
+    monkeypatch.setattr(login_oidc.CallbackListener, "wait", return_from_provider)
+    vault.add_response("PUT", "auth/oidc/oidc/auth_url", {"data": {"auth_url": "https://id.example/?state=s"}})
+    assert strongroom("login", "-method=oidc", "port=0", "skip_browser=true").code == 2
+    assert [request.method for request in vault.requests] == ["PUT", "GET"]
+
+
+def test_invalidation_does_not_resume_the_reuse_of_connections():
+    cache = context.ClientCache()
+    cache.stop_reusing_connections()
+    cache.invalidate()
+    assert cache.pool.reuse_seconds == 0
 
 
 def test_token_helper_is_called_once_for_each_command(vault, strongroom, monkeypatch):

@@ -44,6 +44,7 @@ def _run_login(context: Context) -> int:
     login_method = METHODS.get(method)
     if login_method is None:
         raise UsageFailed(wrap_text(UNKNOWN_METHOD_MESSAGE.format(method=method, program=context.program), 0))
+    context.client_cache.stop_reusing_connections()  # the OIDC callback is a GET that must not be repeated
     client = context.create_client()
     credentials = _parse_credentials(context, method)
     is_token_only = flags.get_bool("token-only")
