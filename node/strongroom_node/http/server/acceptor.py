@@ -56,8 +56,8 @@ class AcceptorOwner(Protocol):
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its handshake."""
 
-    def create_connection(self, peer: ClientAddress, certificates: tuple[bytes, ...]) -> asyncio.Protocol:
-        """Create the protocol for a client."""
+    def create_connection(self, peer: ClientAddress, certificates: tuple[bytes, ...], group: str) -> asyncio.Protocol:
+        """Create the protocol for a client. `group` is its program in the handshake queue."""
 
     def notify_if_drained(self) -> None:
         """Handle the end of a pending connection."""
@@ -240,18 +240,25 @@ class Acceptor:
     # --- handshakes
 
     def _start_connection(
-        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None = None
+        self,
+        client: socket.socket,
+        peer: ClientAddress,
+        group: str = "",
+        *,
+        relayed_certificates: tuple[bytes, ...] | None = None,
     ) -> None:
-        task = self._context.loop.create_task(self._connect(client, peer, relayed_certificates=relayed_certificates))
+        task = self._context.loop.create_task(
+            self._connect(client, peer, group, relayed_certificates=relayed_certificates)
+        )
         self._pending[task] = None
         task.add_done_callback(partial(self._finish_connecting, client, peer))
         self._enforce_limits()
 
     async def _connect(
-        self, client: socket.socket, peer: ClientAddress, *, relayed_certificates: tuple[bytes, ...] | None
+        self, client: socket.socket, peer: ClientAddress, group: str, *, relayed_certificates: tuple[bytes, ...] | None
     ) -> None:
         loop = self._context.loop
-        create_connection = partial(self._listener.create_connection, peer, relayed_certificates or ())
+        create_connection = partial(self._listener.create_connection, peer, relayed_certificates or (), group)
         if relayed_certificates is not None or (tls_context := self._listener.tls_context) is None:
             await loop.connect_accepted_socket(create_connection, client)
             return

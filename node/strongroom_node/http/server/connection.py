@@ -50,7 +50,7 @@ class ConnectionOwner(Protocol):
     def create_parser(self, connection: "HTTPConnection") -> RequestParser:
         """Connect aiohttp to a connection."""
 
-    def record_impatient_client(self, address: str, *, is_ambiguous: bool) -> None:
+    def record_impatient_client(self, address: str, group: str, *, is_ambiguous: bool) -> None:
         """Record that a client has left before its response."""
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
@@ -63,6 +63,7 @@ class HTTPConnection(asyncio.Protocol):
     # From 30 attributes on, an instance dictionary makes every request slower.
     __slots__ = (
         "__weakref__",
+        "_handshake_group",
         "_has_dropped_input",
         "_has_pipelined",
         "_has_read_timed_out",
@@ -101,8 +102,10 @@ class HTTPConnection(asyncio.Protocol):
         context: ListenerContext,
         peer: tuple[str, int] = ("", 0),
         certificates: tuple[bytes, ...] = (),
+        handshake_group: str = "",
     ) -> None:
         self._owner = owner
+        self._handshake_group = handshake_group
         self._parser: RequestParser | None = None
         self._task: asyncio.Task[Any] | None = None
         self._input_waiter: asyncio.Future[None] | None = None
@@ -174,9 +177,10 @@ class HTTPConnection(asyncio.Protocol):
             self._owner.abandon_request(self._task)
         if not self.is_busy:
             self.output.flush()
-        if is_first_report and (self.is_busy or not self.has_received_request):
+        is_unused = not self.has_received_request and not self.is_lost  # the node's own close reports no EOF first
+        if is_first_report and (self.is_busy or is_unused):
             is_ambiguous = not self.is_busy or self._may_be_half_closed()
-            self._owner.record_impatient_client(self.peer[0], is_ambiguous=is_ambiguous)
+            self._owner.record_impatient_client(self.peer[0], self._handshake_group, is_ambiguous=is_ambiguous)
         return self.is_busy
 
     def _may_be_half_closed(self) -> bool:

@@ -7,6 +7,7 @@ have left displace all requests, and so cause further timeouts. See ADR 0104.
 import asyncio
 import socket
 import time
+from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
@@ -30,6 +31,9 @@ Go's client dials for every request while any of its requests lacks a connection
 SHEDDING_SECONDS: Final = 2.0
 """Shedding starts when a source's socket expires, and ends once none has had a long wait for this time."""
 
+IMPATIENT_TIMEOUTS_MIN: Final = 4
+"""Abandoned requests after which a program's ambiguous closes count too. A pool that times out loses dozens at once."""
+
 HANDSHAKES_PER_ITERATION_MAX: Final = 4
 
 GROUPS_PER_ADDRESS_MAX: Final = 4
@@ -51,7 +55,7 @@ class HandshakeQueue:
 
     def __init__(
         self,
-        start_handshake: Callable[[socket.socket, ClientAddress], None],
+        start_handshake: Callable[[socket.socket, ClientAddress, str], None],
         record_rejection: Callable[[str, str], None],
         monotonic: Callable[[], float] = time.monotonic,
         read_cpu_seconds: Callable[[], float] = time.thread_time,
@@ -65,7 +69,7 @@ class HandshakeQueue:
         self._queue: FairQueue[socket.socket] = FairQueue(detects_by_group=True)
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
-        self._impatient_groups: set[str] = set()
+        self._timeouts_by_group: Counter[str] = Counter()
         self._shedding_deadlines: dict[tuple[str, ...], float] = {}
         self._is_batch_scheduled = False
 
@@ -77,7 +81,7 @@ class HandshakeQueue:
         """Queue a socket, whose unread input starts with `first_bytes`."""
         if not self._waiting or len(self._groups_by_address) >= _ADDRESSES_MAX:
             self._groups_by_address.clear()
-            self._impatient_groups.clear()
+            self._timeouts_by_group.clear()
         groups = self._groups_by_address.setdefault(peer[0], set())
         group = first_bytes[:_RECORD_HEADER_BYTES].hex()
         if group not in groups and len(groups) >= GROUPS_PER_ADDRESS_MAX:
@@ -94,20 +98,21 @@ class HandshakeQueue:
         self._waiting[client] = self._queue.add(client, (group, peer[0]), now, is_rejectable=True), peer
         self._schedule_batch()
 
-    def record_abandoned_request(self, address: str, *, is_ambiguous: bool = False) -> None:
-        """Count a request whose client has left as a loss of the handshakes that wait for the same address.
+    def record_abandoned_request(self, address: str, group: str, *, is_ambiguous: bool = False) -> None:
+        """Count a request whose client has left as a loss of the waiting handshakes of its program and address.
 
         Go's client keeps dialing after a timeout, so its waiting sockets show no loss. Its requests have waited as long
         as those sockets when they get a connection, which their timeout then closes, often before they are sent. That
-        looks like a half-close or a surplus connection, so it counts only for a program that has also abandoned a
-        request unambiguously.
+        looks like a half-close or a surplus connection, so it counts only for a program that has also abandoned
+        several requests unambiguously.
         """
-        for group in self._groups_by_address.get(address, ()):
-            if is_ambiguous and group not in self._impatient_groups:
-                continue
-            self._impatient_groups.add(group)
-            if (ticket := self._queue.find_oldest((group, address))) is not None:
-                self._queue.record_disconnect(ticket, self._monotonic())
+        if (ticket := self._queue.find_oldest((group, address))) is None:
+            return
+        if not is_ambiguous:
+            self._timeouts_by_group[group] += 1
+        elif self._timeouts_by_group[group] < IMPATIENT_TIMEOUTS_MIN:
+            return
+        self._queue.record_disconnect(ticket, self._monotonic())
 
     def evict(self) -> None:
         """Close the oldest socket of the largest source. There must be one."""
@@ -141,7 +146,7 @@ class HandshakeQueue:
                 ticket, peer = self._waiting.pop(client)
                 if self._is_shedding(ticket.source, now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
                     self._shedding_deadlines[ticket.source] = now + SHEDDING_SECONDS
-                self._start_handshake(client, peer)
+                self._start_handshake(client, peer, ticket.source[0])
             else:
                 skipped_count += 1
                 self._queue.record_disconnect(self._waiting[client][0], now)

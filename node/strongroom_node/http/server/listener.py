@@ -175,18 +175,20 @@ class Listener:
 
     # --- connections ---------------------------------------------------------------------------------
 
-    def create_connection(self, peer: ClientAddress = ("", 0), certificates: tuple[bytes, ...] = ()) -> HTTPConnection:
+    def create_connection(
+        self, peer: ClientAddress = ("", 0), certificates: tuple[bytes, ...] = (), group: str = ""
+    ) -> HTTPConnection:
         """Create the protocol for a client. Without `peer`, its address is that of the socket."""
-        return HTTPConnection(self, self.context, peer, certificates)
+        return HTTPConnection(self, self.context, peer, certificates, group)
 
     def create_parser(self, connection: HTTPConnection) -> APIProtocol:
         """Connect aiohttp's server to a connection."""
         return APIProtocol(self._http_server, connection)
 
-    def record_impatient_client(self, address: str, *, is_ambiguous: bool) -> None:
+    def record_impatient_client(self, address: str, group: str, *, is_ambiguous: bool) -> None:
         """Record that a client has left before its response."""
         if self._acceptor is not None:
-            self._acceptor.handshakes.record_abandoned_request(address, is_ambiguous=is_ambiguous)
+            self._acceptor.handshakes.record_abandoned_request(address, group, is_ambiguous=is_ambiguous)
 
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its handshake."""

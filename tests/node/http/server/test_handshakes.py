@@ -21,6 +21,9 @@ def build_hello(length=300):
     return b"\x16\x03\x01" + length.to_bytes(2)
 
 
+GROUP = build_hello().hex()
+
+
 class Sockets:
     def __init__(self, stack):
         self.stack = stack
@@ -29,7 +32,7 @@ class Sockets:
         self.started = []
         self.rejections = Counter()
         self.queue = HandshakeQueue(
-            lambda client, _peer: self.started.append(client),
+            lambda client, _peer, _group: self.started.append(client),
             lambda _queue, reason: self.rejections.update([reason]),
             lambda: self.now,
             lambda: self.cpu_seconds,
@@ -101,7 +104,7 @@ async def test_sockets_expire_only_if_their_clients_give_up(sockets, evidence):
     while sockets.queue:
         sockets.now += 0.5
         address = {"abandoned requests": f"app{int(sockets.now * 2) % 5}", "another address": "b"}.get(evidence, "")
-        sockets.queue.record_abandoned_request(address)
+        sockets.queue.record_abandoned_request(address, GROUP)
         await asyncio.sleep(0)
     assert (sockets.rejections["timeout"] > 20) == (evidence in {"closed sockets", "abandoned requests"})
     assert set(patient) <= set(sockets.started)
@@ -120,22 +123,24 @@ async def respond_unless_slow(request):
         await asyncio.Event().wait()
 
 
-@pytest.mark.parametrize("ending", ["close", "abort"])
-async def test_unused_connection_is_reported_once_as_a_possible_timeout(tls, monkeypatch, ending):
+@pytest.mark.parametrize("closed_by", ["client", "node"])
+async def test_unused_connection_is_a_possible_timeout_if_its_client_closes_it(tls, monkeypatch, closed_by):
     reports = []
     monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
     async with edge(tls=tls[0]) as server:
         unused = await server.connect(ssl=tls[1])
-        await server.connection()
-        getattr(unused.writer.transport, ending)()
+        connection = await server.connection()
+        (unused.writer if closed_by == "client" else connection).close()
         await server.until(lambda: not server.listener.connections)
-    assert reports == [{"is_ambiguous": True}]
+    assert reports == ([{"is_ambiguous": True}] if closed_by == "client" else [])
 
 
 async def test_listener_reports_only_clients_that_leave_without_a_response(tls, monkeypatch):
     reports = []
     monkeypatch.setattr(
-        HandshakeQueue, "record_abandoned_request", lambda _queue, address, **_: reports.append(address)
+        HandshakeQueue,
+        "record_abandoned_request",
+        lambda _queue, address, group, **_: reports.append((address, group[:6])),
     )
     async with edge(FakeCore(respond_unless_slow), tls=tls[0]) as server:
         served = await server.connect(ssl=tls[1])
@@ -149,7 +154,7 @@ async def test_listener_reports_only_clients_that_leave_without_a_response(tls, 
         await server.until(lambda: len(server.core.requests) == 2)
         impatient.writer.transport.abort()
         await server.until(lambda: reports)
-    assert reports == ["127.0.0.1"]
+    assert reports == [("127.0.0.1", GROUP[:6])]
 
 
 async def test_waiting_sockets_count_toward_the_connection_limit(tls, monkeypatch):
@@ -167,17 +172,19 @@ async def test_client_that_sends_no_hello_times_out(tls):
         assert await (await server.connect()).is_closed()
 
 
-@pytest.mark.parametrize("timeout_in", ["same program", "another program", "earlier backlog"])
-async def test_possible_half_closes_count_only_after_a_timeout_of_the_same_program(sockets, timeout_in):
-    sockets.add("impatient", 517 if timeout_in == "another program" else 300)
-    sockets.queue.record_abandoned_request("impatient")
+@pytest.mark.parametrize("timeout_in", ["same program", "another program", "earlier backlog", "too few"])
+async def test_possible_half_closes_count_only_after_timeouts_of_the_same_program(sockets, timeout_in):
+    length = 517 if timeout_in == "another program" else 300
+    sockets.add("impatient", length)
+    for _ in range(handshakes.IMPATIENT_TIMEOUTS_MIN - (timeout_in == "too few")):
+        sockets.queue.record_abandoned_request("impatient", build_hello(length).hex())
     if timeout_in == "earlier backlog":
         await sockets.drain()
     for _ in range(30):
         sockets.add()
     while sockets.queue:
         sockets.now += 0.5
-        sockets.queue.record_abandoned_request("app", is_ambiguous=True)
+        sockets.queue.record_abandoned_request("app", GROUP, is_ambiguous=True)
         await asyncio.sleep(0)
     assert bool(sockets.rejections) == (timeout_in == "same program")
 
@@ -240,7 +247,7 @@ async def test_empty_queue_lets_the_event_loop_sleep(sockets):
 async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(sockets):
     sockets.add()
     await sockets.drain()
-    sockets.queue.record_abandoned_request("app")
+    sockets.queue.record_abandoned_request("app", GROUP)
     assert not sockets.rejections
 
 
@@ -249,7 +256,7 @@ async def start_shedding(sockets):
         sockets.add()
     for _ in range(8):
         sockets.now += 0.5
-        sockets.queue.record_abandoned_request("app")
+        sockets.queue.record_abandoned_request("app", GROUP)
     await sockets.drain()
     assert sockets.rejections.pop("timeout") == 30
 
@@ -260,6 +267,12 @@ async def test_impatient_address_gets_no_socket_of_the_same_program_elsewhere_cl
     patient += [sockets.add("batch") for _ in range(30)]
     await sockets.drain()
     assert (set(sockets.started), sockets.rejections) == (set(patient), {})
+
+
+async def test_impatient_program_gets_no_socket_of_another_program_at_its_address_closed(sockets):
+    patient = [sockets.add("app", 517) for _ in range(30)]
+    await start_shedding(sockets)
+    assert set(sockets.started) == set(patient)
 
 
 async def test_surplus_dials_of_an_overloaded_program_are_closed_on_arrival(sockets):
