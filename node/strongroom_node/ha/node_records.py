@@ -5,12 +5,14 @@ node knows the time of each node's last echo.
 """
 
 import platform
+import time
 from collections.abc import Callable
 from typing import Any, Final
 
 from msgspec import DecodeError, Struct, field, msgpack
 from msgspec.structs import replace
 
+from strongroom_node.ha.departures import DepartureStore
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_storage.barrier.barrier import Barrier
@@ -101,7 +103,8 @@ def build_own_record(api_address: str, cluster_address: str, version: str) -> No
 class NodeRecordStore:
     """The records of all nodes. `monotonic` returns monotonic seconds."""
 
-    def __init__(self, barrier: Barrier, monotonic: Callable[[], float]) -> None:
+    def __init__(self, barrier: Barrier, monotonic: Callable[[], float], now: Callable[[], float] = time.time) -> None:
+        self.departures = DepartureStore(barrier, now)
         self._view = barrier.view("core/raft/nodes/")
         self._monotonic = monotonic
         self._echo_times: dict[str, float] = {}
@@ -136,7 +139,8 @@ class NodeRecordStore:
         await tx.commit()
 
     async def delete_record(self, node_id: str) -> None:
-        """Delete the record of a removed node."""
+        """Delete the record of a removed node, and record its departure."""
+        await self.departures.record([node_id])
         self._echo_times.pop(node_id, None)
         with self._view.transaction() as tx:
             tx.delete(node_id)

@@ -27,6 +27,7 @@ from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.core.usage import NamespaceUsage
 from strongroom_node.ha.active_duties import ActiveDuties
 from strongroom_node.ha.clock.monitor import ClockMonitor
+from strongroom_node.ha.departures import DepartureStore
 from strongroom_node.ha.drill import DrillManager
 from strongroom_node.ha.forwarder import KIND_FIELD, ForwarderHooks, RequestForwarder
 from strongroom_node.ha.upgrade import warn_if_limit_is_exceeded
@@ -97,6 +98,7 @@ class Core:
             host.audit_restrictions,
             store.disk_watch,
         )
+        self.departures = DepartureStore(store.barrier, now)
         self.namespaces = NamespaceTree(self._create_services(settings, monotonic))
         root = self.namespaces.root
         self.components = components = root.components
@@ -323,6 +325,7 @@ class Core:
         else:
             await self._start_primary_duties()
         self.duties.start("seal", self.seal_manager.maintain_seal_when_elected)
+        self.duties.start("departures", lambda: self.departures.record(self.list_unrecorded_departures()))
         self.duties.start("problems", self.cluster_problems.run)
         for name, loop in {
             **self.cluster.get_loops_while_active(),
@@ -418,6 +421,15 @@ class Core:
             await self.audit_manager.anchors.store_links(self.cluster.node_id, links)
         else:
             await forwarder.send(AUDIT_MESSAGE_HEADER, msgpack.encode(links))
+
+    def list_unrecorded_departures(self) -> list[str]:
+        """Return the nodes that left at an unknown time: in a recovery or a migration, or under an older version."""
+        records = self.cluster.node_records.all() if isinstance(self.cluster, ClusterMember) else {}
+        last_seen = {node_id: 0.0 for node_id, record in records.items() if record.version}
+        for anchor in self.audit_manager.anchors.list_chains().values():
+            last_seen[anchor.node] = max(anchor.time, last_seen.get(anchor.node, 0.0))
+        members = {self.cluster.node_id, *self.cluster.list_peers()}
+        return [node_id for node_id in self.departures.list_unrecorded(last_seen) if node_id not in members]
 
     # --- cluster events
 

@@ -15,7 +15,7 @@ LOCAL = {
     *("audit/chains/", "backup/", "config/cluster", "config/site", "drill", "site/", "keyring", "keyring/root-key"),
     *("hsm/", "hsm/barrier-unseal-keys", "hsm/join-key", "seal", "seal-config"),
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
-    *("drill-recovery", "raft/drill-markers", "raft/snapshot-download"),
+    *("drill-recovery", "raft/departures", "raft/drill-markers", "raft/snapshot-download"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
     *("raft/log-archive/", "raft/snapshot-series", "raft/verify/", "raft/verify/check", "raft/verify/result"),
 }

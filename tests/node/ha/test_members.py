@@ -53,7 +53,7 @@ class ActiveNode:
         self.time = 1_700_000_000.0
         self.barrier = barrier
         self.log = FakeLog()
-        self.node_records = NodeRecordStore(barrier, self.now)
+        self.node_records = NodeRecordStore(barrier, self.now, self.now)
         self.membership = Membership("a", self.log, self.node_records)
         self.ca_store = ClusterCAStore(barrier, self.now)
         seal = SimpleNamespace(build_join_seal_info=lambda: ("shamir", ShareConfig(1, 1), b""))
@@ -118,6 +118,15 @@ async def test_member_that_rejoins_is_removed_first_and_returns_as_a_learner(act
     removed, added = active.log.history
     assert node_id not in removed
     assert added.learners[node_id] == "other:8201"
+
+
+async def test_removal_and_replacement_are_departures_but_a_repeated_join_is_not(active):
+    await active.node_records.store_record("b", NodeRecord(version="1"))
+    active.log.silent |= {"b", "new"}
+    for candidate in (JoinCandidate("b", "other:8201"), NEW_NODE, NEW_NODE):
+        await active.join(candidate)
+    await active.membership.remove("x")
+    assert active.node_records.departures.all() == {"b": active.time, "x": active.time}
 
 
 async def test_voter_that_responds_again_during_a_join_is_not_replaced(active):

@@ -57,7 +57,7 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_PRESERVED_RECORDS: Final = ("authorities",)  # the cluster's CAs
+_PRESERVED_RECORDS: Final = ("authorities", "departures")  # the cluster's CAs and former members
 _NODES_MAX: Final = 1024
 
 

@@ -112,6 +112,8 @@ class JoinAdmission:
         members = self._log.members
         require_admissible(members, candidate, self._log.list_peers())
         self._membership.require_no_restore_in_progress()
+        if self._node_records.find(candidate.node_id).version:  # an attempt to join stores no version
+            await self._node_records.departures.record([candidate.node_id])
         await self._node_records.store_record(
             candidate.node_id,
             NodeRecord(cluster_address=f"https://{candidate.address}", non_voter=candidate.non_voter),

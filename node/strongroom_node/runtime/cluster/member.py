@@ -108,7 +108,7 @@ class ClusterMember:
         self._own_record_lock = asyncio.Lock()
         self.ca_store = ClusterCAStore(store.barrier, hooks.now, hooks.is_time_trusted)
         self.certificate = NodeCertificate(self.ca_store, self.node_id, store.connect)
-        self.node_records = NodeRecordStore(store.barrier, time.monotonic)
+        self.node_records = NodeRecordStore(store.barrier, time.monotonic, hooks.now)
         self.statuses = StatusTracker(self.node_id, self._read_status, time.monotonic)
         self.leader_history = LeaderHistory(hooks.now)
         self.root_key_distributor = RootKeyDistributor(store, self._seal_for_unavailable_keys)

@@ -84,7 +84,9 @@ async def find_entries(engine: "SystemEngine", request: Request, keywords: tuple
     periods += list_move_periods(data["entries"], patterns)
     if not request.get("after"):
         anchors = core.audit_manager.anchors.list_chains()
-        periods += list_cluster_periods(query, results, anchors, patterns, _find_unused_until(core, query.device))
+        departures = {**core.departures.all(), **dict.fromkeys(core.list_unrecorded_departures(), core.now())}
+        unused_until = _find_unused_until(core, query.device)
+        periods += list_cluster_periods(query, results, anchors, departures, patterns, unused_until)
         if any(link.peer_keys for link in core.replication.store.state.links.values()):
             periods.append(("", build_period(0, 0, _OTHER_SITES)))
     data["uncovered"] = [

@@ -7,11 +7,12 @@ from typing import Any, Final
 from strongroom_node.audit.anchors import Anchor
 from strongroom_node.audit.files.coverage import RecordStamp, UncoveredPeriod, build_period, build_start_period
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
+from strongroom_node.ha.departures import DEPARTURE_MARGIN_SECONDS
 from strongroom_node.sdk.parsing.timestamps import MICROSECONDS
 from strongroom_node.system.audit.patterns import SearchPatterns
 
 UNANCHORED_SECONDS: Final = 10.0
-"""How long after its last anchor a node may have served requests: two anchor intervals."""
+"""How long after its last anchor a busy node may have served requests: two anchor intervals."""
 
 _TIME_ROUNDING_SECONDS: Final = 0.001
 
@@ -20,6 +21,7 @@ NodePeriod = tuple[str, UncoveredPeriod]
 
 _FORMER_MEMBER: Final = "the node is not a member of this cluster, so its files were not searched"
 _MISSING_CHAIN: Final = "the node wrote records that its files lack; its machine or the device may have been replaced"
+_REJOINED: Final = "the node left the cluster and rejoined, and its files have no records from before"
 _OLDER_NODE: Final = "the node runs an older version, which overlooks moved mounts and replaced machines"
 _MOVED_SECRET: Final = "a secret was moved, copied, imported or restored then; search its previous path or server too"
 _DEPARTED_SECRET: Final = "a secret was moved away then; search its new path too"
@@ -29,11 +31,13 @@ def list_cluster_periods(
     query: SearchQuery,
     results: Mapping[str, SearchResult],
     anchors: Mapping[str, Anchor],
+    departures: Mapping[str, float],
     patterns: SearchPatterns,
     unused_until: float = 0.0,
 ) -> list[NodePeriod]:
     """Compare all members' first pages with each chain's latest anchor, and with the age of what is searched for.
 
+    `departures` has the Unix time by which each former or replaced member had left.
     A log that starts by the Unix time `unused_until` has the cluster's whole history.
     """
     # A node that joined later, or was idle, misses nothing. Only the time before every log is uncovered.
@@ -42,6 +46,10 @@ def list_cluster_periods(
     log_start = first.time if first.number <= 1 else 0.0  # otherwise, the scan reports the missing files
     # A restore discards the later anchors, and a disabled device has none, so these periods last until the log starts.
     ends = {node_id: (max(end, log_start), why) for node_id, end, why in _iter_missing_chains(query, results, anchors)}
+    for node_id, departure_time, reason in _iter_lost_machines(results, departures):
+        if node_id in ends or departure_time >= log_start:  # the time before every log is handled below
+            end, chain_reason = ends.get(node_id, (0.0, reason))
+            ends[node_id] = max(end, departure_time + DEPARTURE_MARGIN_SECONDS), chain_reason
     periods = [(node_id, build_period(0, end, reason)) for node_id, (end, reason) in ends.items()]
     secret = patterns.secret
     arrival_time = 0.0 if secret is None else secret.at_path_since / MICROSECONDS
@@ -104,6 +112,17 @@ def _iter_secret_moves(entries: Sequence[Mapping[str, Any]], patterns: SearchPat
         yield UncoveredPeriod(min(departures), None, _DEPARTED_SECRET)
     if arrivals and not (patterns.secret and patterns.secret.at_path_since):  # `list_cluster_periods` reports that
         yield UncoveredPeriod(None, max(arrivals), _MOVED_SECRET)
+
+
+def _iter_lost_machines(
+    results: Mapping[str, SearchResult], departures: Mapping[str, float]
+) -> Iterator[tuple[str, float, str]]:
+    """Yield the node, the time and the reason for each departure, unless the node has returned with its files."""
+    for node_id, time in departures.items():
+        if node_id not in results:
+            yield node_id, time, _FORMER_MEMBER
+        elif (origin := results[node_id].origin) and origin.first.number <= 1 and not 0 < origin.first.time < time:
+            yield node_id, time, _REJOINED
 
 
 def _iter_missing_chains(

@@ -316,6 +316,12 @@ async def test_cluster_ca_node_records_and_members_survive_a_restore(node, archi
     assert list(node.store.log.members.voters) == ["n0"]
 
 
+async def test_departures_survive_a_restore(node, archive):
+    await node.core.departures.record(["n7"])
+    await node.request("update", SNAPSHOT, upload=Body(archive))
+    assert list(node.core.departures.all()) == ["n7"]
+
+
 async def test_cached_objects_of_the_previous_state_are_never_served(node):
     """The archives have different content at equal indexes."""
     initial = await save_snapshot(node)

@@ -1,10 +1,13 @@
 """A search reports the chains that no file has, and no period in which a node merely did not exist or was idle."""
 
+import time
 from uuid import UUID
 
 import pytest
 from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.node import running_node
+from support.harness.polling import wait_until
+from support.harness.raft_node import running_raft_node
 
 from strongroom_node.audit.anchors import Anchor, ReportedLink
 from strongroom_node.audit.devices.file import AllowedDirectories
@@ -12,6 +15,7 @@ from strongroom_node.audit.files.coverage import RecordStamp, format_time
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.audit.search import LogOrigin, SearchQuery, SearchResult
 from strongroom_node.audit.table import AuditDevice
+from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.system.audit.patterns import SearchPatterns
 from strongroom_node.system.audit.uncovered import list_cluster_periods
@@ -20,13 +24,13 @@ EMPTY = RecordStamp()
 NEW = RecordStamp(500, "new", 1)
 
 
-def list_ends(origin, anchors, start_time=0):
+def list_ends(origin, anchors, start_time=0, departures=()):
     """Return the periods' nodes and ends, for `n1` beside a node whose log is complete since the time 100."""
     origins = {"n0": LogOrigin(RecordStamp(100, "first", 1), "first", 90), "n1": origin}
     results = {node_id: SearchResult(uncovered=(), origin=each) for node_id, each in origins.items()}
     anchors = {chain: Anchor("n1", device, 2, "", time) for chain, (device, time) in anchors.items()}
     periods = list_cluster_periods(
-        SearchQuery("file/", ("*",), start_time, 0, 1), results, anchors, SearchPatterns(["*"], {})
+        SearchQuery("file/", ("*",), start_time, 0, 1), results, anchors, dict(departures), SearchPatterns(["*"], {})
     )
     return [(node_id, period.end) for node_id, period in periods]
 
@@ -53,6 +57,22 @@ def test_chain_that_precedes_the_files_of_its_node_is_uncovered(origin, anchors,
     expected = [("n1", format_time(end))] if end else []
     assert list_ends(origin, anchors) == expected
     assert list_ends(origin, anchors, start_time=1) == (expected or [("", format_time(100))])
+
+
+DEPARTURES = {
+    "removed": (NEW, "n2", 300, 310),
+    "removed before every log": (NEW, "n2", 99, None),
+    "replaced": (NEW, "n1", 300, 310),
+    "replaced and idle": (EMPTY, "n1", 300, 310),
+    "returned with its files": (NEW, "n1", 501, None),
+    "after retention": (RecordStamp(500, "new", 9), "n1", 300, None),
+}
+
+
+@pytest.mark.parametrize(("first", "node_id", "departure_time", "end"), DEPARTURES.values(), ids=DEPARTURES)
+def test_machine_without_an_anchor_is_uncovered_until_its_departure(first, node_id, departure_time, end):
+    ends = list_ends(LogOrigin(first, first.chain, 400), {}, departures={node_id: departure_time})
+    assert ends == ([(node_id, format_time(end))] if end else [])
 
 
 def test_node_of_the_previous_release_is_uncovered():
@@ -118,7 +138,40 @@ async def test_former_member_is_uncovered_until_the_log_of_a_recovered_cluster_s
     await node.core.audit_manager.anchors.store_links("lost", [ReportedLink("ab" * 8, "file/", 2, "ab" * 32)])
     node.time += 3600
     await enable_device(node, tmp_path)
-    assert await find_ends(node, "secret/db") == [format_time(node.time)]
+    assert await find_ends(node, "secret/db") == [format_time(node.time + 10)]
+
+
+async def test_unrecorded_departure_is_uncovered_until_a_node_becomes_active(unaudited_node, tmp_path):
+    node = unaudited_node
+    await enable_device(node, tmp_path)
+    for number in (2, 4):  # the node returns, and is lost again
+        await node.core.audit_manager.anchors.store_links("lost", [ReportedLink("ab" * 8, "file/", number, "ab" * 32)])
+        node.time += 3600
+        expected = [format_time(node.time + 10)]
+        assert await find_ends(node, "secret/db") == expected
+        node.core.active_duties.restart()
+        await wait_until(lambda: not node.core.list_unrecorded_departures())
+        node.time += 3600
+        assert await find_ends(node, "secret/db") == expected
+
+
+@pytest.mark.parametrize("loss", ["removal", "quorum recovery"])
+@pytest.mark.parametrize("is_anchored", [True, False])
+async def test_idle_member_is_uncovered_until_it_left(tmp_path, is_anchored, loss):
+    now = int(time.time())
+    async with running_raft_node(tmp_path / "data", now=lambda: now) as node:
+        node.core.audit_manager.reload(DeviceRestrictions(directories=AllowedDirectories((tmp_path,))))
+        await enable_device(node, tmp_path)
+        await node.cluster.node_records.store_record("lost", NodeRecord(version="1"))
+        await node.cluster.node_records.store_record("joining", NodeRecord())
+        if is_anchored:
+            await node.core.audit_manager.anchors.store_links("lost", [ReportedLink("ab" * 8, "file/", 2, "ab" * 32)])
+        now += 3600
+        expected = [format_time(now + 10)]
+        if loss == "removal":
+            await node.cluster.node_records.delete_record("lost")
+            now += 3600
+        assert await find_ends(node, "cubbyhole/db") == expected
 
 
 @pytest.mark.parametrize("doubt", ["", "late device", "undeclared device", "earlier mount"])
