@@ -87,6 +87,8 @@ class ResponseCache:
         if (revocation := find_revocation(request)) is not None:
             if revocation.kind != "all":
                 self.evict(revocation)
+                if self._static_secrets is not None and revocation.kind == "token" and outcome is not Outcome.SUCCESS:
+                    self._static_secrets.schedule_token_refetches(revocation.value)
             elif self._leases is not None and may_have_written:  # an offboarding; static secrets are refetched
                 self._leases.evict(revocation)
         if self._static_secrets is not None and may_have_written:

@@ -240,7 +240,11 @@ class StaticSecretCache:
             entry.children = list_children(entry.key.path, response, mount)
             # Only a client that has read the whole folder will need its new secrets.
             if previous is not None and all(entry.key._replace(path=path) in self._entries for path in previous):
-                for path in sorted(entry.children - previous)[: ENTRIES_MAX - len(self._entries)]:
+                self._evict_children(entry.key, previous - entry.children)
+                new_paths = sorted(entry.children - previous)
+                if len(self._entries) + len(new_paths) > ENTRIES_MAX:
+                    self._evict_deleted()
+                for path in new_paths[: ENTRIES_MAX - len(self._entries)]:
                     self._prefetch(build_read(entry.request, path), entry.forward, frozenset())
 
     async def _load_mount(self, entry: Entry) -> MountLookup | None:
@@ -283,6 +287,13 @@ class StaticSecretCache:
         for key, entry in self._entries.items():
             is_old = entry.response is not None and now >= entry.fetched_at + self._age_seconds_max
             if is_old and entry.subscription.is_open and (key.query or key.is_listing or now >= entry.deleted_at):
+                entry.needs_refetch = True
+                self._refetch_requested.set()
+
+    def schedule_token_refetches(self, token: str) -> None:
+        """Refetch a token's entries after its revocation has failed. The server decides whether it is still valid."""
+        for key, entry in self._entries.items():
+            if key.token == token:
                 entry.needs_refetch = True
                 self._refetch_requested.set()
 
@@ -403,6 +414,20 @@ class StaticSecretCache:
         for entry in unused_entries:
             is_unwatchable = entry.subscription.index is None and entry.subscription.last_open_at < cutoff
             if is_unwatchable or entry.key.token not in retained_tokens:
+                self._remove(entry)
+
+    def _evict_children(self, folder: EntryKey, paths: frozenset[str]) -> None:
+        """Evict secrets and subfolders that have left a folder. Its listing prefetches them if they return."""
+        for path in paths:
+            if (entry := self._entries.get(folder._replace(path=path))) is not None:
+                self._remove(entry)
+                self._evict_children(entry.key, entry.children or frozenset())
+
+    def _evict_deleted(self) -> None:
+        """Stop watching for the return of deleted secrets, except those without which a folder would be incomplete."""
+        listed = {key._replace(path=path) for key, entry in self._entries.items() for path in entry.children or ()}
+        for key, entry in list(self._entries.items()):
+            if entry.subscription.index == 0 and not key.is_listing and key not in listed:
                 self._remove(entry)
 
     def _enforce_limits(self) -> None:
