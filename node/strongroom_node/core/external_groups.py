@@ -9,7 +9,7 @@ import structlog
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity import groups, memberships
-from strongroom_node.identity.records import Alias
+from strongroom_node.identity.records import Entity
 from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.capability import DENY
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
@@ -29,6 +29,11 @@ class _Effect(Flag):
     RESTRICTS = auto()
 
 
+def get_login_role(login: Login) -> str:
+    """Return a login's role, or "". A GCP mount can omit the role from the alias metadata."""
+    return login.alias_metadata.get("role") or str(login.internal.get("role", ""))
+
+
 async def select_groups_to_leave(
     identity: IdentityStore, descendants: DescendantAccess, route: Route, login: Login
 ) -> set[str] | None:
@@ -41,16 +46,16 @@ async def select_groups_to_leave(
         return None
     ids_to_leave: set[str] = set()
     for name in (login.alias, *login.former_aliases):
-        if (alias := _find_alias(identity, route, name)) is None:
+        if (entity := identity.get_entity_by_alias(route.mount.accessor, name)) is None:
             continue
-        other_roles = _find_unreported_groups(identity, route, alias, login.groups, login.alias_metadata["role"])
+        other_roles = _find_unreported_groups(identity, route, entity, login.groups, get_login_role(login))
         ids_to_leave.update(other_roles)
         unseen_ids = [group_id for group_id, role in other_roles.items() if role or login.groups is None]
         for group_id, effect in (await _load_effects(identity, descendants, unseen_ids)).items():
             other_role = other_roles[group_id]
             if _Effect.RESTRICTS in effect and _Effect.GRANTS not in effect:
                 ids_to_leave.remove(group_id)
-                await memberships.record_role(identity.view, group_id, alias.owner, other_role)
+                await memberships.record_role(identity.view, group_id, entity.id, other_role)
             elif _Effect.RESTRICTS in effect and other_role:
                 raise PermissionDenied(
                     f"this role cannot verify your membership in group {group_id}, which restricts your access: "
@@ -60,44 +65,52 @@ async def select_groups_to_leave(
 
 
 async def apply_group_report(
-    identity: IdentityStore, descendants: DescendantAccess, route: Route, report: GroupReport
+    identity: IdentityStore, descendants: DescendantAccess, route: Route, report: GroupReport, entity_id: str = ""
 ) -> None:
-    """Remove a rejected caller from the external groups that a report lacks, so that earlier tokens lose them.
+    """Remove a caller from the external groups that a report lacks, so that earlier tokens lose them.
 
-    If the caller could have chosen what the report lacks, the groups that restrict access remain.
+    A renewal passes its token's `entity_id`. The groups that restrict access remain if the caller could have chosen
+    what the report lacks, or has moved to another such group, which only an accepted login or renewal joins.
     """
-    alias = _find_alias(identity, route, report.alias)
-    if alias is None or not alias.has_spelling(report.alias):
+    entity = identity.get_entity(entity_id) if entity_id else _find_entity(identity, route, report.alias)
+    if entity is None:
         return
-    other_roles = _find_unreported_groups(identity, route, alias, report.groups, report.role)
+    other_roles = _find_unreported_groups(identity, route, entity, report.groups, report.role)
     ids_to_leave = set(other_roles)
-    unseen_ids = [group_id for group_id, role in other_roles.items() if role or not report.is_complete]
-    for group_id, effect in (await _load_effects(identity, descendants, unseen_ids)).items():
+    if not ids_to_leave:
+        return
+    new_ids = memberships.compute_external_changes(identity.view, route.mount.accessor, entity.id, report.groups)[0]
+    new_effects = await _load_effects(identity, descendants, new_ids)
+    is_conclusive = report.is_complete and not any(_Effect.RESTRICTS in effect for effect in new_effects.values())
+    doubtful_ids = [group_id for group_id, role in other_roles.items() if role or not is_conclusive]
+    for group_id, effect in (await _load_effects(identity, descendants, doubtful_ids)).items():
         if _Effect.RESTRICTS in effect:
-            _log.warning("rejected login keeps a restrictive group", entity=alias.owner, group=group_id)
+            _log.warning("caller stays in a restrictive group", entity=entity.id, group=group_id)
             ids_to_leave.remove(group_id)
     if ids_to_leave:
-        await identity.leave_unreported_groups(route.mount, alias.owner, report.groups, only=ids_to_leave)
+        await identity.leave_unreported_groups(route.mount, entity.id, report.groups, only=ids_to_leave)
 
 
-def _find_alias(identity: IdentityStore, route: Route, name: str) -> Alias | None:
-    entity = identity.get_entity_by_alias(route.mount.accessor, name)
-    return None if entity is None else entity.get_alias(route.mount.accessor)
+def _find_entity(identity: IdentityStore, route: Route, alias_name: str) -> Entity | None:
+    entity = identity.get_entity_by_alias(route.mount.accessor, alias_name) if alias_name else None
+    alias = None if entity is None else entity.get_alias(route.mount.accessor)
+    return entity if alias is not None and alias.has_spelling(alias_name) else None
 
 
 def _find_unreported_groups(
-    identity: IdentityStore, route: Route, alias: Alias, names: Sequence[str] | None, role: str
+    identity: IdentityStore, route: Route, entity: Entity, names: Sequence[str] | None, role: str
 ) -> dict[str, str]:
     """Map each group that `names` lacks to the role that reported it, or to "" unless that has another source."""
-    group_ids = memberships.compute_external_changes(identity.view, route.mount.accessor, alias.owner, names)[1]
+    group_ids = memberships.compute_external_changes(identity.view, route.mount.accessor, entity.id, names)[1]
     other_roles = dict.fromkeys(group_ids, "")
     engine = route.engine
     if not isinstance(engine, GroupSourceByRole):
         return other_roles
+    alias = entity.get_alias(route.mount.accessor)
     for group_id in group_ids:
-        writer = memberships.get_role(identity.view, group_id, alias.owner)
+        writer = memberships.get_role(identity.view, group_id, entity.id)
         if not engine.get_group_source(writer):  # the role is gone, or a release up to 0.6.0 did not record it
-            writer = (alias.metadata or {}).get("role", "")
+            writer = "" if alias is None else (alias.metadata or {}).get("role", "")
         if engine.get_group_source(writer) not in {"", engine.get_group_source(role)}:
             other_roles[group_id] = writer
     return other_roles

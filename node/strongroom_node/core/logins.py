@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.external_groups import apply_group_report, select_groups_to_leave
+from strongroom_node.core.external_groups import apply_group_report, get_login_role, select_groups_to_leave
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
@@ -182,7 +182,7 @@ class LoginProcessor:
             self._require_admission(route.mount, alias_name, login.former_aliases)
         except PermissionDenied:
             if login.groups is not None:
-                report = GroupReport(login.groups, alias_name, login.alias_metadata.get("role", ""))
+                report = GroupReport(login.groups, alias_name, get_login_role(login))
                 await apply_group_report(self._components.identity, self._components.descendants, route, report)
             raise
         entity_id = await identity.ensure_entity(
@@ -194,6 +194,7 @@ class LoginProcessor:
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
             groups_to_leave=await select_groups_to_leave(identity, self._components.descendants, route, login),
+            role=get_login_role(login),
         )
         if login.former_aliases:  # the alias with a former name may have been another caller's
             self._require_admission(route.mount, alias_name, ())

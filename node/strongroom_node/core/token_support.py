@@ -16,7 +16,7 @@ from strongroom_node.identity.store import IdentityStore
 from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
-from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.internal._group_report import collect_group_reports
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -115,17 +115,15 @@ class CoreTokenSupport:
             client_certificate=request.client_certificate,
             client_chain=request.client_chain,
         )
+        login = None
         with collect_group_reports() as reports:
             try:
                 response = await route.type.renew_login(route.engine, renewal)
-            except RequestError:  # the token stays valid until it expires
-                for report in reports:
-                    if report.is_complete:
-                        await self._identity.sync_external_groups(route.mount, entry.entity_id, report.groups)
-                    else:
-                        await apply_group_report(self._identity, self._descendants, route, report)
-                raise
-        login = None if response is None else response.login
+                login = None if response is None else response.login
+            finally:  # after a rejection, the token stays valid until it expires
+                if login is None or login.groups is None:
+                    for report in reports:
+                        await apply_group_report(self._identity, self._descendants, route, report, entry.entity_id)
         if login is None:
             return None
         if entry.entity_id and login.groups is not None:

@@ -173,12 +173,13 @@ class IdentityStore:
         former_names: Sequence[str] = (),
         custom_metadata: Mapping[str, str] | None = None,
         groups_to_leave: Container[str] | None = None,
+        role: str = "",
     ) -> str:
         """Return the ID of the entity that has this alias on the mount, creating the entity if needed.
 
         An alias under one of `former_names` is renamed to `alias_name` if its last login had the same metadata, because
         equal metadata shows that it is the same user. `custom_metadata` is merged into the alias's custom metadata.
-        `groups_to_leave` limits the removals from external groups to these IDs.
+        `groups_to_leave` limits the removals from external groups to these IDs. New memberships record `role`.
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
         (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
@@ -210,7 +211,6 @@ class IdentityStore:
             else:
                 self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
-            role = (metadata or {}).get("role", "")
             memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.

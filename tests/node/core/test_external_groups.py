@@ -135,3 +135,8 @@ async def test_rejected_login_through_another_role_with_the_same_claim_leaves_a_
     await node.request("update", "sys/policies/acl/staff", policy=DENY)
     await node.request("update", "auth/jwt/role/same", **ROLE)
     assert await reject_and_list_groups(node, bob, role="same", groups=[]) == set()
+
+
+async def test_rejected_login_after_a_move_between_restrictive_groups_keeps_the_former(node, bob, restricted_id):
+    await node.request("update", "sys/policies/acl/other", policy=DENY)
+    assert await reject_and_list_groups(node, bob, groups=["other"]) == {"staff"}

@@ -10,6 +10,7 @@ from strongroom_node.sdk.cloud.gcp.mount import GCPMount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest, SystemUnreachable, UpstreamFailed
+from strongroom_node.sdk.internal._group_report import GroupSourceByRole
 from strongroom_node.sdk.jwt.jws import KEYS_MAX, load_pem_key
 from strongroom_node.sdk.jwt.key_sets import KeySet
 from strongroom_node.sdk.jwt.provider_cache import ProviderCache
@@ -17,7 +18,7 @@ from strongroom_node.sdk.names.validation import is_name
 from strongroom_node.sdk.web import WebRequestFailed
 
 
-class GCPAuthEngine(GCPMount):
+class GCPAuthEngine(GCPMount, GroupSourceByRole):
     """A gcp mount: the configuration at `config`, roles at `role/<name>`."""
 
     config_records = CONFIG
@@ -47,6 +48,11 @@ class GCPAuthEngine(GCPMount):
     def get_role(self, name: str) -> Role | None:
         """Return a role by its case-insensitive name, or None."""
         return ROLES.get(self.view, name.lower()) if is_name(name) else None
+
+    def get_group_source(self, role_name: str) -> str:
+        """Return the same source for all roles with `add_group_aliases`, and "" for any other."""
+        role = self.get_role(role_name)
+        return "project ancestry" if role is not None and role.add_group_aliases else ""
 
     async def fetch_account_key(self, account: str, key_id: str) -> Key:
         """Fetch a service account's public key. It is not cached, so a deleted key stops working immediately.

@@ -12,6 +12,7 @@ from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
+from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.jwt.jws import TOKEN_CHARACTERS_MAX
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies, require_unchanged
 from strongroom_node.sdk.path import Path
@@ -36,7 +37,9 @@ async def _log_in(engine: GCPAuthEngine, request: Request) -> Response | None:
     return Response(login=_build_login(engine.get_config(), name, role, subject, account, groups))
 
 
-async def _authorize(engine: GCPAuthEngine, role: Role, subject: TokenSubject) -> tuple[ServiceAccount, list[str]]:
+async def _authorize(
+    engine: GCPAuthEngine, role: Role, subject: TokenSubject
+) -> tuple[ServiceAccount, list[str] | None]:
     """Check the caller's current state in GCP against the role. Return its account and groups, or raise BadRequest."""
     try:
         if role.type == GCE and subject.instance is not None:
@@ -50,7 +53,7 @@ async def _authorize(engine: GCPAuthEngine, role: Role, subject: TokenSubject) -
         if subject.account not in {account.email, account.unique_id}:
             raise BadRequest(f"service account {account.email} has been deleted and recreated")
         bindings.check_account(role, account)
-        return account, await lookups.fetch_group_aliases(engine, project) if role.add_group_aliases else []
+        return account, await lookups.fetch_group_aliases(engine, project) if role.add_group_aliases else None
     except CloudError as error:
         raise BadRequest(str(error)) from None
 
@@ -64,7 +67,7 @@ async def _authorize_instance(engine: GCPAuthEngine, role: Role, claims: Instanc
 
 
 def _build_login(
-    config: Config, name: str, role: Role, subject: TokenSubject, account: ServiceAccount, groups: list[str]
+    config: Config, name: str, role: Role, subject: TokenSubject, account: ServiceAccount, groups: list[str] | None
 ) -> Login:
     attributes: dict[str, Any] = {
         "role": name,
@@ -110,6 +113,8 @@ async def renew(engine: GCPAuthEngine, request: Request) -> Response | None:
     if role.type != GCE and subject.instance is not None and not role.allow_gce_inference:
         raise BadRequest("the role no longer allows GCE inference")
     _, groups = await _authorize(engine, role, subject)
+    if groups is None:
+        report_groups(GroupReport((), is_complete=False))
     return Response(login=Renewal(token=role.token, groups=groups))
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 
 class GroupSourceByRole(ABC):
-    """An auth method whose roles can see different groups of one caller. Its alias metadata has the `role`."""
+    """An auth method whose roles can see different groups of one caller. Its logins name their `role`."""
 
     @abstractmethod
     def get_group_source(self, role_name: str) -> str:

@@ -5,6 +5,7 @@ from joserfc import jwt
 from support.fakes.gcp import PROJECT
 from support.fakes.gcp.iam import SigningKey
 from support.fakes.gcp.mounts import running_gcp_node
+from support.harness.clients.external_groups import create_external_group, list_identity_policies
 
 from strongroom_node.auth.gcp import login
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, SystemUnreachable
@@ -265,3 +266,24 @@ async def test_iam_token_is_not_renewed_if_its_role_is_recreated_as_a_gce_role(n
     await node.request("delete", "auth/gcp/role/web")
     await write_role(node, type="gce", bound_zones="us-east1-b")
     assert "no longer exists" in await explain_failed_renewal(node, auth)
+
+
+@pytest.mark.parametrize("metadata", ["default", "project_id"])
+@pytest.mark.parametrize("is_renewal", [False, True])
+async def test_role_without_group_aliases_sheds_no_restriction(node, web, metadata, is_renewal):
+    await node.request("update", "auth/gcp/config", iam_alias="unique_id", iam_metadata=metadata)
+    await write_role(node, type="iam", bound_service_accounts=web.email)
+    await node.request("update", "auth/gcp/role/all", type="iam", bound_service_accounts="*", add_group_aliases=True)
+    for name, capability in (("folder-22", "deny"), (f"project-{PROJECT}", "read")):
+        await create_external_group(node, "gcp", name)
+        await node.request("update", f"sys/policies/acl/{name}", policy=f'path "a" {{capabilities = ["{capability}"]}}')
+    auth = await log_in(node, sign(node, web))
+    await node.request("update", "auth/gcp/login", "", role="all", jwt=sign(node, web, aud="vault/all"))
+    assert len(await list_identity_policies(node, auth)) == 2
+    if is_renewal:
+        await node.request("update", "auth/token/renew-self", auth.client_token)
+    else:
+        await log_in(node, sign(node, web))
+    assert await list_identity_policies(node, auth) == ["folder-22"]
+    await node.request("update", "identity/group/name/folder-22", policies=f"folder-22,project-{PROJECT}")
+    assert 'log in with the role "all"' in await explain_rejection(node, sign(node, web), PermissionDenied)

@@ -195,7 +195,10 @@ async def test_rejected_login_or_renewal_ends_external_memberships(mount, github
         token = github.token("ann", ["acme"], {"acme": ["dev"]})
         auth = (await node.request("update", "auth/github/login", "", token=token)).auth
         assert auth.identity_policies == ["dev"]
-        github.users[token] = github.users[github.token("ann", organizations)]
+        await create_external_group(node, "github", "ops")
+        github.users[token] = github.users[
+            github.token("ann", organizations, {name: ["ops"] for name in organizations})
+        ]
         if is_renewal:
             await node.expect_error("update", "auth/token/renew-self", auth.client_token)
         else:
