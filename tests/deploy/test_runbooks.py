@@ -237,7 +237,7 @@ def slow(nodes, runbook):
             runbook.comes()
             assert "transit/keys/k" in runbook.type(node, "strongroom read -format=json sys/in-flight-req")
             command = "strongroom write sys/quotas/rate-limit/NAME path=MOUNT rate=100"
-            runbook.type(node, command, NAME="client", MOUNT="transit", **{"100": "0.1"})  # a key may take seconds
+            runbook.type(node, command, NAME="client", MOUNT="transit", **{"100": "1 interval=1h"})  # keys take seconds
             runbook.ends()
         finally:
             is_over.set()
