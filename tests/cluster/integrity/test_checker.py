@@ -270,6 +270,7 @@ async def find_on_thread(node) -> None:
     view = node.store.open_read_view()[0]
     with closing(view), pytest.raises(StoreCorrupt):
         await asyncio.to_thread(list, view.items())
+    await asyncio.sleep(0)  # runs the thread's report: on Python 3.14, awaiting a finished thread does not yield
 
 
 async def find_in_checkpoint(node) -> None:
