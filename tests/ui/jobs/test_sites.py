@@ -84,7 +84,7 @@ def test_operator_adds_a_secondary_promotes_it_after_a_disaster_and_makes_the_ol
     with running_ui_sites(tmp_path, 1) as sites:
         east, west = (User(open_tab(site.leader().address, bypass_csp=True), None) for site in (sites.east, sites.west))
         for user, site in ((east, sites.east), (west, sites.west)):
-            user.tab.allow("status of 400")
+            user.tab.allow("status of 400", "/v1/sys/problems)")  # the top bar polls while a site changes its role
             user.tab.log_in(site.token, f"{DR}status")
 
         def carry_token(primary, secondary, name, button, addresses):
