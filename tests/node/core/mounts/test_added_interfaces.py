@@ -38,6 +38,7 @@ INDEPENDENT_FIELDS = {
         r"/database/(config|roles)/{}": "reassign_to end_sessions moved_from skip_static_role_import_rotation hide_root",
         r"/database/static-roles/{}": "skip_import_rotation password",
         r"/identity/alias.*": "custom_metadata",
+        r"/identity/group.*": "remove_external_members",
         r"/identity/scim/client/{}": "alias_attribute max_silence reject_unprovisioned_logins",
         r"/ldap/static-role/{}": "rotation_window",
         r"/pki/config/(acme|crl)": "validation_cidrs allow_expired_cert_revocation",

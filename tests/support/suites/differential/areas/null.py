@@ -71,7 +71,9 @@ SAMPLES = (
 TYPES_WITHOUT_SAMPLE = {
     **dict.fromkeys(("CommaSeparatedText", "JSONObjectsText", "SpaceSeparatedText"), "it is converted like Text"),
     "ConditionalAlias": "it is converted like Text",
-    "ScopeList": "it is converted like StringList",
+    **dict.fromkeys(("AddressText", "CommonName"), "it is converted like Text"),
+    **dict.fromkeys(("MountType", "PluginName", "PluginVersion"), "it is converted like Text"),
+    **dict.fromkeys(("AddressList", "OtherSANList", "ScopeList"), "it is converted like StringList"),
     "ByteSize": "Only automated snapshots have such a field, and they need Vault Enterprise.",
     "_ArgumentList": "Only a plugin's registration has such fields. It replaces the whole entry, so null keeps no earlier value.",
 }
