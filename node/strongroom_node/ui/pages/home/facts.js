@@ -43,7 +43,9 @@ async function loadCertificates(signal) {
 	const paths = catalog.searchablePKI.slice(0, ITEMS_MAX);
 	const mounts = await Promise.all(paths.map((mount) => loadMountCertificates(mount, signal)));
 	return {
-		expiring: mounts.flatMap((mount) => mount.expiring),
+		expiring: mounts
+			.flatMap((mount) => mount.expiring)
+			.sort((a, b) => Date.parse(a.not_after) - Date.parse(b.not_after)),
 		isPartial: paths.length < catalog.searchablePKI.length || mounts.some((mount) => mount.hasMore),
 	};
 }
