@@ -80,12 +80,13 @@ def test_each_team_logs_in_without_a_role_name_and_gets_only_its_own_secrets(gui
     auth = log_in(guide, provider, "Platform, EU")
     member = replace(guide.api, token=auth["client_token"])
     assert [member.send("GET", f"secret/data/{team}/db")[0] for team in ("platform", "dev")] == [404, 403]
+    guide.tab.go(f"identity/entity/id/{auth['entity_id']}?namespace={guide.api.namespace}")
+    guide.tab.expect_text("Group oidc-platform")
     for groups in ([], ["mistyped"], ["dev2"], ["Platform"]):
         assert log_in(guide, provider, *groups) is None
     assert log_in(guide, provider, "dev", email_verified=False) is None
     assert guide.api.read("identity/group/name/platform")["policies"] == ["unrelated"]
-    guide.tab.go(f"identity/entity/id/{auth['entity_id']}?namespace={guide.api.namespace}")
-    guide.tab.expect_text("Group oidc-platform")
+    assert member.send("GET", "secret/data/platform/db")[0] == 403  # the rejected logins reported other groups
 
     guide.run_again("oidc")
     save_team(guide, "logs", "dev")
