@@ -1,4 +1,4 @@
-"""The optional index from an entity to its tokens, those that it created, and its batch tokens' leases. See ADR 0114.
+"""The optional index from an entity to its tokens, those that it created, and its batch tokens' leases. See ADR 0089.
 
 Below `lease/`:
 

@@ -1,4 +1,4 @@
-"""`identity/scim/client/{name}/link`: an administrator hands existing entities and groups to a client. See ADR 0114."""
+"""`identity/scim/client/{name}/link`: an administrator hands existing entities and groups to a client. See ADR 0089."""
 
 from hashlib import sha256
 from typing import Any, Final
