@@ -18,10 +18,10 @@ from drills.robustness.schedule import OUTAGES, ROLES, Round, Step
 from drills.robustness.site import RequestFailed, Site
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
-from support.servers.released import RELEASE_COMMITS
+from support.servers.released import STORAGE_FORMATS
 
-RELEASES = [*RELEASE_COMMITS.values()][-2:]
-"""Upgrades start from the release before the latest or, for an odd seed, from the latest release."""
+RELEASES = [*STORAGE_FORMATS][-2:]
+"""Upgrades start from the two latest releases with an earlier storage format. An odd seed selects the later one."""
 
 
 def run_schedule(
