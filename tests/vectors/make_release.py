@@ -15,10 +15,13 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+from joserfc import jwt
+from joserfc.jwk import ECKey
+
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from support.fakes.passkey import SoftwarePasskey
-from support.samples.stored import CERTIFICATE, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
+from support.samples.stored import CERTIFICATE, KEY, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
 from support.servers import released
 from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, create_offline_environment, running_production
 from support.suites import interfaces
@@ -90,10 +93,14 @@ def populate(client):
                 client.request(*write)
             later_paths += [path for path in group if "sys/mounts/" not in path and "sys/auth/" not in path]
     later_paths += populate_people(client, ids["userpass"])
+    later_paths += populate_external_group(client)
+    client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
     ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
     return [
         *((path, None) for path in READS if not path.startswith("totp/code/")),  # a code depends on the time
         *((path, None) for path in later_paths if client.send(path)),
+        ("sys/wrapping/share", None),
+        ("identity/lookup/entity", log_in_with_role_id(client)),
         ("auth/token/lookup", {"token": "of-ann"}),
         ("auth/token/lookup", {"token": "periodic"}),
         ("auth/token/lookup", {"token": responses["auth/token/create/batch"]["auth"]["client_token"]}),
@@ -137,6 +144,25 @@ def populate_people(client, accessor):
         *("identity/scim/client/idp", "identity/entity/name/eve", "identity/group/name/staff"),
         f"sys/offboard/{user['id']}/status",
     ]
+
+
+def populate_external_group(client):
+    """Store a membership that a login has written. Return the paths that read it."""
+    accessor = client.request("sys/auth")["data"]["jwt/"]["accessor"]
+    group_id = client.request("identity/group", {"name": "guests", "type": "external"})["data"]["id"]
+    client.request("identity/group-alias", {"name": "guests", "canonical_id": group_id, "mount_accessor": accessor})
+    client.request("auth/jwt/role/grouped", WRITES["auth/jwt/role/r"] | {"groups_claim": "groups"})
+    claims = {"sub": "joe", "aud": "v", "team": "a", "groups": ["guests"], "iat": int(time.time())}
+    token = jwt.encode({"alg": "ES256"}, claims, ECKey.import_key(KEY))
+    client.request("auth/jwt/login", {"role": "grouped", "jwt": token})
+    return ["identity/group/name/guests"]
+
+
+def log_in_with_role_id(client):
+    """Store an alias that is indexed by a keyed hash. Return the body that looks up its entity."""
+    client.request("auth/approle/login", {"role_id": "web-role-id", "secret_id": "web-secret-id"})
+    accessor = client.request("sys/auth")["data"]["approle/"]["accessor"]
+    return {"alias_name": "web-role-id", "alias_mount_accessor": accessor}
 
 
 def record_read(client, path, body):

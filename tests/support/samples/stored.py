@@ -221,6 +221,14 @@ LATER_WRITES = (
     },
     {"sys/events/webhooks/chat": {"url": f"http://{UNREACHABLE}", "event_types": ["control-group/*"]}},
     {"sys/policies/acl/guarded": {"policy": 'path "a" { capabilities = ["read"] }', "cas_required": True, "cas": -1}},
+    {
+        "sys/quotas/rate-limit/apps": {
+            "path": "pki/",
+            "rate": 9000,
+            "group_by": "entity_then_ip",
+            "secondary_rate": 8000,
+        }
+    },
 )
 """Groups of writes for features that the first release lacks. A release has a feature if it accepts the first write."""
 
