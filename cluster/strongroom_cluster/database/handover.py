@@ -6,6 +6,7 @@ A leader cannot name its successor: it releases its lease, and the healthiest no
 import asyncio
 import time
 from collections.abc import Callable, Mapping
+from math import inf
 from typing import Final
 
 import structlog
@@ -14,13 +15,22 @@ from strongroom_cluster.database.log import DatabaseLog
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
 from strongroom_cluster.health.conditions import Condition, Severity
-from strongroom_cluster.health.handover import REPORT_AGE_SECONDS_MAX, HandoverPolicy, NodeReport
+from strongroom_cluster.health.handover import (
+    REPORT_AGE_SECONDS_MAX,
+    SETTLE_SECONDS,
+    HandoverPolicy,
+    NodeReport,
+    can_take_over,
+)
 from strongroom_cluster.port import LeadershipState
 
 _log = structlog.get_logger("strongroom.database")
 
 CAMPAIGN_DELAY_SECONDS: Final = 0.5
 """How long a node leaves a free leadership to others, for each level of its severity: five polls."""
+
+UNREADABLE_SECONDS: Final = REPORT_AGE_SECONDS_MAX + SETTLE_SECONDS
+"""How long a leader may fail to read while a standby can. Reports from before a shared outage expire sooner."""
 
 
 class DatabaseHandover:
@@ -37,11 +47,13 @@ class DatabaseHandover:
         self._monotonic = monotonic
         self._policy = HandoverPolicy()
         self._leader_changed_at = monotonic()
+        self._unreadable_since = inf
         log.watch_leader(self._record_leader_change)
         log.add_campaign_condition(self.may_campaign)
 
     def _record_leader_change(self, _leader: str | None) -> None:
         self._leader_changed_at = self._monotonic()
+        self._unreadable_since = inf
 
     def may_campaign(self) -> bool:
         """Return whether this node's conditions allow it to take a free leadership now."""
@@ -70,6 +82,12 @@ class DatabaseHandover:
         # Commits need no other node. But a slow standby campaigns as soon as a fast one, so all must be fast.
         quorum = len(peers) if own.conditions.can_commit else 1
         is_corrupt = Condition.QUARANTINED in own.conditions
-        if is_corrupt or self._policy.select_successors(own, peers, quorum, self._monotonic()):
+        now = self._monotonic()
+        # Reads and the lease use separate sessions, so no election replaces a leader that has lost only the former.
+        has_successor = any(can_take_over(own.conditions, peer.conditions) for peer in peers.values())
+        is_unreadable = has_successor and not own.conditions.can_read
+        self._unreadable_since = min(self._unreadable_since, now) if is_unreadable else inf
+        is_due = is_corrupt or now >= self._unreadable_since + UNREADABLE_SECONDS
+        if is_due or self._policy.select_successors(own, peers, quorum, now):
             _log.warning("releasing leadership", reason=own.reason, latency_seconds=own.latency_seconds)
             await self._log.transfer_leadership()

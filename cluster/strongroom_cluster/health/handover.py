@@ -55,7 +55,8 @@ class NodeReport(NamedTuple):
     @property
     def reason(self) -> str:
         """Return why this node would hand over, for the log."""
-        return ", ".join(sorted(self.conditions)) if self.conditions.severity else "the disk is slow"
+        is_only_slow = self.is_slow and not self.conditions.severity
+        return "the disk is slow" if is_only_slow else ", ".join(sorted(self.conditions))
 
 
 def is_clearly_faster(own: NodeReport, peer: NodeReport) -> bool:

@@ -18,6 +18,7 @@ FAST = report()
 SLOW = report(latency=3.0)
 HUNG = report(Condition.DISK_HUNG, latency=5.0)
 AUDIT = report(Condition.AUDIT_FAILING)
+UNREADABLE = report(Condition.READS_FAILING)
 OLDER = report(latency=None)
 
 
@@ -55,7 +56,11 @@ class FakeLog:
         (FAST, [FAST], False),
         (AUDIT, [AUDIT, FAST], True),
         (AUDIT, [AUDIT, AUDIT], False),
-        (AUDIT, [report(Condition.READS_FAILING)], False),
+        (AUDIT, [UNREADABLE], False),
+        (UNREADABLE, [UNREADABLE, FAST], True),
+        (UNREADABLE, [AUDIT], True),
+        (UNREADABLE, [UNREADABLE, HUNG], False),
+        (UNREADABLE, [], False),
         (report(Condition.QUARANTINED), [], True),
     ],
 )
@@ -65,6 +70,14 @@ async def test_leadership_is_released_only_if_a_better_node_will_take_over(own, 
     for log.now in range(15):
         await log.handover.check()
     assert (log.state is LeadershipState.STANDBY) is is_released
+
+
+async def test_leader_stays_if_a_standby_only_notices_each_database_outage_later():
+    log = FakeLog(UNREADABLE)
+    log.handover.list_peer_reports = lambda: {"b": FAST if log.now % 10 < 5 else UNREADABLE}
+    for log.now in range(30):
+        await log.handover.check()
+    assert log.state is LeadershipState.ACTIVE
 
 
 @pytest.mark.parametrize(

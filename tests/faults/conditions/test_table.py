@@ -84,6 +84,7 @@ def is_active(node):
 @pytest.mark.parametrize("condition", Condition)
 def test_one_node_with_a_condition_leaves_the_service_to_the_others(cluster, condition, role):
     code, hands_over, _ = EXPECTED[condition]
+    hands_over |= (condition, role) == ("reads_failing", "active") and cluster.storage != "raft"
     leader = cluster.leader()
     sick = leader if role == "active" else cluster.standbys()[0]
     others = [node for node in cluster if node is not sick]
