@@ -125,6 +125,23 @@ async def test_issuer_is_reported_before_it_limits_a_role_and_until_it_is_rotate
     assert await read_problems(node.core) == []
 
 
+@pytest.mark.parametrize(("days", "expiring"), [(1000, "offline"), (360, "issuing")])
+async def test_offline_root_is_reported_if_it_expires_before_its_intermediate(node, days, expiring):
+    await mount_pki(node)
+    await node.request("patch", "pki/issuer/root", leaf_not_after_behavior="permit")
+    await node.request("update", "sys/mounts/int", type="pki")
+    csr = await node.request("update", "int/intermediate/generate/internal", common_name="int", key_type="ec")
+    fields = {"csr": csr.data["csr"], "ttl": days * DAY, "enforce_leaf_not_after_behavior": True}
+    signed = await node.request("update", "pki/root/sign-intermediate", **fields)
+    for name, field in (("issuing", "certificate"), ("offline", "issuing_ca")):
+        imported = await node.request("update", "int/issuers/import/cert", pem_bundle=signed.data[field])
+        await node.request("patch", f"int/issuer/{imported.data['imported_issuers'][0]}", issuer_name=name)
+    await node.request("delete", "sys/mounts/pki")
+    assert await read_problems(node.core) == []
+    node.time = START + 366 * DAY
+    assert await read_summaries(node.core) == [f'The issuer "{expiring}" has expired']
+
+
 async def test_revoked_issuer_is_reported_once_a_role_uses_it(node):
     await mount_pki(node)
     await node.request("update", "pki/issuer/root/revoke")

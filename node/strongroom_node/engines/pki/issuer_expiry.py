@@ -20,14 +20,17 @@ class IssuerExpiry(NamedTuple):
     name: str
     not_before: int
     not_after: int
-    role: str
-    role_ttl_seconds: float
-    is_blocked: bool
+    role: str = ""
+    role_ttl_seconds: float = 0.0
+    is_blocked: bool = False
     """Whether a role uses it, although it is revoked or its `usage` forbids issuing."""
 
 
 async def list_issuers_in_use(view: StorageView, default_ttl: float, max_ttl: float) -> list[IssuerExpiry]:
-    """Return the default issuer and those that roles name, if they have a key. The records bypass the cache."""
+    """Return the default issuer and those that roles name, if they have a key, and their parents that expire earlier.
+
+    The records bypass the cache.
+    """
     packed = view.get(ISSUER_DIRECTORY)
     if packed is None:
         return []
@@ -38,17 +41,29 @@ async def list_issuers_in_use(view: StorageView, default_ttl: float, max_ttl: fl
         if role is not None and (issuer_id := directory.find(role.issuer_ref or "default")):
             ttl = min(role.ttl or default_ttl, role.max_ttl or max_ttl)
             longest_roles[issuer_id] = max(longest_roles.get(issuer_id, (0.0, "")), (ttl, name))
-    issuers = []
+    issuers: dict[str, IssuerExpiry] = {}
+    parent_deadlines: dict[str, int] = {}
     for issuer_id, (ttl, name) in longest_roles.items():
-        packed = view.get(ISSUER_PREFIX + issuer_id) if issuer_id else None
-        if packed is None or not (issuer := LoadedIssuer(packed)).stored.key:
+        issuer = _load_issuer(view, issuer_id)
+        if issuer is None or not issuer.stored.key:
             continue
-        limited_role = ("", 0.0) if issuer.stored.leaf_not_after_behavior == "permit" else (name, ttl)
-        is_blocked = bool(name) and ISSUING_CERTIFICATES not in issuer.stored.usage
-        not_before = int(issuer.certificate.not_valid_before_utc.timestamp())
-        issuers.append(
-            IssuerExpiry(
-                directory.names[issuer_id] or issuer_id, not_before, issuer.not_after, *limited_role, is_blocked
-            )
-        )
-    return issuers
+        expiry = _describe_expiry(issuer, directory.names[issuer_id] or issuer_id)
+        if issuer.stored.leaf_not_after_behavior != "permit":
+            expiry = expiry._replace(role=name, role_ttl_seconds=ttl)
+        issuers[issuer_id] = expiry._replace(is_blocked=bool(name) and ISSUING_CERTIFICATES not in issuer.stored.usage)
+        for parent_id in issuer.stored.chain[1:]:
+            parent_deadlines[parent_id] = max(parent_deadlines.get(parent_id, 0), issuer.not_after)
+    for parent_id, deadline in parent_deadlines.items():
+        parent = _load_issuer(view, parent_id)
+        if parent is not None and parent.not_after < deadline:
+            issuers.setdefault(parent_id, _describe_expiry(parent, directory.names.get(parent_id) or parent_id))
+    return list(issuers.values())
+
+
+def _load_issuer(view: StorageView, issuer_id: str) -> LoadedIssuer | None:
+    packed = view.get(ISSUER_PREFIX + issuer_id) if issuer_id else None
+    return None if packed is None else LoadedIssuer(packed)
+
+
+def _describe_expiry(issuer: LoadedIssuer, name: str) -> IssuerExpiry:
+    return IssuerExpiry(name, int(issuer.certificate.not_valid_before_utc.timestamp()), issuer.not_after)
