@@ -1,5 +1,6 @@
 """The stages and the summary of `.ci/run`, with a fake `make`."""
 
+import json
 import os
 import re
 import shutil
@@ -18,7 +19,7 @@ FLAKY_MAKE = r"""#!/bin/sh
 test "$1" = stage || exit 0
 cache=run/ci/interop-stage/v
 mkdir -p $cache/cache $cache/process_tracker
-echo '[]' > $cache/process_tracker/in_process_failures
+echo '[]' > $cache/process_tracker/final_failures
 case "$*" in
   *--last-failed*) failures=$BROKEN ;;
   *) failures="a.py::test_two a.py::test_one[x]" ;;
@@ -59,7 +60,19 @@ def test_module_that_fails_to_import_prevents_a_rerun(tmp_path):
     environment = {**os.environ, "PYTHONPATH": str(TESTS), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = [sys.executable, "-m", "pytest", "--continue-on-collection-errors"]  # as with workers
     subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, check=False)
-    assert "test_broken.py" in (tmp_path / ".pytest_cache/v/process_tracker/in_process_failures").read_text()
+    assert "test_broken.py" in (tmp_path / ".pytest_cache/v/process_tracker/final_failures").read_text()
+
+
+def test_violated_invariant_prevents_a_rerun(tmp_path):
+    (tmp_path / "conftest.py").write_text(
+        TRACKER_CONFTEST + "    config.option.quick = config.option.in_process = False"
+    )
+    tests = (f"def test_{error}(): os.system('true'); raise {error}\n" for error in ("Violation", "TimeoutError"))
+    (tmp_path / "test_a.py").write_text("import os\nfrom drills.history import Violation\n" + "".join(tests))
+    environment = {**os.environ, "PYTHONPATH": str(TESTS), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, env=environment, capture_output=True, check=False)
+    failures = (tmp_path / ".pytest_cache/v/process_tracker/final_failures").read_text()
+    assert json.loads(failures) == ["test_a.py::test_Violation"]
 
 
 def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_path):
