@@ -27,6 +27,7 @@ from strongroom_cluster.forwarding.frames import (
 )
 from strongroom_cluster.forwarding.link import PROTOCOLS, ForwardLink
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.tls.certificates import CertificateInvalid
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.rejections import RejectionLog
@@ -180,10 +181,9 @@ class ForwardSender:
 
     async def _connect(self, link: "_SenderLink", target: tuple[str, str]) -> None:
         peer, address = target
-        host, _, port = address.rpartition(":")
-        await asyncio.get_running_loop().create_connection(
-            lambda: link, host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
-        )
+        loop = asyncio.get_running_loop()
+        connect = partial(loop.create_connection, lambda: link, ssl=self._context, server_hostname="strongroom")
+        await dial_peer(address, connect)
         _require_peer(link, peer)
 
     # Called by links

@@ -6,12 +6,14 @@ import ssl
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgspec
 import structlog
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
+from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.network.identity import (
     DUPLICATE_EVENT,
     PROTOCOL,
@@ -295,8 +297,7 @@ class IdentityGuard:
 
 
 async def _connect(address: str, context: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    host, _, port = address.rpartition(":")
-    return await asyncio.open_connection(host.strip("[]"), int(port), ssl=context, server_hostname="strongroom")
+    return await dial_peer(address, partial(asyncio.open_connection, ssl=context, server_hostname="strongroom"))
 
 
 def _abort(writer: asyncio.StreamWriter) -> None:

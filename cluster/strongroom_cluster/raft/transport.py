@@ -10,9 +10,11 @@ import socket
 import ssl
 import time
 from contextlib import suppress
+from functools import partial
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
+from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.network.identity import PeerState
 from strongroom_cluster.network.identity_guard import compute_fingerprint
 from strongroom_cluster.raft.fence import accepts_at_hint
@@ -271,11 +273,10 @@ class MTLSTransport:
         )
 
     async def _dial(self, peer: str, hint: str | None) -> None:
-        host, _, port = (hint or self._addresses[peer]).rpartition(":")
         link = _Link(self, dialed_member=(peer, self._addresses[peer]), is_hinted=hint is not None)
-        await asyncio.get_running_loop().create_connection(
-            lambda: link, host.strip("[]"), int(port), ssl=self._context, server_hostname="strongroom"
-        )
+        loop = asyncio.get_running_loop()
+        connect = partial(loop.create_connection, lambda: link, ssl=self._context, server_hostname="strongroom")
+        await dial_peer(hint or self._addresses[peer], connect)
         if link.peer != peer:
             link.abort()
             raise CertificateInvalid("a different node responds at this address")

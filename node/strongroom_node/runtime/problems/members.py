@@ -4,12 +4,14 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.network.dial import dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import nodes
@@ -139,9 +141,8 @@ async def _probe_port(url: str) -> str:
         parts = urlsplit(url)
         async with asyncio.timeout(SAMPLE_TIMEOUT_SECONDS):
             port = parts.port or (80 if parts.scheme == "http" else 443)
-            transport, _ = await asyncio.get_running_loop().create_connection(
-                asyncio.Protocol, parts.hostname or "", port
-            )
+            connect = partial(asyncio.get_running_loop().create_connection, asyncio.Protocol)
+            transport, _ = await dial_peer(f"{parts.hostname or ''}:{port}", connect)
     except ConnectionRefusedError:
         return _CLOSED
     except (OSError, ValueError):
