@@ -33,6 +33,9 @@ from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_conte
 from strongroom_cluster.tls.rejections import RejectionLog
 
 CONNECT_TIMEOUT_SECONDS: Final = 1.0
+UNREACHABLE_AFTER_SECONDS: Final = 5.0
+"""How long all dials must fail before a peer is unreachable. A dead active node is replaced sooner."""
+
 IN_FLIGHT_MAX: Final = 8192
 """One for each connection of a listener. Requests then wait in the receiver's queue, which is fair, and not here."""
 
@@ -53,6 +56,9 @@ class ForwardSender:
         self._links: dict[tuple[str, str], _SenderLink] = {}
         self._dials: dict[tuple[str, str], asyncio.Task[_SenderLink]] = {}
         self._open_links: set[_SenderLink] = set()
+        self._failing_since: dict[str, float] = {}
+        self.unreachable_peers: set[str] = set()
+        """The peers to which no link can be opened. A peer that only responds slowly is not among them."""
         self._is_closed = False
         if credentials is not None:
             self.apply_credentials(credentials)
@@ -161,12 +167,21 @@ class ForwardSender:
         if dial.cancelled():
             return
         error = dial.exception()
+        self._record_dial(target[0], is_success=error is None)
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
             for other in [other for other in self._links if other[0] == target[0]]:  # also at an earlier address
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
+
+    def _record_dial(self, peer: str, *, is_success: bool) -> None:
+        now = asyncio.get_running_loop().time()
+        if is_success or any(link.peer == peer and link.is_usable for link in self._links.values()):
+            self._failing_since.pop(peer, None)
+            self.unreachable_peers.discard(peer)
+        elif now - self._failing_since.setdefault(peer, now) >= UNREACHABLE_AFTER_SECONDS:
+            self.unreachable_peers.add(peer)
 
     async def _open_link(self, target: tuple[str, str]) -> "_SenderLink":
         link = _SenderLink(self)

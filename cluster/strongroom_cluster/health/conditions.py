@@ -15,6 +15,7 @@ class Condition(StrEnum):
     """A fault of one node. The value is its field in `sys/health`, and its name in messages."""
 
     READS_FAILING = "reads_failing"
+    FORWARDING_FAILING = "forwarding_failing"
     SITE_UNCONFIRMED = "site_unconfirmed"
     CLOCK_WRONG = "clock_wrong"
     CERTIFICATE_INVALID = "certificate_invalid"
@@ -52,6 +53,7 @@ class Effects(NamedTuple):
 EFFECTS: Final[dict[str, Effects]] = {
     # Every node has the first condition during an election, so it must not delay one.
     Condition.READS_FAILING:         Effects(Severity.NONE,      can_serve=False, can_read=False, can_commit=True),
+    Condition.FORWARDING_FAILING:    Effects(Severity.NONE,      can_serve=False, can_read=True,  can_commit=True),
     Condition.SITE_UNCONFIRMED:      Effects(Severity.NONE,      can_serve=False, can_read=True,  can_commit=True),
     Condition.CLOCK_WRONG:           Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.CERTIFICATE_INVALID:   Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),

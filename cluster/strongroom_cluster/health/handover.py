@@ -32,7 +32,10 @@ SLOW_PERIOD_SECONDS: Final = 10.0
 """How long a slow leader must have faster peers without interruption, so that a burst of slow syncs moves nothing."""
 
 SLOW_COOLDOWN_SECONDS: Final = 300.0
-"""The minimum time between a node's handovers for slowness, in case the leader's own load slows any disk."""
+"""The minimum time between a node's handovers for slowness, in case the leader's own load slows any disk.
+
+Both limits also apply to a leader that its standbys cannot connect to, because its successor may be no different.
+"""
 
 REPORT_AGE_SECONDS_MAX: Final = 3.0
 """The age at which a peer's report is ignored. Reports arrive at least every two seconds."""
@@ -55,8 +58,9 @@ class NodeReport(NamedTuple):
     @property
     def reason(self) -> str:
         """Return why this node would hand over, for the log."""
-        is_only_slow = self.is_slow and not self.conditions.severity
-        return "the disk is slow" if is_only_slow else ", ".join(sorted(self.conditions))
+        if self.is_slow and not self.conditions.severity:
+            return "the disk is slow"
+        return ", ".join(sorted(self.conditions)) or "the standbys cannot connect to this node"
 
 
 def is_clearly_faster(own: NodeReport, peer: NodeReport) -> bool:
@@ -98,6 +102,14 @@ def _list_faster_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum:
     return [name for name in faster if len(faster) >= quorum and peers[name].conditions.rank <= own.conditions.rank]
 
 
+def _list_cut_off_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
+    """Return the successors of a leader to which a quorum cannot forward, so that the fault is probably its own."""
+    cut_off = {name: peer for name, peer in peers.items() if Condition.FORWARDING_FAILING in peer.conditions}
+    if len(cut_off) < quorum or Condition.FORWARDING_FAILING in own.conditions:
+        return []
+    return [name for name, peer in cut_off.items() if peer.conditions.rank <= own.conditions.rank and not peer.is_slow]
+
+
 def _select_best(own: NodeReport, peers: Mapping[str, NodeReport], names: list[str]) -> list[str]:
     names = [name for name in names if can_take_over(own.conditions, peers[name].conditions)]
     ranks = {name: peers[name].conditions.rank for name in names}
@@ -124,10 +136,11 @@ class HandoverPolicy:
         self._checked_at = now
         peers = {name: peer for name, peer in peers.items() if peer.age_seconds <= REPORT_AGE_SECONDS_MAX}
         healthier = _select_best(own, peers, _list_healthier_peers(own, peers, quorum))
-        faster = _select_best(own, peers, _list_faster_peers(own, peers, quorum))
+        preferred = _list_faster_peers(own, peers, quorum) or _list_cut_off_peers(own, peers, quorum)
+        preferred = _select_best(own, peers, preferred)
         if not healthier:
             self._due_at = now + SETTLE_SECONDS  # nodes that share a condition also recover one after another
-        self._slow_since = min(self._slow_since, now) if faster else inf
+        self._slow_since = min(self._slow_since, now) if preferred else inf
         is_repeated = severity is Severity.TOLERABLE and own.conditions == self._handover_cause
         retry_seconds = URGENT_RETRY_SECONDS if is_urgent else REPEAT_SECONDS if is_repeated else RETRY_SECONDS
         if now >= max(self._due_at, self._handover_at + retry_seconds):
@@ -136,5 +149,5 @@ class HandoverPolicy:
             return healthier
         if now >= max(self._slow_since + SLOW_PERIOD_SECONDS, self._slow_handover_at + SLOW_COOLDOWN_SECONDS):
             self._slow_handover_at = now
-            return faster
+            return preferred
         return []

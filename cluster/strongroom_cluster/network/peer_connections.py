@@ -180,6 +180,10 @@ class PeerConnections:
         """Return whether a node has a forwarding connection to this one, as a running standby has to its leader."""
         return self._incoming is not None and self._incoming.has_connection_from(peer)
 
+    def is_unreachable(self, peer: str | None) -> bool:
+        """Return whether this node keeps failing to open a forwarding connection to a peer."""
+        return self._outgoing is not None and peer in self._outgoing.unreachable_peers
+
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""
         if self._incoming is not None:

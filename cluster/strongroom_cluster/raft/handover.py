@@ -72,7 +72,8 @@ class RaftHandover:
         if not (can_transfer or is_unable):
             return
         quorum = self._configuration.members.quorum
-        peers = self._list_voter_reports(current_time) if own.conditions or own.is_slow else {}
+        has_sick_peer = any(peer.reported_conditions for peer in self._configuration.progress.values())
+        peers = self._list_voter_reports(current_time) if own.conditions or own.is_slow or has_sick_peer else {}
         successors = self._policy.select_successors(own, peers, quorum, current_time)
         if not successors:
             return

@@ -531,3 +531,22 @@ async def test_disconnect_is_passed_on_unless_the_peer_is_older_or_it_is_a_half_
         assert len(abandoned_tasks) == count
     finally:
         await active.close()
+
+
+async def test_peer_is_unreachable_only_while_dials_keep_failing_and_no_link_works(active, standby, monkeypatch):
+    stranger = ActiveNode("n3")
+
+    async def fail_dial():
+        with pytest.raises(ForwardRejected):
+            await standby.forward("n1", stranger.address, {}, b"", 60)
+        return standby.unreachable_peers
+
+    try:
+        assert not await fail_dial()
+        monkeypatch.setattr(sender, "UNREACHABLE_AFTER_SECONDS", 0)
+        assert await fail_dial() == {"n1"}
+        await standby.forward("n1", active.address, {}, b"", 60)
+        assert not standby.unreachable_peers
+        assert not await fail_dial()
+    finally:
+        await stranger.close()

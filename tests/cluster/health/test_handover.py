@@ -131,3 +131,20 @@ def test_urgent_handover_waits_for_a_peer_that_has_only_just_recovered():
     full = report(Condition.DISK_FULL)
     assert not policy.select_successors(full, {"b": full}, 1, 0)
     assert [policy.select_successors(full, {"b": FAST}, 1, now) for now in (1, 2, 3)] == [[], [], ["b"]]
+
+
+CUT_OFF = report(Condition.FORWARDING_FAILING)
+
+
+@pytest.mark.parametrize(
+    ("other", "successors"),
+    [
+        (FAST, []),
+        (CUT_OFF, ["a", "b"]),
+        (report(Condition.FORWARDING_FAILING, Condition.AUDIT_FAILING), ["a"]),
+        (report(Condition.FORWARDING_FAILING, latency=3.0), ["a"]),
+    ],
+)
+def test_leader_hands_over_once_if_a_quorum_cannot_forward_to_it(other, successors):
+    handovers = list_handovers(FAST, {"a": CUT_OFF, "b": other}, quorum=2, seconds=int(SLOW_COOLDOWN_SECONDS))
+    assert handovers == ({SLOW_PERIOD_SECONDS: successors} if successors else {})

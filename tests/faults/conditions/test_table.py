@@ -30,6 +30,7 @@ Core.start = start
 
 EXPECTED = {  # the health code, whether the active node hands over, and the code if all nodes have the condition
     "reads_failing": (503, False, 503),
+    "forwarding_failing": (503, False, 503),
     "site_unconfirmed": (503, False, 503),
     "clock_wrong": (503, True, 200),
     "certificate_invalid": (503, True, 200),

@@ -187,6 +187,14 @@ READS_FAILING: Final = ProblemType(
     causes=("disk_hung", "disk_full", "disk_low", "store_corrupt"),
 )
 
+FORWARDING_FAILING: Final = ProblemType(
+    "forwarding_failing",
+    "warning",
+    "The node cannot connect to the active node, so it serves no writes",
+    "Check that it resolves the active node's name, and that the cluster port is open in both directions.",
+    DESCRIPTORS_EXHAUSTED.alert,
+)
+
 SITE_UNCONFIRMED: Final = ProblemType(
     "site_unconfirmed",
     "warning",
@@ -222,6 +230,7 @@ NO_FAILURE_TOLERANCE: Final = ProblemType(
         "nodes_disconnected",
         "node_lagging",
         "reads_failing",
+        "forwarding_failing",
         "disk_hung",
         "disk_full",
         "disk_low",

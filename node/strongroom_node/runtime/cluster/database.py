@@ -226,6 +226,10 @@ class DatabaseCoordination:
     def list_connected_voters(self) -> None:
         """Return None: the database elects the leader."""
 
+    def is_forwarding_failing(self, node_id: str) -> bool:  # noqa: ARG002 -- the same for every node
+        """Return False: a standby reports its conditions only in its echoes."""
+        return False
+
     def list_responsive_voters(self) -> Collection[str]:
         """Return this node, and the standbys that are connected and send timely echoes."""
         return [name for name in self.list_voters() if name == self._member.node_id or self._is_responsive(name)]

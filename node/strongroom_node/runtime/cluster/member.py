@@ -152,6 +152,11 @@ class ClusterMember:
         store.conditions.add_detector(
             Condition.READS_FAILING, lambda: self._readiness.is_failing or store.disk_watch.should_leave_service
         )
+        # Raft uses a connection that either side has opened, so reads can succeed while every write fails.
+        store.conditions.add_detector(
+            Condition.FORWARDING_FAILING,
+            lambda: store.peer_connections.is_unreachable(self.log.leader) and not self._readiness.is_failing,
+        )
 
     # --- lifecycle
 

@@ -124,6 +124,8 @@ class MemberChecks:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
         silent_seconds = self._measure_active_seconds() if echo_age_seconds is None else echo_age_seconds
         since = self._now() - silent_seconds
+        if self._member.coordination.is_forwarding_failing(node_id):
+            return nodes.FORWARDING_FAILING.report(node=node_id, since=since)
         api_state, cluster_state = self._port_states.get(node_id, ("", ""))
         if (api_state, cluster_state) == (_OPEN, _CLOSED):
             return nodes.NODE_SEALED.report("it runs, but its cluster port is closed", node=node_id, since=since)

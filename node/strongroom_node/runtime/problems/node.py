@@ -15,6 +15,7 @@ from strongroom_node.runtime.core import Core
 
 TYPES_BY_CONDITION: Final = {
     Condition.READS_FAILING.value: nodes.READS_FAILING,
+    Condition.FORWARDING_FAILING.value: nodes.FORWARDING_FAILING,
     Condition.SITE_UNCONFIRMED.value: nodes.SITE_UNCONFIRMED,
     Condition.CLOCK_WRONG.value: nodes.CLOCK_WRONG,
     Condition.CERTIFICATE_INVALID.value: security.CERTIFICATE_INVALID,

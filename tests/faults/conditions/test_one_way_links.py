@@ -1,0 +1,43 @@
+"""A standby that cannot forward leaves service, and a leader that no standby can forward to hands over."""
+
+import pytest
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.workers import write_patched_command
+
+pytestmark = pytest.mark.slow
+
+FIREWALL = """
+from strongroom_cluster.forwarding.sender import ForwardSender
+async def connect(sender, link, target, connect=ForwardSender._connect):
+    if os.path.exists(f"block-{target[0]}"):
+        raise TimeoutError
+    await connect(sender, link, target)
+async def forward(sender, peer, *arguments, forward=ForwardSender.forward):
+    if os.path.exists(f"block-{peer}"):
+        sender.abandon_peer(peer)
+    return await forward(sender, peer, *arguments)
+ForwardSender._connect = connect
+ForwardSender.forward = forward
+"""
+
+
+def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall(tmp_path):
+    binary = write_patched_command(tmp_path, FIREWALL)
+    with running_cluster(tmp_path, binary=binary, environment=PATIENT | {"VAULT_WORKERS": "0"}) as cluster:
+        leader = cluster.leader()
+        first, second = cluster.standbys()
+
+        def list_problems():
+            problems = cluster.root(leader, "GET", "sys/problems").data["problems"]
+            return [(problem["code"], problem["node"]) for problem in problems]
+
+        (first.folder / f"block-{leader.name}").touch()
+        cluster.wait(lambda: cluster.health(first) == 503, "the standby leaves service")
+        cluster.wait(lambda: ("forwarding_failing", first.name) in list_problems(), "the problem names it")
+        assert cluster.leader() is leader
+
+        (second.folder / f"block-{leader.name}").touch()
+        cluster.wait(lambda: cluster.health(leader) == 429, "the leader hands over")
+        cluster.wait(lambda: set(map(cluster.health, cluster)) == {200, 429}, "all nodes are in service")
+        for node in cluster:
+            assert node.request("PUT", "cubbyhole/a", {"a": 1}, cluster.token).status == 204
