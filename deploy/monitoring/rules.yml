@@ -41,10 +41,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "the clock of {{ $labels.instance }} disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
       - alert: StrongroomNodeUnhealthy
-        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|site_unconfirmed|node_lagging"} > 0
+        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging"} > 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "the node {{ $labels.node }} is out of service: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
+        annotations: {summary: "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
       - alert: StrongroomNoFailureTolerance
         expr: max by (job) (vault_autopilot_failure_tolerance) == 0
         for: 5m

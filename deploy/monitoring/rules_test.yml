@@ -428,7 +428,7 @@ tests:
         alertname: StrongroomNodeUnhealthy
         exp_alerts:
           - exp_labels: {job: strongroom, instance: "one:8200", code: "node_lagging", node: "two", severity: warning}
-            exp_annotations: {summary: "the node two is out of service: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
+            exp_annotations: {summary: "the node two is unhealthy: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
   - interval: 1m
     input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="disk_filling", subject="/data", severity="warning"}', values: '1x70'}

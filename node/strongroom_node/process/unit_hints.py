@@ -6,7 +6,7 @@ from typing import Final
 
 # Messages are matched, because LMDB, OpenSSL and the configuration report these errors without an errno.
 _HINTS: Final = (
-    (r"Read-only file system", "", "add the directory to the unit's ReadWritePaths"),
+    (r"Read-only file system", "", "restart if the directory was recreated, or add it to the unit's ReadWritePaths"),
     (
         r"Permission denied|by this user|No such file|does not exist",
         r"(?<![\w./-])/(?:home|root|run/user)\b",

@@ -4,6 +4,7 @@ import datetime as dt
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 import structlog
 
@@ -55,9 +56,27 @@ def has_invalid_certificate(listeners: Iterable[Listener], api_addr: str, now: f
     return any(
         isinstance(context := listener.tls_context, ServerContext)
         and context.validity is not None
-        and not context.validity[0] <= now <= context.validity[1]
+        and (not context.validity[0] <= now <= context.validity[1] or _has_lost_all_names(context, api_addr))
         for listener in advertised or candidates
     )
+
+
+def _has_lost_all_names(context: ServerContext, api_addr: str) -> bool:
+    """Return whether a reload has replaced the certificate for `api_addr` with one for entirely different names.
+
+    A certificate that merely lacks that host may be right, because clients may use only a load balancer's name.
+    """
+    old, new = context.initial_names, context.names
+    if not (old and new) or any(_covers(new, name) for name in old) or any(_covers(old, name) for name in new):
+        return False
+    try:
+        return _covers(old, urlsplit(api_addr).hostname or "")
+    except ValueError:
+        return False
+
+
+def _covers(names: frozenset[str], host: str) -> bool:
+    return host in names or f"*.{host.partition('.')[2]}" in names
 
 
 def log_unusable_certificates(listeners: Iterable[Listener], now: float) -> None:

@@ -89,6 +89,15 @@ DRAIN_KEEP_ALIVE_SECONDS: Final = 1.0
 
 _log = structlog.get_logger("server")
 
+_RELOADED_PARTS: Final = {
+    "configuration": "its configuration",
+    "seal": "its seal",
+    "format": "max_storage_format",
+    "join": "the certificates of retry_join",
+    "listeners": "a listener's certificate",
+}
+"""The names in `sys/problems`. The errors stay on the host, because they may quote the configuration."""
+
 
 def _plan_memory(config: ServerConfig, *, can_run_workers: bool) -> MemoryPlan:
     """Divide the node's memory, and log the result."""
@@ -239,6 +248,7 @@ class ServerNode:
             loops_while_unsealed={} if shared_memory is None else {"workers": self._run_workers},
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
             list_certificates=lambda: iter_certificates(self.listeners),
+            list_reload_errors=lambda: [_RELOADED_PARTS[key] for key in self.reload_problems if key != "restart"],
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,
             follow_log=lambda level, log_format: LogStream(

@@ -21,7 +21,7 @@ from strongroom_node.audit.files.names import build_rotated_name
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.runtime.problems import disks, flood, rates, records
-from strongroom_node.runtime.problems.node import describe_public_problems
+from strongroom_node.runtime.problems.node import check_audit_devices, describe_public_problems
 from strongroom_node.sdk.errors import PermissionDenied, RequestError
 from strongroom_node.telemetry.watchdog import STALL_METRIC
 from strongroom_storage.seal.errors import SealUnavailable
@@ -47,7 +47,7 @@ def clock(monkeypatch):
 
 @pytest.fixture
 def disk(monkeypatch):
-    usage = SimpleNamespace(f_frsize=MIB, f_blocks=100_000, f_bavail=50_000)
+    usage = SimpleNamespace(f_frsize=MIB, f_blocks=100_000, f_bavail=50_000, f_files=0, f_favail=0)
     monkeypatch.setattr(disks, "os", SimpleNamespace(statvfs=lambda _path: usage, listdir=os.listdir))
     return usage
 
@@ -456,3 +456,19 @@ async def test_operator_can_see_and_delete_a_shared_quota_that_others_have_exhau
     assert "rate limit" in str(await node.expect_error("read", "sys/mounts"))
     await node.request("read", "sys/problems")
     await node.request("delete", "sys/quotas/rate-limit/q")
+
+
+async def test_disk_with_free_space_but_few_inodes_is_reported(tmp_path, disk):
+    async with running_node(data_directory=tmp_path) as node:
+        for total, free, is_reported in ((0, 0, False), (2000, 100, False), (2000, 99, True), (10**9, 10_000, False)):
+            disk.f_files = total
+            disk.f_favail = free
+            summaries = [entry["summary"] for entry in await read_problems(node.core)]
+            assert any(f"only {free} inodes" in summary for summary in summaries) is is_reported
+
+
+async def test_audit_directory_that_became_read_only_under_systemd_advises_a_restart(audited, monkeypatch):
+    monkeypatch.setenv("INVOCATION_ID", "1")
+    audited.core.audit_manager.deliveries[0].last_error = "[Errno 30] Read-only file system: 'audit.log'"
+    (problem,) = check_audit_devices(audited.core, str)
+    assert "restart if the directory was recreated" in problem.summary

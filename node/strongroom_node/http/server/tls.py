@@ -40,6 +40,10 @@ class ServerContext(ssl.SSLContext):
     current: ssl.SSLContext
     validity: tuple[float, float] | None
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
+    names: frozenset[str]
+    """The certificate's SANs."""
+    initial_names: frozenset[str]
+    """The SANs before the first reload."""
 
 
 def create_tls_context(settings: TLSSettings) -> ServerContext:
@@ -48,6 +52,7 @@ def create_tls_context(settings: TLSSettings) -> ServerContext:
     _configure_context(context, settings)
     context.current = context
     context.validity = _read_validity(settings.certificate)
+    context.names = context.initial_names = _read_names(settings.certificate)
     return context
 
 
@@ -122,6 +127,17 @@ def reload_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     context.current = new_context
     context.sni_callback = _switch_to_current_context  # not earlier: it adds 3 to 5 % to a new connection
     context.validity = _read_validity(settings.certificate)
+    context.names = _read_names(settings.certificate)
+
+
+def _read_names(certificate_path: Path) -> frozenset[str]:
+    """Return a certificate's DNS names in lower case and its IP addresses, or nothing if they cannot be parsed."""
+    try:
+        certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return frozenset()
+    return frozenset(str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
 
 
 def _read_validity(certificate_path: Path) -> tuple[float, float] | None:
@@ -138,7 +154,7 @@ def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
         load_certificate_files(context, certificate, key)
     except (OSError, ssl.SSLError, ValueError) as error:
         diagnosis = diagnose_pem_file(certificate, CERTIFICATE) or diagnose_pem_file(key, KEY)
-        if not diagnosis and getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
+        if not diagnosis and getattr(error, "reason", "") in {"KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED"}:
             diagnosis = f"{key}: the private key does not match the certificate {certificate}"
         raise TLSInvalid(diagnosis or f"{certificate}, {key}: {_describe_error(error)}") from error
 

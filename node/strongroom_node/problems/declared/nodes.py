@@ -172,7 +172,7 @@ DESCRIPTORS_EXHAUSTED: Final = ProblemType(
     "Raise its limit on open files, or find the client that holds too many connections.",
     Alert(
         "StrongroomNodeUnhealthy",
-        "the node {{ $labels.node }} is out of service: {{ $labels.code }}",
+        "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}",
         duration="2m",
     ),
 )
@@ -202,6 +202,14 @@ SITE_UNCONFIRMED: Final = ProblemType(
     "Wait a few seconds.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=5,
+)
+
+RELOAD_FAILED: Final = ProblemType(
+    "reload_failed",
+    "warning",
+    "The node could not reload {subject}",
+    'It may not start again. Correct what "systemctl status strongroom" or its log reports, and reload it.',
+    DESCRIPTORS_EXHAUSTED.alert,
 )
 
 NODE_LAGGING: Final = ProblemType(
@@ -280,7 +288,8 @@ CONNECTIONS_REJECTED: Final = ProblemType(
     "connections_rejected",
     "warning",
     "The cluster port keeps rejecting connections from non-members",
-    'Stop the removed node, scanner or health check that the log names under "cluster connection rejected".',
+    'Stop the removed node, scanner or health check that the log names under "cluster connection rejected".'
+    " If it names a member, check the network between the nodes.",
     Alert(
         "StrongroomStrangers",
         "the cluster port of {{ $labels.instance }} is rejecting connections from non-members",

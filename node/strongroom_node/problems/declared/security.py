@@ -76,7 +76,7 @@ CERTIFICATE_EXPIRING: Final = ProblemType(
 CERTIFICATE_INVALID: Final = ProblemType(
     "certificate_invalid",
     "critical",
-    "The listener's certificate has expired, or is not valid yet",
+    "The listener's certificate has expired, is not valid yet, or is for other names",
     "Clients cannot connect to this node. Install a new certificate, and reload the node.",
     CERTIFICATE_EXPIRING.alert,
     causes=("clock_wrong",),

@@ -25,6 +25,9 @@ from strongroom_node.telemetry.metrics import MetricReading
 RETENTION_FRACTION_MIN: Final = 0.25
 """Audit files that cover less than this part of `max_duration` times `max_files` are reported."""
 
+FREE_INODES_MIN: Final = 10_000
+"""Fewer free inodes are reported, if they are also less than a twentieth of all."""
+
 _STORAGE: Final = ""  # no audit device has this path
 
 
@@ -34,6 +37,8 @@ class _DirectorySample(NamedTuple):
     file_system: int = 0
     free_bytes: int = 0
     total_bytes: int = 0
+    free_inodes: int = 0
+    total_inodes: int = 0  # 0 on a file system without a limit
     oldest_rotation_time: float = 0.0
     retention_seconds: float = math.inf
     """The forecast of the period that an audit log covers."""
@@ -50,7 +55,7 @@ def _measure_directory(target: _Target) -> _DirectorySample:
     try:
         usage = os.statvfs(directory)
         sizes = directory.stat().st_dev, usage.f_bavail * usage.f_frsize, usage.f_blocks * usage.f_frsize
-        sample = _DirectorySample(directory, "", *sizes)
+        sample = _DirectorySample(directory, "", *sizes, usage.f_favail, usage.f_files)
         with suppress(FileNotFoundError, ValueError):  # the device has just rotated or deleted a file
             return _measure_log(target, sample) if target.log_name else sample
     except OSError as error:
@@ -120,13 +125,18 @@ class DiskChecks:
             remaining_seconds = trend.forecast(sample.free_bytes, time.monotonic())
             reserve_bytes = max(min(FREE_BYTES_MIN, sample.total_bytes // 5), 2 * RESERVE_BYTES)
             copy_bytes = backend.used_bytes() if backend is not None and name == _STORAGE else 0
-            if remaining_seconds < math.inf:
+            # XFS and ZFS derive their free inodes from the free space, so a lack of space comes first.
+            has_space = sample.free_bytes >= reserve_bytes
+            lacks_inodes = has_space and sample.free_inodes < min(FREE_INODES_MIN, sample.total_inodes // 20)
+            if lacks_inodes:
+                detail = f"only {sample.free_inodes} inodes are left, so delete files that other programs have created"
+            elif remaining_seconds < math.inf:
                 detail = f"at the current rate, it is full in {format_period(remaining_seconds)}"
             elif sample.free_bytes < copy_bytes + reserve_bytes:
                 detail = "a checkpoint or restore may no longer fit" if name == _STORAGE else ""
             else:
                 continue
-            if not (has_condition and name == _STORAGE):
+            if lacks_inodes or not (has_condition and name == _STORAGE):
                 yield nodes.DISK_FILLING.report(
                     detail, subject=str(sample.directory), free=format_size(sample.free_bytes)
                 )

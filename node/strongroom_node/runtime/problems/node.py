@@ -10,6 +10,7 @@ from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.problems.declared import nodes, security
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem, format_period
+from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.runtime.cluster.file import FileBackend
 from strongroom_node.runtime.core import Core
 
@@ -69,6 +70,7 @@ def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], 
         name = delivery.path.removesuffix("/")
         if delivery.last_error or delivery.is_lagging:
             reason = delivery.last_error or "it accepts records too slowly"
+            reason = add_unit_hint(reason)
             yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name, since=core.now() - delivery.lag_seconds)
         elif reason := find_file_error(delivery):
             yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name)
@@ -89,6 +91,12 @@ def check_certificates(core: Core) -> Iterator[Problem]:
             yield security.CERTIFICATE_EXPIRING.report(subject=listener, since=warned_at, period=period)
         elif now > not_after and not is_invalid:  # the condition covers only the listener for clients
             yield security.CERTIFICATE_INVALID.report(listener, subject=listener, since=not_after)
+
+
+def check_reload(core: Core) -> Iterator[Problem]:
+    """Report a failed reload. `systemctl reload` succeeds regardless, and the same files may prevent the next start."""
+    for part in core.host.list_reload_errors():
+        yield nodes.RELOAD_FAILED.report(subject=part)
 
 
 def check_seals(core: Core) -> Iterator[Problem]:

@@ -30,6 +30,7 @@ def register_checks(core: Core) -> None:
         "the node's conditions": partial(node.check_conditions, core),
         "the audit devices": partial(node.check_audit_devices, core, disks.find_file_error),
         "the certificates": partial(node.check_certificates, core),
+        "the latest reload": partial(node.check_reload, core),
         "the seals": partial(node.check_seals, core),
         "the disks": disks.check,
         "the node's counters": rates.check,
