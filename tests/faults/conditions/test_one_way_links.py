@@ -2,6 +2,7 @@
 
 import pytest
 from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.workers import write_patched_command
 
 pytestmark = pytest.mark.slow
@@ -41,3 +42,21 @@ def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall
         cluster.wait(lambda: set(map(cluster.health, cluster)) == {200, 429}, "all nodes are in service")
         for node in cluster:
             assert node.request("PUT", "cubbyhole/a", {"a": 1}, cluster.token).status == 204
+
+
+def test_standby_of_a_database_leaves_service_only_while_it_reaches_no_peer(tmp_path):
+    options = {"binary": write_patched_command(tmp_path, FIREWALL), "environment": {"VAULT_WORKERS": "0"}}
+    with running_storage("postgresql") as storage, running_cluster(tmp_path, storage=storage, **options) as cluster:
+        standby, other = cluster.standbys()
+
+        def list_node_ids():
+            nodes = cluster.root(other, "GET", "sys/ha-status").body["nodes"]
+            return {node["api_address"]: node["node_id"] for node in nodes}
+
+        cluster.wait(lambda: len(list_node_ids()) == 3, "all nodes are known")
+        rules = {address: standby.folder / f"block-{node_id}" for address, node_id in list_node_ids().items()}
+        for rule in rules.values():
+            rule.touch()
+        cluster.wait(lambda: "forwarding_failing" in standby.request("GET", "sys/health").body, "it leaves service")
+        rules[other.address].unlink()
+        cluster.wait(lambda: cluster.health(standby) == 429, "it returns, because the leader may be at fault")

@@ -155,7 +155,7 @@ class ClusterMember:
         # Raft uses a connection that either side has opened, so reads can succeed while every write fails.
         store.conditions.add_detector(
             Condition.FORWARDING_FAILING,
-            lambda: store.peer_connections.is_unreachable(self.log.leader) and not self._readiness.is_failing,
+            lambda: store.peer_connections.is_forwarding_failing(self.log.leader) and not self._readiness.is_failing,
         )
 
     # --- lifecycle
