@@ -27,9 +27,9 @@ from strongroom_cluster.forwarding.frames import (
 )
 from strongroom_cluster.forwarding.link import PROTOCOLS, ForwardLink
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
-from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.tls.certificates import CertificateInvalid
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.dial import dial_peer
 from strongroom_cluster.tls.rejections import RejectionLog
 
 CONNECT_TIMEOUT_SECONDS: Final = 1.0

@@ -13,7 +13,6 @@ import msgspec
 import structlog
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
-from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.network.identity import (
     DUPLICATE_EVENT,
     PROTOCOL,
@@ -27,6 +26,7 @@ from strongroom_cluster.network.identity import (
 )
 from strongroom_cluster.tls.certificates import CertificateInvalid, claims_node_id, identify_peer
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.dial import dial_peer
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("strongroom.transport")

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final, Protocol, cast
 
 from strongroom_cluster.formats import OLDEST_FORMAT, build_alpn_protocols
-from strongroom_cluster.network.dial import dial_peer
 from strongroom_cluster.network.identity import PeerState
 from strongroom_cluster.network.identity_guard import compute_fingerprint
 from strongroom_cluster.raft.fence import accepts_at_hint
@@ -36,6 +35,7 @@ from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS, CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
+from strongroom_cluster.tls.dial import dial_peer
 from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_storage.aligned_timers import sleep_aligned
 

@@ -9,10 +9,10 @@ import pytest
 from support.harness.polling import wait_until
 
 from strongroom_cluster.forwarding.sender import ForwardSender
-from strongroom_cluster.network import dial
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
+from strongroom_cluster.tls import dial
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 
 
