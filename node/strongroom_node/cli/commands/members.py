@@ -27,7 +27,12 @@ COLUMNS: Final = {
 
 TERMINAL_COLUMNS: Final = ("Node", "State", "API Address", "Version", "Disk", "Lag", "Seen")
 _BUILD_VERSION: Final = re.compile(r"strongroom\.(\d+\.\d+)\.\d+\.((?:g|src)[0-9a-f]{7})[0-9a-f]*(.*?)(?:\.ent)?$")
-_STATES_BY_PROBLEM: Final = {"node_unreachable": "unreachable", "node_sealed": "sealed", "node_lagging": "lagging"}
+_STATES_BY_PROBLEM: Final = {
+    "node_unreachable": "unreachable",
+    "node_sealed": "sealed",
+    "node_lagging": "lagging",
+    "forwarding_failing": "forwarding failing",
+}
 _REPLICA_FAULTS: Final = frozenset({"corrupt", "disputed", "unreadable"})
 
 

@@ -19,7 +19,8 @@ const CHECKS = ["this node", "the audit devices", "the disks", "the node's condi
 const isAuditProblem = ({ code }) => Object.hasOwn(STATES, code);
 
 const hidesDevices = (/** @type {Problem} */ { code, subject }) =>
-	code === "node_unreachable" || code === "node_sealed" || (code === "not_checked" && CHECKS.includes(subject));
+	["node_unreachable", "node_sealed", "forwarding_failing"].includes(code) ||
+	(code === "not_checked" && CHECKS.includes(subject));
 
 /** Return the problems of the devices, and those that keep them from being checked. */
 export const listAuditProblems = (/** @type {Health | null} */ health) =>

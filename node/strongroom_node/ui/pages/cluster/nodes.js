@@ -3,7 +3,7 @@
 import { describeSeverity } from "../../components/problems.js";
 import { formatLabel } from "../../format.js";
 
-const SILENT_CODES = ["node_unreachable", "node_sealed"];
+const SILENT_CODES = ["node_unreachable", "node_sealed", "forwarding_failing"];
 
 function findRole(node, server) {
 	if (node.active_node) return "Leader";
