@@ -461,6 +461,22 @@ def test_interrupted_rotation_step_is_completed_by_the_same_command(generate, st
     assert len(list(OUT.glob("*.key"))) == 2
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize("writes", range(3))
+def test_interrupted_and_repeated_undo_goes_back_one_step(generate, strongroom, monkeypatch, writes):
+    generate("-local", "a")
+    Path("old.pem").write_bytes((OUT / "ca.pem").read_bytes())
+    generate("-rotate-ca=trust")
+    generate("-rotate-ca=use")
+    for root_count in (2, 1):
+        with monkeypatch.context() as patch:
+            interrupt_after(patch, writes)
+            assert strongroom("operator", "new-cluster", "-out=out", "-rotate-ca=undo").code == 1
+        generate("-rotate-ca=undo")
+        assert (OUT / "a/ca.pem").read_text().count("BEGIN") == root_count
+        handshake("a", ca_file="old.pem")
+
+
 def test_renewal_that_gains_no_time_fails_and_no_new_certificate_counts_as_short_lived(generate):
     flags = write_intermediate(days=13)
     assert "The CA expires on" in generate(*flags, "a").err

@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -143,7 +143,7 @@ class OutputDirectory:
             # Until every file is replaced, both of its versions count as generated.
             for name, (content, _) in self._staged_files.items():
                 self._hashes.setdefault(name, []).append(_hash(content))
-            self._write_state(settings, self.ca_rotation or self._stored_rotation)  # ca.pem may still have two roots
+            self._write_state(settings, self._select_interim_rotation())
             for name, (content, mode) in self._staged_files.items():
                 self._write(name, content, mode)
                 self._hashes[name] = [_hash(content)]
@@ -151,6 +151,13 @@ class OutputDirectory:
             self.completed_hosts = settings.hosts
             self._write_state(settings, self.ca_rotation)
         return [*self._staged_secrets, *self._staged_files, *self._staged_renames.values(), *self._staged_deletions]
+
+    def _select_interim_rotation(self) -> CARotation | None:
+        """Return the state that an interrupted run leaves. Repeating an undo must not go back a second step."""
+        stored = self._stored_rotation
+        if self.ca_rotation is None:
+            return stored  # ca.pem may still have two roots
+        return replace(self.ca_rotation, is_new_used=True) if stored and stored.is_new_used else self.ca_rotation
 
     def _rename_and_delete(self) -> None:
         for name, new_name in self._staged_renames.items():
