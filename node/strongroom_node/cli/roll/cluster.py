@@ -98,9 +98,11 @@ class ClusterClient:
         client = own_client or self._clients[0]
         for _ in range(1 if own_client else len(members)):  # a load balancer chooses a node for each connection
             with suppress(ClientError, ValueError), client.keep_alive():
-                if own_client or _call(client, "GET", "sys/host-info").data()["host"]["hostname"] == member.hostname:
+                if own_client or _read_hostname(client) == member.hostname:
                     requested_at = time.monotonic()
                     response = _call(client, "GET", "sys/metrics", format="prometheus")
+                    if not own_client and _read_hostname(client) != member.hostname:
+                        continue  # the node closed the connection, so the metrics may be another node's
                     if match := _START_TIME.search(response.body):
                         node_time = parsedate_to_datetime(response.get_header("Date")).timestamp()
                         return Uptime(node_time - float(match[1]), requested_at)
@@ -111,6 +113,10 @@ class ClusterClient:
         client = self._clients[0]
         addresses = find_reachable_standbys(client, "", {member.node_id: find_own_address(member, members)})
         return client.with_settings(address=addresses[0]) if addresses else None
+
+
+def _read_hostname(client: SyncClient) -> str:
+    return str(_call(client, "GET", "sys/host-info").data()["host"]["hostname"])
 
 
 def _call(client: SyncClient, method: str, path: str, **query: str) -> Response:
