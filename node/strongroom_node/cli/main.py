@@ -208,6 +208,11 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         print_note("\nCheck the credentials and the second factor. The user may also be locked out or disabled.")
     elif not context.resolve_token():
         print_note(f'\nNo token was sent. To log in: "{program} login"')
+        if name == "operator generate-root":
+            print_note(
+                'If you cannot log in, add "generate-root" to enable_unauthenticated_access on the active node,'
+                " and reload it."
+            )
     elif not name.startswith("token "):
         path = f" {context.arguments[0]}" if "paths" in command.argument_completions and context.arguments else ""
         from strongroom_node.cli.explain_hint import format_explain_hint, is_namespace_missing

@@ -468,3 +468,9 @@ def test_join_rejects_a_path_in_place_of_pem(strongroom, vault: FakeVault, tmp_p
     vault.add_response("POST", "sys/storage/raft/join", {"joined": True})
     strongroom("operator", "raft", "join", f"-leader-ca-cert=@{path}", "https://a")
     assert [request.json["leader_ca_cert"] for request in vault.requests] == ["-----BEGIN CERTIFICATE-----\n"]
+
+
+def test_generate_root_without_a_token_names_the_setting_that_allows_it(strongroom, vault) -> None:
+    for method in ("GET", "PUT"):
+        vault.add_response(method, "sys/generate-root/attempt", {"errors": ["permission denied"]}, status=403)
+    assert "enable_unauthenticated_access" in strongroom("operator", "generate-root", "-init", VAULT_TOKEN="").err
