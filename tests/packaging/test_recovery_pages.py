@@ -5,6 +5,12 @@ import re
 import pytest
 from support.harness.manual import PROJECT
 
+from strongroom_node.problems.declared.nodes import NODE_SEALED
+
+
+def test_remedy_for_a_sealed_node_names_its_address():
+    assert "operator unseal -address=" in NODE_SEALED.remedy
+
 
 @pytest.mark.parametrize("page", ["docs/operations/recover.md", "deploy/runbooks/StrongroomNodeSealed.md"])
 def test_unseal_command_names_the_node(page):

@@ -117,8 +117,8 @@ NODE_SEALED: Final = ProblemType(
     "node_sealed",
     "warning",
     "The node is sealed",
-    'Unseal it with "strongroom operator unseal". With auto-unseal, "strongroom status" at its address shows the'
-    " cause.",
+    'Unseal it with "strongroom operator unseal -address=NODE_ADDRESS". With auto-unseal, "strongroom status" at its'
+    " address shows the cause.",
     Alert(
         "StrongroomNodeSealed",
         "{{ $labels.instance }} is sealed",
