@@ -75,11 +75,6 @@ class ForwardSender:
         """Return the number of requests in flight."""
         return self._in_flight_limit.count
 
-    @property
-    def is_cut_off(self) -> bool:
-        """Return whether several peers are unreachable and none is connected, so the fault is probably local."""
-        return len(self.unreachable_peers) > 1 and not self._links
-
     def preconnect(self, peer: str, address: str) -> None:
         """Connect to a newly known active node ahead of the first request."""
         if not self._is_closed and self._find_usable_link((peer, address)) is None:

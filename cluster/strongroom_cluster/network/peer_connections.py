@@ -181,14 +181,8 @@ class PeerConnections:
         return self._incoming is not None and self._incoming.has_connection_from(peer)
 
     def is_forwarding_failing(self, leader: str | None) -> bool:
-        """Return whether this node should leave service, because it keeps failing to connect to the leader.
-
-        A database's unreachable leader does not hand over, and a dead one may hold a Consul lock for half a minute.
-        Neither may take all standbys out of service, so with a database the other peers must be unreachable too.
-        """
-        if self._outgoing is None or leader not in self._outgoing.unreachable_peers:
-            return False
-        return self._transport is not None or self._outgoing.is_cut_off
+        """Return whether this node keeps failing to connect to the leader."""
+        return self._outgoing is not None and leader in self._outgoing.unreachable_peers
 
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""

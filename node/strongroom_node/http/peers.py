@@ -69,9 +69,10 @@ class PeerRequestHandler:
         """Return the handlers of the messages that a standby serves too, by kind."""
 
         async def report_clock(_message: ForwardedRequest) -> ForwardedResponse:
+            conditions = core.store.conditions.read()
             # A non-voter cannot take over, so it must not take all voters out of service.
-            is_healthy = core.store.conditions.read().can_serve and member.node_id not in member.log.members.learners
-            return ForwardedResponse({}, core.clock_monitor.encode_report(is_healthy=is_healthy))
+            is_healthy = conditions.can_serve and member.node_id not in member.log.members.learners
+            return ForwardedResponse({}, core.clock_monitor.encode_report(conditions, is_healthy=is_healthy))
 
         async def report_address(_message: ForwardedRequest) -> ForwardedResponse:
             return ForwardedResponse({}, member.own_record.cluster_address.encode())

@@ -37,6 +37,7 @@ def create_member(
         now=core.now,
         is_time_trusted=lambda: core.clock_monitor.is_trusted,
         list_silent_peers=core.clock_monitor.list_silent_peers,
+        list_peer_conditions=core.clock_monitor.list_peer_conditions,
         problems=core.node_problems,
     )
     own_record = build_own_record(core.config.api_addr, core.config.cluster_addr, PRODUCT_VERSION)

@@ -19,6 +19,7 @@ SLOW = report(latency=3.0)
 HUNG = report(Condition.DISK_HUNG, latency=5.0)
 AUDIT = report(Condition.AUDIT_FAILING)
 UNREADABLE = report(Condition.READS_FAILING)
+CUT_OFF = report(Condition.FORWARDING_FAILING, latency=None)
 OLDER = report(latency=None)
 
 
@@ -61,6 +62,9 @@ class FakeLog:
         (UNREADABLE, [AUDIT], True),
         (UNREADABLE, [UNREADABLE, HUNG], False),
         (UNREADABLE, [], False),
+        (FAST, [CUT_OFF, CUT_OFF], True),
+        (FAST, [CUT_OFF], True),
+        (FAST, [CUT_OFF, FAST], False),
         (report(Condition.QUARANTINED), [], True),
     ],
 )

@@ -22,9 +22,10 @@ ForwardSender.forward = forward
 """
 
 
-def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall(tmp_path):
-    binary = write_patched_command(tmp_path, FIREWALL)
-    with running_cluster(tmp_path, binary=binary, environment=PATIENT | {"VAULT_WORKERS": "0"}) as cluster:
+@pytest.mark.parametrize("kind", ["raft", "postgresql"])
+def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall(tmp_path, kind):
+    options = {"binary": write_patched_command(tmp_path, FIREWALL), "environment": PATIENT | {"VAULT_WORKERS": "0"}}
+    with running_storage(kind) as storage, running_cluster(tmp_path, storage=storage, **options) as cluster:
         leader = cluster.leader()
         first, second = cluster.standbys()
 
@@ -32,31 +33,19 @@ def test_nodes_that_pass_their_health_check_can_write_despite_a_one_way_firewall
             problems = cluster.root(leader, "GET", "sys/problems").data["problems"]
             return [(problem["code"], problem["node"]) for problem in problems]
 
-        (first.folder / f"block-{leader.name}").touch()
+        def list_node_ids():
+            nodes = cluster.root(leader, "GET", "sys/ha-status").body["nodes"]
+            return {node["api_address"]: node["node_id"] for node in nodes}
+
+        cluster.wait(lambda: len(list_node_ids()) == 3, "all nodes are known")
+        ids = list_node_ids()
+        (first.folder / f"block-{ids[leader.address]}").touch()
         cluster.wait(lambda: cluster.health(first) == 503, "the standby leaves service")
-        cluster.wait(lambda: ("forwarding_failing", first.name) in list_problems(), "the problem names it")
+        cluster.wait(lambda: ("forwarding_failing", ids[first.address]) in list_problems(), "the problem names it")
         assert cluster.leader() is leader
 
-        (second.folder / f"block-{leader.name}").touch()
+        (second.folder / f"block-{ids[leader.address]}").touch()
         cluster.wait(lambda: cluster.health(leader) == 429, "the leader hands over")
         cluster.wait(lambda: set(map(cluster.health, cluster)) == {200, 429}, "all nodes are in service")
         for node in cluster:
             assert node.request("PUT", "cubbyhole/a", {"a": 1}, cluster.token).status == 204
-
-
-def test_standby_of_a_database_leaves_service_only_while_it_reaches_no_peer(tmp_path):
-    options = {"binary": write_patched_command(tmp_path, FIREWALL), "environment": {"VAULT_WORKERS": "0"}}
-    with running_storage("postgresql") as storage, running_cluster(tmp_path, storage=storage, **options) as cluster:
-        standby, other = cluster.standbys()
-
-        def list_node_ids():
-            nodes = cluster.root(other, "GET", "sys/ha-status").body["nodes"]
-            return {node["api_address"]: node["node_id"] for node in nodes}
-
-        cluster.wait(lambda: len(list_node_ids()) == 3, "all nodes are known")
-        rules = {address: standby.folder / f"block-{node_id}" for address, node_id in list_node_ids().items()}
-        for rule in rules.values():
-            rule.touch()
-        cluster.wait(lambda: "forwarding_failing" in standby.request("GET", "sys/health").body, "it leaves service")
-        rules[other.address].unlink()
-        cluster.wait(lambda: cluster.health(standby) == 429, "it returns, because the leader may be at fault")

@@ -10,6 +10,7 @@ from msgspec import DecodeError, Struct, msgpack
 
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
+from strongroom_cluster.health.conditions import HEALTHY, ConditionNames, NodeConditions
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import ClockReading, ClockVerdict, ClockVote, do_clocks_agree
@@ -49,6 +50,7 @@ class _ClockReport(Struct, frozen=True):
     system_time: float
     confirmed_time: float | None
     is_healthy: bool
+    conditions: ConditionNames = ()
 
 
 class ClockMonitor:
@@ -84,7 +86,7 @@ class ClockMonitor:
         self._verdict: ClockVerdict | None = None
         self._peers: Mapping[str, ForwardFunction] = {}
         self._readings: dict[str, tuple[ClockReading, float]] = {}  # each with its time on the steady clock
-        self._responders: set[str] = set()  # the peers that have responded since the unseal
+        self._responders: dict[str, ConditionNames] = {}  # all since the unseal, with their latest conditions
         self._trusted_from = self._wrong_from = float("inf")
         self._checked.clear()
         self._trusted.clear()
@@ -113,7 +115,16 @@ class ClockMonitor:
 
     def list_silent_peers(self) -> set[str]:
         """Return the peers that have stopped responding. The connections to a frozen process stay open."""
-        return self._responders - self._readings.keys()
+        return self._responders.keys() - self._readings.keys()
+
+    def list_peer_conditions(self) -> dict[str, NodeConditions]:
+        """Return the conditions of the responding peers, including those that cannot connect to this node."""
+        now = self._clock.read_steady()
+        return {
+            node_id: NodeConditions(self._responders[node_id])
+            for node_id, (_, received_at) in self._readings.items()
+            if now - received_at <= READING_TTL_SECONDS
+        }
 
     def measure_skew_seconds(self, node_id: str | None = None) -> float | None:
         """Return how far a peer's system clock, or by default this node's, is ahead of the cluster's time."""
@@ -133,11 +144,11 @@ class ClockMonitor:
             fields["clock_disputed"] = True
         return fields
 
-    def encode_report(self, *, is_healthy: bool) -> bytes:
+    def encode_report(self, conditions: NodeConditions = HEALTHY, *, is_healthy: bool) -> bytes:
         """Return the response to a peer's query."""
         offset = self._vote.confirmed_offset
         confirmed_time = None if offset is None else self._clock.read_steady() + offset
-        return msgpack.encode(_ClockReport(self._clock.read_system(), confirmed_time, is_healthy))
+        return msgpack.encode(_ClockReport(self._clock.read_system(), confirmed_time, is_healthy, tuple(conditions)))
 
     # Work that depends on the time
 
@@ -231,7 +242,7 @@ class ClockMonitor:
         confirmed_offset = None if report.confirmed_time is None else report.confirmed_time - read_at
         reading = ClockReading(report.system_time - read_at, confirmed_offset, report.is_healthy)
         self._readings[node_id] = (reading, received_at)
-        self._responders.add(node_id)
+        self._responders[node_id] = report.conditions
         if not self.is_checked:  # do not let requests wait for an unreachable peer
             await self._apply_readings(has_quorum=False)
 

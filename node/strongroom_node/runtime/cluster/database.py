@@ -10,6 +10,8 @@ import structlog
 
 from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.handover import NodeReport
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
@@ -75,7 +77,7 @@ class DatabaseCoordination:
             keyring = store.barrier.keyring
             store.log.add_campaign_condition(lambda: lock.is_held or not keyring.is_initialized)  # init needs no lock
         store.log.after_apply(self._after_apply)
-        store.handover.list_peer_reports = member.statuses.list_peer_reports
+        store.handover.list_peer_reports = self._list_peer_reports
 
     # --- lifecycle
 
@@ -226,9 +228,17 @@ class DatabaseCoordination:
     def list_connected_voters(self) -> None:
         """Return None: the database elects the leader."""
 
-    def is_forwarding_failing(self, node_id: str) -> bool:  # noqa: ARG002 -- the same for every node
-        """Return False: a standby reports its conditions only in its echoes."""
-        return False
+    def is_forwarding_failing(self, node_id: str) -> bool:
+        """Return whether a standby reports that condition over this node's connection to it."""
+        return Condition.FORWARDING_FAILING in self._member.list_peer_conditions().get(node_id, ())
+
+    def _list_peer_reports(self) -> dict[str, NodeReport]:
+        """Return the health of the standbys. One that cannot forward sends no echoes either."""
+        return self._member.statuses.list_peer_reports() | {
+            node_id: NodeReport(conditions, latency_seconds=None)
+            for node_id, conditions in self._member.list_peer_conditions().items()
+            if Condition.FORWARDING_FAILING in conditions
+        }
 
     def list_responsive_voters(self) -> Collection[str]:
         """Return this node, and the standbys that are connected and send timely echoes."""

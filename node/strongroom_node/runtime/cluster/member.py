@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.health.conditions import Condition, Severity
+from strongroom_cluster.health.conditions import NodeConditions, Condition, Severity
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.backup.services import BackupHooks, SnapshotServices
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
@@ -81,6 +81,7 @@ class CoreHooks:
     now: Callable[[], float]
     is_time_trusted: Callable[[], bool]
     list_silent_peers: Callable[[], set[str]]
+    list_peer_conditions: Callable[[], Mapping[str, NodeConditions]]
     problems: ProblemMonitor
 
 
@@ -103,6 +104,7 @@ class ClusterMember:
         self._now = hooks.now
         self._events = hooks.events
         self._list_silent_peers = hooks.list_silent_peers
+        self.list_peer_conditions = hooks.list_peer_conditions
         self._problems = hooks.problems
         self._echo_requested = asyncio.Event()
         self._own_record_lock = asyncio.Lock()
