@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "the clock of {{ $labels.instance }} disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
       - alert: StrongroomNodeUnhealthy
-        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging"} > 0
+        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging|certificate_untrusted"} > 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}

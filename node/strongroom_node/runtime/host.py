@@ -40,6 +40,8 @@ class HostServices:
     """Returns the in-flight requests of the node's other processes."""
     list_certificates: Callable[[], Iterable[tuple[str, float, float]]] = tuple
     """Returns the label of each TLS listener, with the start and the end of its certificate's validity."""
+    get_certificate_error: Callable[[], str] = str
+    """Returns why a joining node would reject this node's certificate, or ""."""
     list_reload_errors: Callable[[], Iterable[str]] = tuple
     """Returns what the latest reload could not apply."""
     get_log_levels: Callable[[], dict[str, str]] = dict

@@ -41,6 +41,7 @@ from strongroom_node.runtime.gauges import UsageCollector, collect_readings_with
 from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.address_file import format_local_address, write_address_file
 from strongroom_node.server.certificate_files import CertificateFileWatcher
+from strongroom_node.server.certificate_trust import CertificateTrust
 from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
 from strongroom_node.server.cpu_count import compute_default_worker_count
 from strongroom_node.server.listeners import (
@@ -172,6 +173,7 @@ class ServerNode:
             create_backend=opened_storage.create_backend,
         )
         self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
+        self._certificate_trust = CertificateTrust(config.retry_join)
         self._peer_requests = PeerRequestHandler(self.core)
         self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
         self._cache_sweeper = CacheSweeper(self.core.namespaces, self.core.cluster.evict_old_entries)
@@ -189,6 +191,7 @@ class ServerNode:
             Condition.CERTIFICATE_INVALID,
             lambda: has_invalid_certificate(self.listeners, self.config.api_addr, self._clock.now()),
         )
+        conditions.add_detector(Condition.CERTIFICATE_INVALID, lambda: self._certificate_trust.is_lost)
         descriptors = DescriptorMonitor()
         conditions.add_detector(Condition.DESCRIPTORS_EXHAUSTED, lambda: descriptors.is_exhausted)
         self._background.start("descriptors", descriptors.run)
@@ -248,6 +251,7 @@ class ServerNode:
             loops_while_unsealed={} if shared_memory is None else {"workers": self._run_workers},
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
             list_certificates=lambda: iter_certificates(self.listeners),
+            get_certificate_error=lambda: self._certificate_trust.error,
             list_reload_errors=lambda: [_RELOADED_PARTS[key] for key in self.reload_problems if key != "restart"],
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,
@@ -301,7 +305,7 @@ class ServerNode:
         write_address_file(self.listeners, os.environ)
         if self.core.cluster.forwarder is not None and self.core.seal_manager.is_sealed:
             check_cluster_prerequisites(self.config)
-        log_unusable_certificates(self.listeners, self.core.now())
+        self._check_certificates()
         self._add_detectors()
         if self.workers is not None:
             self.workers.may_start.set()
@@ -465,9 +469,9 @@ class ServerNode:
         self.core.declared_plugins.reload(select_plugins_to_register(self.config))
         if not self._seal_reloader.reload(self.config.seals):
             self.reload_problems["seal"] = "new seal was not staged: see the log"
+        self._reload_join_certificates()
         self._reload_listeners()
         self._reload_format_limit()
-        self._reload_join_certificates()
         is_success = not self.reload_problems
         if reload_plan.needs_restart:
             self.reload_problems["restart"] = f"restart needed for {', '.join(reload_plan.needs_restart)}"
@@ -497,13 +501,13 @@ class ServerNode:
         if locator is None or self.config.storage is None:
             return
         try:
-            locator.set_targets(build_join_targets(self.config.storage.raft))
+            targets = self._certificate_trust.targets = build_join_targets(self.config.storage.raft)
+            locator.set_targets(targets)
         except ConfigInvalid as error:
             _log.error("certificate was not reloaded", reason=str(error))
             self.reload_problems["join"] = f"certificate was not reloaded: {error}"
 
     def _reload_listeners(self) -> bool:
-        is_success = True
         self.reload_problems.pop("listeners", None)
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
             previous_settings = listener.settings
@@ -512,14 +516,17 @@ class ServerNode:
                 listener.apply_settings(self._merge_reloadable_settings(previous_settings, config))
                 listener.reload_certificates()
             except TLSInvalid as error:
-                is_success = False
                 listener.apply_settings(previous_settings)
                 reason = add_unit_hint(str(error))
                 _log.error("certificate was not reloaded", listener=listener.settings.label, reason=reason)
                 self.reload_problems["listeners"] = f"certificate was not reloaded: {reason}"
-        log_unusable_certificates(self.listeners, self.core.now())
+        self._check_certificates()
         self._reload_worker_settings()
-        return is_success
+        return "listeners" not in self.reload_problems
+
+    def _check_certificates(self) -> None:
+        log_unusable_certificates(self.listeners, self.core.now())
+        self._certificate_trust.verify(self.listeners, self.config.api_addr)
 
     def _merge_reloadable_settings(self, current: ListenerSettings, config: ListenerConfig) -> ListenerSettings:
         """Return the running listener settings with the reloadable ones replaced."""

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.problems.declared.nodes import RELOAD_FAILED
 from strongroom_node.problems.problem import Alert, ProblemType
 from strongroom_node.problems.trends import DAY_SECONDS
 
@@ -73,10 +74,18 @@ CERTIFICATE_EXPIRING: Final = ProblemType(
     threshold=14 * DAY_SECONDS,
 )
 
+CERTIFICATE_UNTRUSTED: Final = ProblemType(
+    "certificate_untrusted",
+    "warning",
+    "The listener's certificate does not match the CA or the name in retry_join",
+    "Clients and joining nodes may reject it. Correct the certificate, its chain or the CA file, and reload the node.",
+    RELOAD_FAILED.alert,
+)
+
 CERTIFICATE_INVALID: Final = ProblemType(
     "certificate_invalid",
     "critical",
-    "The listener's certificate has expired, is not valid yet, or is for other names",
+    "The listener's certificate has expired, is not valid yet, or has other names or issuers",
     "Clients cannot connect to this node. Install a new certificate, and reload the node.",
     CERTIFICATE_EXPIRING.alert,
     causes=("clock_wrong",),

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from strongroom_cluster.disks.probe import DiskProbe
 from strongroom_cluster.formats import LATEST_FORMAT
-from strongroom_cluster.health.conditions import NodeConditions, Condition, Severity
+from strongroom_cluster.health.conditions import Condition, NodeConditions, Severity
 from strongroom_cluster.write_tracker import record_side_effect
 from strongroom_node.backup.services import BackupHooks, SnapshotServices
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer

@@ -91,6 +91,8 @@ def check_certificates(core: Core) -> Iterator[Problem]:
             yield security.CERTIFICATE_EXPIRING.report(subject=listener, since=warned_at, period=period)
         elif now > not_after and not is_invalid:  # the condition covers only the listener for clients
             yield security.CERTIFICATE_INVALID.report(listener, subject=listener, since=not_after)
+    if error := core.host.get_certificate_error():
+        yield security.CERTIFICATE_UNTRUSTED.report(error)
 
 
 def check_reload(core: Core) -> Iterator[Problem]:
