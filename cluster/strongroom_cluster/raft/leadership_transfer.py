@@ -36,7 +36,8 @@ class LeadershipTransfer:
         candidates = [name for name in self.list_candidates() if target in {None, name}]
         if not candidates:
             raise ProposalRejected("no connected voter with free disk space and a working disk can take over")
-        successor = min(candidates, key=lambda name: _rank_successor(progress[name]))
+        # Among equals, the next name wins, so that repeated step-downs reach every voter.
+        successor = min(candidates, key=lambda name: (_rank_successor(progress[name]), name < self._context.name))
         self._context.events.log(RaftEvent.TRANSFER_STARTED, peer=successor, term=self._raft.term, reason=reason)
         self.successor = successor
         self._started_at = now()

@@ -224,3 +224,13 @@ def test_report_of_the_previous_release_is_understood(is_hung, conditions):
     _, leader_node, (follower, _) = start_cluster(has_load=False)
     leader_node.core.receive(follower.name, wire.decode(msgpack.packb([15, 0, is_hung])))
     assert leader_node.core.configuration.progress[follower.name].conditions == conditions
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_repeated_step_downs_reach_every_voter(nodes):
+    world, _, _ = start_cluster(nodes, has_load=False)
+    successors = set()
+    for _ in range(nodes):
+        successors.add(leader(world).start_leadership_transfer())
+        world.run_for(1)
+    assert successors == set(world.nodes)

@@ -76,6 +76,7 @@ def test_node_of_the_previous_release_is_unknown_and_accepts_our_echoes(tmp_path
         cluster.wait(
             lambda: cluster.root(old, "GET", "sys/storage/raft/autopilot/state").data["failure_tolerance"], "echoes"
         )
+        node = cluster.standbys()[0]  # 0.6.0 transfers to the first one
         cluster.activate(node)
         wait_for_problems(cluster, node, [("not_checked", old.name)])
 
