@@ -34,10 +34,12 @@ KNOWN = {
     "pkix.key_usage_value_prohibited_for_edwards_curve",
     "pkix.invalid_domain_name_syntax",
     "pkix.invalid_uri_syntax",
+    "pkix.rdn_contains_duplicate_attribute_types",
 }
 """The first three follow from Vault's default key usages, and OpenBao's certificates have them too.
 
-pkilint also rejects wildcard host names and `spiffe://` URIs, which the requests contain on purpose.
+pkilint also rejects wildcard host names and `spiffe://` URIs, which the requests contain on purpose. And it rejects
+several organizations in one RDN, which is how Vault encodes them: `interop/test_pki_contents.py` compares the subjects.
 """
 
 USAGES = ("DigitalSignature", "ContentCommitment", "KeyEncipherment", "DataEncipherment", "KeyAgreement")
