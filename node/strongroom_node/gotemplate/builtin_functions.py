@@ -113,6 +113,8 @@ def _slice(value: Any, *indexes: Any) -> Any:
         raise FunctionError(f"too many slice indexes: {len(indexes)}")
     if not isinstance(value, (str, list)):
         raise FunctionError(f"can't slice item of type {get_type_name(value).removeprefix('*')}")
+    if None in indexes:  # unlike `index`, Go's `slice` does not unwrap the value of a missing key
+        raise FunctionError("cannot index slice/array with type interface {}")
     if isinstance(value, str) and len(indexes) == 3:
         raise FunctionError("cannot 3-index slice a string")
     items = to_bytes(value) if isinstance(value, str) else value

@@ -1,7 +1,7 @@
 """The Go signatures of functions, read from their Python annotations, and the conversion of arguments to them.
 
-A parameter is `str`, `int`, `bool`, `list[str]`, `list[Any]` or `dict[str, Any]`. Any other annotation accepts every
-value. `*rest` makes a function variadic.
+A parameter is `str`, `int`, `float`, `bool`, `Time`, `list[str]`, `list[Any]` or `dict[str, Any]`. Any other
+annotation accepts every value. `*rest` makes a function variadic.
 """
 
 import inspect
@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from strongroom_node.gotemplate.errors import FunctionError
 from strongroom_node.gotemplate.nodes import Literal
+from strongroom_node.gotemplate.times import Time
 from strongroom_node.gotemplate.values import (
     INT_MAX,
     INT_MIN,
@@ -30,7 +31,9 @@ _STRING_LIST: Final = "[]string"
 _GO_TYPES: Final[dict[object, str]] = {
     str: "string",
     int: "int",
+    float: "float64",
     bool: "bool",
+    Time: "time.Time",
     list[str]: _STRING_LIST,
     list[Any]: "[]interface {}",
     dict[str, Any]: "map[string]interface {}",
@@ -41,6 +44,7 @@ _NIL_VALUES: Final[dict[str, Callable[[], object]]] = {
     "[]interface {}": NilList,
     "map[string]interface {}": NilMap,
 }
+_LITERAL_NAMES: Final = {"string": "string", "int": "integer", "float64": "float", "bool": "bool"}
 _F = TypeVar("_F", bound=Function)
 
 
@@ -90,13 +94,15 @@ def convert_literal(literal: Literal, go_type: str) -> object:
     if go_type == "int" and isinstance(value, float) and value.is_integer():
         value = int(value)
     is_overflow = isinstance(value, int) and not INT_MIN <= value <= INT_MAX
+    if go_type == "float64" and type(value) is int and not is_overflow:
+        return float(value)
     if go_type == ANY and is_overflow:
         raise FunctionError(f"{literal} overflows int")
     if go_type in {ANY, get_type_name(value)} and not is_overflow:
         return value
-    if go_type in _NIL_VALUES:
+    if go_type not in _LITERAL_NAMES:
         raise FunctionError(f"can't handle {literal} for arg of type {go_type}")
-    raise FunctionError(f"expected {'integer' if go_type == 'int' else go_type}; found {literal}")
+    raise FunctionError(f"expected {_LITERAL_NAMES[go_type]}; found {literal}")
 
 
 def convert_argument(value: Any, go_type: str) -> object:

@@ -4,7 +4,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from strongroom_node.gotemplate.errors import FunctionError
+from strongroom_node.gotemplate.errors import Excerpt, FunctionError
 from strongroom_node.gotemplate.times import LAYOUT_ELEMENT, MONTHS, WEEKDAYS, Time
 
 _LENGTH_MAX: Final = 1024
@@ -38,31 +38,36 @@ def parse_time(layout: str, text: str) -> Time:
     try:
         return _build_time(_match_layout(layout, text))
     except (ValueError, OverflowError):
-        raise FunctionError('parsing time "{}" as "{}": it does not match, or is out of range', text, layout) from None
+        raise FunctionError('parsing time "{}" as "{}": a value is out of range', text, layout) from None
 
 
 def _match_layout(layout: str, text: str) -> dict[str, str]:
     if max(len(layout), len(text)) > _LENGTH_MAX:
         raise ValueError
-    patterns, offset = [], 0
+    steps: list[tuple[str, str]] = []  # each pattern with the part of the layout that it belongs to
+    offset = 0
     for element in LAYOUT_ELEMENT.finditer(layout):
-        patterns += [_build_literal_pattern(layout[offset : element.start()]), _build_pattern(element[0])]
+        steps += [*_list_literal_steps(layout[offset : element.start()]), (_build_pattern(element[0]), element[0])]
         offset = element.end()
         if element[0] in ("5", "05") and not re.match("[.,][09]", layout[offset:]):
-            patterns.append(_FRACTION)  # seconds may have a fraction even if the layout has none
-    patterns.append(_build_literal_pattern(layout[offset:]) + r"\Z")
+            steps.append((_FRACTION, ""))  # seconds may have a fraction even if the layout has none
+    steps += _list_literal_steps(layout[offset:])
     fields: dict[str, str] = {}
     offset = 0
-    for pattern in patterns:
+    for pattern, part in steps:
         if (match := re.compile(pattern).match(text, offset)) is None:
-            raise ValueError
+            excerpts = Excerpt(text, text[offset:]), Excerpt(layout, part)
+            raise FunctionError('parsing time "{}" as "{}": cannot parse "{}" as "{}"', text, layout, *excerpts)
         fields |= {name: value for name, value in match.groupdict().items() if value}
         offset = match.end()
+    if offset < len(text):
+        raise FunctionError('parsing time "{}": extra text: "{}"', text, Excerpt(text, text[offset:]))
     return fields
 
 
-def _build_literal_pattern(literal: str) -> str:
-    return r"(?: ++|\Z)".join(map(re.escape, re.split(" +", literal)))
+def _list_literal_steps(literal: str) -> list[tuple[str, str]]:
+    """Match one character or run of spaces at a time, because Go's error starts at the first difference."""
+    return [(r" +|\Z" if each[0] == " " else re.escape(each), literal) for each in re.findall(" +|[^ ]", literal)]
 
 
 def _build_pattern(element: str) -> str:

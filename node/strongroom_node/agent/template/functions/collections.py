@@ -181,7 +181,8 @@ def _check_list(value: Any, action: str) -> list[Any]:
         return value
     if value is None:
         raise FunctionError("runtime error: invalid memory address or nil pointer dereference")
-    raise FunctionError(f"Cannot {action} on type {get_kind_name(value)}")
+    wordings = {"slice": "list should be type of slice or array but", "chunk": "Cannot chunk type"}
+    raise FunctionError(f"{wordings.get(action, f'Cannot {action} on type')} {get_kind_name(value)}")
 
 
 def _build_deep_key(value: Any) -> Hashable:
@@ -236,9 +237,10 @@ def _concatenate(*lists: Any) -> list[Any]:
 
 
 def _chunk(size: int, items: Any) -> NestedList:
+    _check_list(items, "chunk")
     if size < 1:
         raise FunctionError("the size of a chunk must be positive")
-    return NestedList(items[start : start + size] for start in range(0, len(_check_list(items, "chunk")), size))
+    return NestedList(items[start : start + size] for start in range(0, len(items), size))
 
 
 def _is_deeply_equal(left: Any, right: Any) -> bool:

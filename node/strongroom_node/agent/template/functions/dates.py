@@ -9,7 +9,7 @@ from strongroom_node.agent.template.functions.context import FunctionContext
 from strongroom_node.agent.template.functions.numbers import parse_int_or_zero
 from strongroom_node.gotemplate import Function, FunctionError
 from strongroom_node.gotemplate.time_parser import parse_time
-from strongroom_node.gotemplate.times import RFC3339, ZERO_TIME_UNIX_SECONDS, Time, require_time
+from strongroom_node.gotemplate.times import RFC3339, ZERO_TIME_UNIX_SECONDS, Time
 from strongroom_node.gotemplate.values import INT_MAX, INT_MIN, Int64, is_integer, wrap_int64
 
 _DURATION: Final = re.compile(r"[-+]?(?:0|(?:[0-9.]{1,40}+(?:[nuµμm]?s|m|h))++)")
@@ -78,8 +78,8 @@ def _format_seconds(seconds: Any) -> str:
     return format_duration(wrap_int64(number * SECOND))
 
 
-def _add_duration(duration: str, date: Any) -> Time:
-    return require_time(date).add(_parse_duration(duration))
+def _add_duration(duration: str, date: Time) -> Time:
+    return date.add(_parse_duration(duration))
 
 
 def _parse_time_or_zero(layout: str, text: str) -> Time:
@@ -88,8 +88,8 @@ def _parse_time_or_zero(layout: str, text: str) -> Time:
     return Time(ZERO_TIME_UNIX_SECONDS * SECOND)
 
 
-def _format_unix_time(date: Any) -> str:
-    return str(require_time(date).seconds)
+def _format_unix_time(date: Time) -> str:
+    return str(date.seconds)
 
 
 DATE_FUNCTIONS: Final[dict[str, Function]] = {

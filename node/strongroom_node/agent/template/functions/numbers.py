@@ -257,10 +257,8 @@ def _round_up(value: Any) -> float:
     return -_round_down(-_cast_float(value))
 
 
-def _round(value: Any, places: int, *thresholds: Any) -> float:
+def _round(value: Any, places: int, *thresholds: float) -> float:
     """Round as Sprig does: up if the fraction reaches the threshold, so a negative number is always rounded down."""
-    if not all(type(threshold) is float for threshold in thresholds):
-        raise FunctionError("wrong type for value; expected float64")
     scale = 10.0 ** min(max(places, -308), 308)
     scaled = scale * _cast_float(value)
     rounds_up = math.modf(scaled)[0] >= (thresholds[0] if thresholds else 0.5)
