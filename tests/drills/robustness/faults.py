@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 from drills.clocks import HOUR
@@ -18,6 +19,7 @@ from drills.links.slow_links import NARROW_BYTES_PER_SECOND
 from drills.load import MOUNT
 from drills.robustness.copies import running_copies
 from drills.robustness.damage import damage_secret
+from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
 from drills.slow_disks import HUNG_SECONDS, SPOOL_FULL, delay_syncs
@@ -29,9 +31,10 @@ WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, 
 HUNG_DISK_SECONDS = 7.0  # the deadline of a sync, and two more until the node closes connections
 FAILED_AUDIT_SECONDS = 3.0  # until an active node hands over
 CLOSED_LINK_SECONDS = 7.0  # a peer counts as unreachable after five, and a handshake times out after two
-PROBE_ROUND_TRIP_SECONDS = 0.4  # in half of this, even a busy machine completes a write and sends a read
+PROBE_ROUND_TRIP_SECONDS = 0.4
 PROBE_CLIENTS = 6
-PROBES_PER_CLIENT = 2
+PROBE_HITS_PER_CLIENT = 2  # how many stale reads a faulty node would serve on average
+PROBES_PER_CLIENT_MAX = 20
 LARGE_SECRET_BYTES = 300_000
 BURST_CLIENTS = 48
 BURST_REQUESTS = 200
@@ -228,16 +231,25 @@ class Faults:
         standby = slow_node if slow_node is not leader else next(node for node in site if node is not leader)
         site.fabric.shape_links(standby, PROBE_ROUND_TRIP_SECONDS)
 
-        def probe(delays: list[float]) -> None:
-            for seconds in delays:
-                time.sleep(seconds)
-                self._write_and_read(site.endpoints[leader.name], site.endpoints[standby.name])
+        def probe(seed: float) -> None:
+            delays = random.Random(seed)
+            key = self._traffic.list_registers()[0]
+            writer, reader = (KeepAliveEndpoint.create(node.name, node) for node in (leader, standby))
+            expected_hits = 0.0
+            with closing(writer), closing(reader):
+                self._traffic.read_register(reader, key)  # opens the connection
+                for _ in range(PROBES_PER_CLIENT_MAX):
+                    time.sleep(delays.uniform(0, PROBE_ROUND_TRIP_SECONDS))
+                    started_at = time.monotonic()
+                    if not self._traffic.write_register(writer, key):
+                        return
+                    # The write must begin and end while the response is in flight, so a slow one proves nothing.
+                    expected_hits += max(0.5 - (time.monotonic() - started_at) / PROBE_ROUND_TRIP_SECONDS, 0)
+                    if not self._traffic.read_register(reader, key) or expected_hits >= PROBE_HITS_PER_CLIENT:
+                        return
 
-        delays = [
-            [rng.uniform(0, PROBE_ROUND_TRIP_SECONDS) for _ in range(PROBES_PER_CLIENT)] for _ in range(PROBE_CLIENTS)
-        ]
         with ThreadPoolExecutor(PROBE_CLIENTS) as clients:
-            list(clients.map(probe, delays))
+            list(clients.map(probe, [rng.random() for _ in range(PROBE_CLIENTS)]))
         site.fabric.shape_links(standby)
 
 
