@@ -24,8 +24,10 @@ def find_obstacle(project: Path, version: str) -> str:
         return f"{version} is already released; `make release` without VERSION builds its files again"
     if any(path.name not in {"README.md", "template.md"} for path in (project / "changelog.d").iterdir()):
         return "changelog.d has fragments: build the changelog first, as changelog.d/README.md describes"
-    if not re.search(rf"^## {re.escape(version)}\b", (project / "CHANGELOG.md").read_text(), re.MULTILINE):
-        return f"CHANGELOG.md has no section for {version}"
+    if not re.search(
+        rf"^## {re.escape(version)}\b(?! \(unreleased)", (project / "CHANGELOG.md").read_text(), re.MULTILINE
+    ):
+        return f"CHANGELOG.md has no section for {version}, or calls it unreleased"
     return ""
 
 

@@ -33,6 +33,8 @@ def test_malformed_or_released_version_or_one_without_a_changelog_section_is_rej
 
 def test_release_needs_a_built_changelog(project):
     assert find_obstacle(project, "1.1.10") == ""
+    (project / "CHANGELOG.md").write_text("## 1.1.10 (unreleased)\n")
+    assert "calls it unreleased" in find_obstacle(project, "1.1.10")
     (project / "changelog.d/feature.added.md").touch()
     assert "has fragments" in find_obstacle(project, "1.1.10")
 
