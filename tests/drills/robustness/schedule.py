@@ -150,11 +150,13 @@ def _draw_round(rng: random.Random, action: str, outages: Sequence[str], degrada
         down.pop()
     lasting = [rng.choice(down)] if down and action in QUORUM_ACTIONS else []
     preparation = [Step("run", PREPARATIONS[action], target)] if action in PREPARATIONS else []
+    # A node with a wrong clock is no spare, so no other node would become safe to stop.
+    blocking = [fault for fault in degraded if (fault.kind, action) == ("clock-step", "restart-safe-nodes")]
     return (
         *preparation,
         *degraded,
         *down,
-        *heal([fault for fault in down if fault not in lasting]),
+        *heal([fault for fault in down + blocking if fault not in lasting]),
         Step("run", action, target),
-        *heal(degraded + lasting),
+        *heal([fault for fault in degraded + lasting if fault not in blocking]),
     )

@@ -39,6 +39,11 @@ def test_long_outage_has_the_selected_faults_or_else_any_that_stop_the_quorum(se
     assert {step.kind for steps in rounds for step in steps if step.verb == "inject"} == faults
 
 
+def test_rolling_restart_does_not_wait_for_a_node_with_a_wrong_clock():
+    kinds = ["clock-step", "restart-safe-nodes"]
+    assert [step.verb for step in draw_schedule(1, kinds)[0]] == ["inject", "heal", "run"]
+
+
 def test_upgrade_has_only_faults_that_the_earlier_release_tolerates():
     for steps in (steps for seed in SEEDS for steps in draw_schedule(seed)):
         if any(step.kind in UPGRADE_ACTIONS for step in steps):
