@@ -1,9 +1,13 @@
 """A second `operator roll` of the same cluster is rejected while the first one runs."""
 
+import os
+
 import pytest
 from support.samples.ha_status import describe_node
 
 from strongroom_node.cli.roll.runner import RollRunner
+
+pytestmark = pytest.mark.skipif(os.environ.get("LAPTOP_PLATFORM") == "win32", reason="not applicable: needs flock")
 
 COMMAND = ("operator", "roll", "-yes", "/bin/true", "{node}")
 
