@@ -76,6 +76,9 @@ async def test_only_a_voter_reports_that_it_can_replace_a_node_with_a_tolerable_
     core.cluster.node_id = node_id
     core.cluster.log = SimpleNamespace(members=Members({"voter": "a:1"}, {"learner": "b:1"}))
     core.store = SimpleNamespace(conditions=ConditionMonitor())
-    core.clock_monitor = SimpleNamespace(encode_report=lambda _conditions, *, is_healthy: is_healthy)
+    core.clock_monitor = SimpleNamespace(encode_report=lambda conditions, *, is_healthy: (conditions, is_healthy))
     response = await PeerRequestHandler(core)(SimpleNamespace(header={KIND_FIELD: CLOCK_QUERY_KIND}))
-    assert response.payload is is_healthy
+    assert response.payload == (set(), is_healthy)
+    core.store.conditions.add_detector("forwarding_failing", lambda: True)
+    response = await PeerRequestHandler(core)(SimpleNamespace(header={KIND_FIELD: CLOCK_QUERY_KIND}))
+    assert response.payload == ({"forwarding_failing"}, False)
