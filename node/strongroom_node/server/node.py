@@ -469,7 +469,6 @@ class ServerNode:
         self.core.declared_plugins.reload(select_plugins_to_register(self.config))
         if not self._seal_reloader.reload(self.config.seals):
             self.reload_problems["seal"] = "new seal was not staged: see the log"
-        self._reload_join_certificates()
         self._reload_listeners()
         self._reload_format_limit()
         is_success = not self.reload_problems
@@ -500,6 +499,7 @@ class ServerNode:
         locator = self.core.cluster.member_locator
         if locator is None or self.config.storage is None:
             return
+        self.reload_problems.pop("join", None)
         try:
             targets = self._certificate_trust.targets = build_join_targets(self.config.storage.raft)
             locator.set_targets(targets)
@@ -508,6 +508,7 @@ class ServerNode:
             self.reload_problems["join"] = f"certificate was not reloaded: {error}"
 
     def _reload_listeners(self) -> bool:
+        self._reload_join_certificates()  # the new certificates are verified against their CA
         self.reload_problems.pop("listeners", None)
         for config, listener in zip(self.config.listeners, self.listeners, strict=True):
             previous_settings = listener.settings

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ed448 import Ed448PrivateKey
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.harness.clusters.server_node import running_server_node
+from support.harness.polling import wait_until
 from support.samples.certificates import SampleCA
 from support.servers.server import free_port
 
@@ -97,7 +98,7 @@ def create_trusted_ca(directory):
     return SampleCA("Issuing", root, now=time.time())
 
 
-def running_raft_node(directory, *, peer_count=1):
+def running_raft_node(directory, *, peer_count=1, listener_settings=""):
     ports = [free_port() for _ in range(1 + peer_count)]
     joins = "".join(
         f'retry_join {{\nleader_api_addr = "https://127.0.0.1:{port}"\nleader_ca_cert_file = "{directory}/ca.pem"\n}}\n'
@@ -114,6 +115,7 @@ listener "tcp" {{
   cluster_address = "{cluster_address}"
   tls_cert_file   = "{directory}/tls.pem"
   tls_key_file    = "{directory}/tls.key"
+  {listener_settings}
 }}
 api_addr      = "https://127.0.0.1:{ports[0]}"
 cluster_addr  = "https://{cluster_address}"
@@ -160,3 +162,14 @@ async def test_certificate_that_never_matched_is_at_most_a_warning(tmp_path, pee
     async with running_raft_node(tmp_path, peer_count=peer_count) as node:
         warning, is_invalid = read_trust(node)
         assert (bool(warning), is_invalid) == (bool(peer_count), False)
+
+
+@pytest.mark.integration
+async def test_automatic_reload_verifies_the_certificate_against_the_current_ca(tmp_path):
+    write_chain(tmp_path, create_trusted_ca(tmp_path))
+    settings = 'tls_auto_reload = true\ntls_auto_reload_interval = "1s"'
+    async with running_raft_node(tmp_path, listener_settings=settings) as node:
+        context = node.listeners[0].tls_context
+        write_chain(tmp_path, create_trusted_ca(tmp_path))
+        await wait_until(lambda: context.current is not context)
+        assert read_trust(node) == ("", False)
