@@ -51,8 +51,8 @@ def create_tls_context(settings: TLSSettings) -> ServerContext:
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     _configure_context(context, settings)
     context.current = context
-    context.validity = _read_validity(settings.certificate)
-    context.names = context.initial_names = _read_names(settings.certificate)
+    context.validity, context.names = _read_validity_and_names(settings.certificate)
+    context.initial_names = context.names
     return context
 
 
@@ -126,26 +126,25 @@ def reload_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     _configure_context(new_context, settings)
     context.current = new_context
     context.sni_callback = _switch_to_current_context  # not earlier: it adds 3 to 5 % to a new connection
-    context.validity = _read_validity(settings.certificate)
-    context.names = _read_names(settings.certificate)
+    context.validity, context.names = _read_validity_and_names(settings.certificate)
 
 
-def _read_names(certificate_path: Path) -> frozenset[str]:
-    """Return a certificate's DNS names in lower case and its IP addresses, or nothing if they cannot be parsed."""
-    try:
-        certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
-        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
-        return frozenset()
-    return frozenset(str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
-
-
-def _read_validity(certificate_path: Path) -> tuple[float, float] | None:
+def _read_validity_and_names(certificate_path: Path) -> tuple[tuple[float, float] | None, frozenset[str]]:
     try:
         certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
     except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
-        return None
-    return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+        return None, frozenset()
+    validity = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    return validity, _list_names(certificate)
+
+
+def _list_names(certificate: x509.Certificate) -> frozenset[str]:
+    """Return a certificate's DNS names in lower case and its IP addresses, or nothing if they cannot be parsed."""
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return frozenset()
+    return frozenset(str(name.value).lower() for name in names if isinstance(name, x509.DNSName | x509.IPAddress))
 
 
 def _load_certificate(context: ssl.SSLContext, settings: TLSSettings) -> None:
