@@ -10,6 +10,9 @@ import { Icon } from "./basics.js";
  * @typedef {{code: string, severity: string, node?: string, mount?: string, subject?: string, since?: string, summary: string, remedy: string, runbook: string}} Problem
  */
 
+/** The problems of a node that sends no status to the active node. */
+export const SILENT_CODES = ["node_unreachable", "node_sealed", "forwarding_failing"];
+
 const PUBLIC_TIMEOUT_MS = 3000; // the node responds from memory
 /** A longer list would hide the rest of the page. Critical problems and their causes are always expanded. */
 const EXPANDED_MAX = 5;

@@ -1,6 +1,6 @@
 // Select what the cluster's problems say about the audit devices. This module does no I/O.
 
-import { describeSeverity, formatAge } from "../../components/problems.js";
+import { describeSeverity, formatAge, SILENT_CODES } from "../../components/problems.js";
 
 /** @import { Problem } from "../../components/problems.js" */
 /** @import { Health } from "../problems/monitor.js" */
@@ -19,8 +19,7 @@ const CHECKS = ["this node", "the audit devices", "the disks", "the node's condi
 const isAuditProblem = ({ code }) => Object.hasOwn(STATES, code);
 
 const hidesDevices = (/** @type {Problem} */ { code, subject }) =>
-	["node_unreachable", "node_sealed", "forwarding_failing"].includes(code) ||
-	(code === "not_checked" && CHECKS.includes(subject));
+	SILENT_CODES.includes(code) || (code === "not_checked" && CHECKS.includes(subject));
 
 /** Return the problems of the devices, and those that keep them from being checked. */
 export const listAuditProblems = (/** @type {Health | null} */ health) =>

@@ -1,9 +1,7 @@
 // Label each node of `sys/ha-status` with what the server says about it. This module does no I/O.
 
-import { describeSeverity } from "../../components/problems.js";
+import { describeSeverity, SILENT_CODES } from "../../components/problems.js";
 import { formatLabel } from "../../format.js";
-
-const SILENT_CODES = ["node_unreachable", "node_sealed", "forwarding_failing"];
 
 function findRole(node, server) {
 	if (node.active_node) return "Leader";
