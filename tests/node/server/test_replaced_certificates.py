@@ -1,13 +1,11 @@
 """A node reports a certificate that was replaced by mistake, or without its key."""
 
-import datetime as dt
 import time
 from ipaddress import ip_address
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed448 import Ed448PrivateKey
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.harness.clusters.server_node import running_server_node
 from support.harness.polling import wait_until
@@ -23,14 +21,9 @@ def write_key(directory, key):
 
 
 def write_certificate(directory, names):
-    key = Ed25519PrivateKey.generate()
-    subject = x509.Name.from_rfc4514_string("CN=test")
-    now = dt.datetime.now(dt.UTC)
-    builder = x509.CertificateBuilder(subject, subject, key.public_key(), 1)
-    builder = builder.not_valid_before(now - dt.timedelta(1)).not_valid_after(now + dt.timedelta(90))
-    builder = builder.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names.split())), critical=False)
-    (directory / "tls.pem").write_bytes(builder.sign(key, None).public_bytes(Encoding.PEM))
-    write_key(directory, key)
+    leaf = SampleCA(now=time.time()).issue(names=[*map(x509.DNSName, names.split())], usages=(), days=90)
+    (directory / "tls.pem").write_text(leaf.pem)
+    write_key(directory, leaf.key)
 
 
 def running_tls_node(directory, names):
@@ -57,6 +50,7 @@ disable_mlock = true
         ("one.example.com", "*.example.com", False),
         ("*.example.com", "lb.example.com", False),
         ("localhost", "lb.example.com", False),
+        ("one.example.com", "", False),
     ],
 )
 async def test_certificate_is_invalid_while_it_has_lost_all_its_names(tmp_path, old, new, is_invalid):
