@@ -44,6 +44,7 @@ class Monitor:
                 if len(record.samples) % SAMPLES_PER_CHECK == 0:
                     record.usages += map(_measure_usage, self._site.machines)
                     model.check_run_so_far(record)
+            record.usages += map(_measure_usage, self._site.machines)  # the last step may end between two checks
         except Exception as error:
             self._site.failure = error
 
