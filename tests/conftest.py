@@ -16,6 +16,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
+from support.harness.faults.pauses import gc_disabled
 from support.pytest_plugins import key_ownership, parts, request_observer, skips, stages, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.credential_checks import CredentialChecks
@@ -107,6 +108,13 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     for name in needed & PROGRAMS.keys():
         fetch(name)
     gc.freeze()  # otherwise every full collection traverses all test modules and items
+
+
+@pytest.fixture
+def without_gc() -> Iterator[None]:
+    """Disable the garbage collector for a test that compares CPU times."""
+    with gc_disabled():
+        yield
 
 
 @pytest.fixture(scope="session")

@@ -327,6 +327,7 @@ def test_tar_header_supports_a_state_above_eight_gigabytes():
 
 
 @pytest.mark.integration
+@pytest.mark.usefixtures("without_gc")
 def test_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20

@@ -194,6 +194,7 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("body", HOSTILE.values(), ids=HOSTILE)
+@pytest.mark.usefixtures("without_gc")
 def test_pathological_bodies_are_rejected_in_linear_time(body):
     """8 MiB in well under a second of CPU; anything quadratic would take hours."""
     before = time.thread_time()
@@ -204,6 +205,7 @@ def test_pathological_bodies_are_rejected_in_linear_time(body):
 @pytest.mark.parametrize(
     "path", ["/v1/" + "a" * 65_000, "/v1/" + "a/" * 32_000, "/v1/" + "%61" * 21_000, "/v1" + "/" * 65_000]
 )
+@pytest.mark.usefixtures("without_gc")
 async def test_path_of_64_kib_is_rejected_quickly(path):
     async with edge() as node:
         client = await node.connect()

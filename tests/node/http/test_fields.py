@@ -71,6 +71,7 @@ def measure_decoding(body, content_type):
     [*((body, "") for body in WORST.values()), *((body, FORM) for body in WORST_FORMS.values())],
     ids=[*WORST, *(f"form of {name}" for name in WORST_FORMS)],
 )
+@pytest.mark.usefixtures("without_gc")
 def test_worst_case_unauthenticated_bodies_decode_in_milliseconds(body, content_type):
     """The target is 5 ms. The limit is three times that, for machines with shared CPUs."""
     assert measure_decoding(body, content_type) < 0.015

@@ -32,6 +32,7 @@ def test_placeholder_matches_any_nonempty_part_of_a_segment(pattern, path, match
     assert (WildcardDenial(pattern.replace("?", PLACEHOLDER)).match_priority(path) is not None) == matches
 
 
+@pytest.mark.usefixtures("without_gc")
 def test_matching_cost_is_linear_in_the_path_length():
     denial = WildcardDenial(f"secret/{PLACEHOLDER}-{PLACEHOLDER}-{PLACEHOLDER}/z")
 

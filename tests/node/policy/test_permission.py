@@ -27,6 +27,7 @@ def build_repeated_rules(number):
 @pytest.mark.parametrize(
     ("build", "number"), [(build_required_parameters, 4000), (build_allowed_values, 6000), (build_repeated_rules, 3500)]
 )
+@pytest.mark.usefixtures("without_gc")
 def test_compile_cost_is_linear_in_the_number_of_parameters(build, number):
     def measure_seconds(count):
         text, costs = build(count), []

@@ -2,6 +2,8 @@
 
 import time
 
+import pytest
+
 from strongroom_node.sdk.path import Path, PathTable
 from strongroom_node.sdk.request import Operation
 
@@ -52,6 +54,7 @@ def test_trailing_newline_is_not_ignored_when_matching_a_path():
     assert match_path("config\n") is None
 
 
+@pytest.mark.usefixtures("without_gc")
 def test_matching_a_huge_path_is_linear():
     def seconds(size):
         start = time.thread_time()

@@ -186,6 +186,7 @@ async def test_accessor_pages_omit_expired_tokens(harness):
     assert len(listed) == 7
 
 
+@pytest.mark.usefixtures("without_gc")
 async def test_cached_token_lookup_is_fast(harness):
     token, _ = await harness.token()
     lookup = harness.tokens.lookup

@@ -73,6 +73,7 @@ def test_merge_patch_preserves_number_formatting():
     assert merged == b'{"a":1.10,"b":1E400,"c":123456789012345678901234567890,"d":[0.10],"e":2.50}'
 
 
+@pytest.mark.usefixtures("without_gc")
 def test_merge_patch_cost_does_not_grow_with_depth():
     def measure_seconds(depth):
         target, patch = (b'{"a":' * depth + value + b"}" * depth for value in (b'"%s"' % (b"x" * 300_000), b"1"))

@@ -82,6 +82,7 @@ def corrupt_rsa_key(key):
 
 
 @pytest.mark.integration
+@pytest.mark.usefixtures("without_gc")
 async def test_rsa_key_is_validated_without_the_slow_prime_check(ssh):
     key = rsa.generate_private_key(65537, 2048)
     good = encode_key_pair(key)

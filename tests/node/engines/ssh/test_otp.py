@@ -155,6 +155,7 @@ async def test_recreated_role_does_not_inherit_zeroaddress(ssh, role):
 
 
 @pytest.mark.integration
+@pytest.mark.usefixtures("without_gc")
 async def test_lookup_over_many_roles_yields_to_the_event_loop(ssh):
     for number in range(100):
         blocks = ",".join(f"10.{number}.{block}.0/24" for block in range(50))

@@ -203,6 +203,7 @@ async def test_principal_count_and_certificate_size_are_limited(ssh, role):
     await expect_rejection(ssh, "16384 bytes in total", extensions={"a@b": "x" * 20_000})
 
 
+@pytest.mark.usefixtures("without_gc")
 async def test_principal_check_is_fast_with_many_allowed_names(ssh, role):
     names = [f"n{number}" for number in range(5000)]
     host = {"allow_host_certificates": True, "allow_subdomains": True, "allowed_domains": ",".join(names)}

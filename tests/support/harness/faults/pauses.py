@@ -23,6 +23,18 @@ class Pauses:
 
 
 @contextmanager
+def gc_disabled():
+    """Keep collections out of a measurement. Their cost depends on the objects that earlier tests have left."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+@contextmanager
 def pauses():
     """Measure every iteration of the running loop until the block exits."""
     loop, measured, last, is_finished = asyncio.get_running_loop(), Pauses(), time.thread_time(), False
@@ -35,11 +47,12 @@ def pauses():
             loop.call_soon(sample)
 
     loop.call_soon(sample)
-    try:
-        yield measured
-    finally:
-        is_finished = True
-        measured.longest = max(measured.longest, time.thread_time() - last)
+    with gc_disabled():
+        try:
+            yield measured
+        finally:
+            is_finished = True
+            measured.longest = max(measured.longest, time.thread_time() - last)
 
 
 async def count_most_calls(request):

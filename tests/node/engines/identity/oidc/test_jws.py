@@ -19,6 +19,7 @@ def test_generated_key_signs_tokens_that_its_public_key_verifies(algorithm: str)
 
 
 @pytest.mark.integration
+@pytest.mark.usefixtures("without_gc")
 def test_loading_an_rsa_key_skips_the_slow_prime_validation() -> None:
     """The library holds the GIL while it tests the primes, long enough for the active node to lose leadership."""
     key_pair = jws.generate_key_pair("RS256")
