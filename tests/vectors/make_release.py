@@ -95,6 +95,7 @@ def populate(client):
     later_paths += populate_people(client, ids["userpass"])
     later_paths += populate_external_group(client)
     client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
+    client.request("sys/roll-lock", {"id": "abandoned", "ttl": "24h"})
     ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
     return [
         *((path, None) for path in READS if not path.startswith("totp/code/")),  # a code depends on the time

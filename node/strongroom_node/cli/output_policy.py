@@ -63,6 +63,7 @@ SUDO_PATHS: Final = (
     "sys/replication/dr/secondary/enable",
     "sys/revoke-force/{*}",
     "sys/revoke-prefix/{*}",
+    "sys/roll-lock",
     "sys/rotate",
     "sys/rotate/keyring",
     "sys/seal",

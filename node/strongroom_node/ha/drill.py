@@ -13,17 +13,20 @@ from strongroom_cluster.port import ClusterStore
 from strongroom_node.backup.snapshots.restorer import SnapshotRestorer
 from strongroom_node.ha.address_change import ADDRESS_QUERY
 from strongroom_node.ha.drill_record import (
+    DRILL_KEY,
     MOUNT_PATH,
     WARMUP_SECONDS,
     DrillKind,
     DrillRecord,
     Standbys,
+    decode_drill_record,
     find_cooldown_blocker,
     find_failure_tolerance_blocker,
     format_nodes,
 )
 from strongroom_node.ha.forwarder import KIND_FIELD, RequestForwarder
 from strongroom_node.ha.node_records import NodeRecordStore
+from strongroom_node.ha.roll_lock import find_roll_lock
 from strongroom_node.sdk.concurrency.background import BackgroundTasks
 from strongroom_node.sdk.errors import BadRequest, RequestError, Unavailable
 from strongroom_node.sdk.mount import Mount
@@ -40,7 +43,6 @@ PROBE_TIMEOUT_SECONDS: Final = 2.0
 
 RETRY_INTERVAL_SECONDS: Final = 0.1
 EXPIRY_POLL_INTERVAL_SECONDS: Final = 1.0
-_KEY: Final = "drill"
 _RESTORING_MESSAGE: Final = "a snapshot is being restored"
 
 
@@ -104,7 +106,7 @@ class DrillManager:
         self.node_id = cluster.store.settings.node_id
         self.node_records = cluster.node_records
         self._cluster = cluster
-        self._view = cluster.store.barrier.view("core/")
+        self._view = cluster.store.barrier.root_view
         self._mount_manager = mount_manager
         self._find_mount = find_mount
         self._now = now
@@ -114,7 +116,7 @@ class DrillManager:
 
     def read_latest(self) -> DrillRecord | None:
         """Read the record of the latest drill, if there was one."""
-        return self._view.get_cached(_KEY, _decode_record)
+        return self._view.get_cached(DRILL_KEY, decode_drill_record)
 
     def find_mount(self, record: DrillRecord) -> Mount | None:
         """Find the temporary mount of a drill. An operator's own mount at that path is never returned."""
@@ -145,7 +147,9 @@ class DrillManager:
             )
             # Store the record before enabling the mount, so that a crash in between leaves no orphaned mount.
             with self._view.transaction() as tx:
-                tx.put(_KEY, msgpack.encode(record))
+                if roll_lock := find_roll_lock(tx, self._now()):  # acquired while the standbys were probed
+                    raise BadRequest(f"drill rejected: {roll_lock.describe(self._now())}")
+                tx.put(DRILL_KEY, msgpack.encode(record))
             await tx.commit()
             self._started.set()
             await self._mount_manager.enable(mount)
@@ -186,6 +190,8 @@ class DrillManager:
             return _RESTORING_MESSAGE, {}
         if blocker := find_cooldown_blocker(self.read_latest(), self._now()):
             return blocker, {}
+        if roll_lock := find_roll_lock(self._view, self._now()):
+            return roll_lock.describe(self._now()), {}
         standbys = self._cluster.list_standbys()
         # Autopilot needs ten seconds to notice a dead node, so each standby is also probed now.
         unavailable = standbys.unhealthy.union(await self._find_unreachable(standbys.addresses))
@@ -205,12 +211,12 @@ class DrillManager:
 
     async def _store_outcome(self, drill_id: str, abort_reason: str) -> None:
         with self._view.transaction() as tx:
-            record = tx.get_cached(_KEY, _decode_record)
+            record = tx.get_cached(DRILL_KEY, decode_drill_record)
             if record is None or record.id != drill_id or record.state != "running":
                 return
             state = "aborted" if abort_reason else "completed"
             final_record = replace(record, state=state, abort_reason=abort_reason, successor_id=self.node_id)
-            tx.put(_KEY, msgpack.encode(final_record))
+            tx.put(DRILL_KEY, msgpack.encode(final_record))
         await tx.commit()
 
     # --- on the drill's target node
@@ -288,7 +294,3 @@ class DrillManager:
                 if response.status < 500:
                     return
             await asyncio.sleep(RETRY_INTERVAL_SECONDS)
-
-
-def _decode_record(packed: bytes) -> DrillRecord:
-    return msgpack.decode(packed, type=DrillRecord)

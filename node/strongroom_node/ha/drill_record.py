@@ -5,7 +5,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from msgspec import Struct, field
+from msgspec import Struct, field, msgpack
+
+DRILL_KEY: Final = "core/drill"
 
 MOUNT_PATH: Final = "strongroom-drill/"
 """Path of the temporary KV mount. It is fixed, so that a policy can name it."""
@@ -60,6 +62,11 @@ class Standbys:
     addresses: Mapping[str, str]
     required: int
     unhealthy: frozenset[str] = frozenset()
+
+
+def decode_drill_record(packed: bytes) -> DrillRecord:
+    """Decode the record at `DRILL_KEY`."""
+    return msgpack.decode(packed, type=DrillRecord)
 
 
 def find_cooldown_blocker(latest: DrillRecord | None, now: float) -> str:

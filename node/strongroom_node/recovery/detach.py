@@ -36,6 +36,7 @@ _DROPPED_PREFIXES: Final = (
     PROGRESS_PREFIX.encode(),
     DOWNLOAD_KEY.encode(),
     b"core/drill",
+    b"core/raft/roll-lock",
     # The missing markers signal to webhooks and secret sync that history was discarded.
     CONTINUITY_MARKER_PREFIX.encode(),
 )

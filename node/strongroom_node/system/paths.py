@@ -39,6 +39,7 @@ from strongroom_node.system.cluster import (
     raft,
     recovery_drill,
     replication,
+    roll_lock,
     snapshots,
     verify,
 )
@@ -118,6 +119,7 @@ PATHS: tuple[Path, ...] = (
     *replication.PATHS,
     *drill.PATHS,  # failover tests
     *recovery_drill.PATHS,
+    *roll_lock.PATHS,
     *verify.PATHS,
     *cluster_ca.PATHS,
     *snapshots.PATHS,

@@ -15,7 +15,7 @@ LOCAL = {
     *("audit/chains/", "backup/", "config/cluster", "config/site", "drill", "site/", "keyring", "keyring/root-key"),
     *("hsm/", "hsm/barrier-unseal-keys", "hsm/join-key", "seal", "seal-config"),
     *("recovery", "recovery-config", "recovery-key", "recovery-key-verifier", "recovery-public-key"),
-    *("drill-recovery", "raft/departures", "raft/drill-markers", "raft/snapshot-download"),
+    *("drill-recovery", "raft/departures", "raft/drill-markers", "raft/roll-lock", "raft/snapshot-download"),
     *("raft/", "raft/authorities", "raft/nodes/", "raft/snapshot-auto/", "raft/snapshot-status/"),
     *("raft/log-archive/", "raft/snapshot-series", "raft/verify/", "raft/verify/check", "raft/verify/result"),
 }
@@ -32,7 +32,6 @@ MIXED_VIEWS = {
         "node/strongroom_node/core/components.py",  # wrapping-key
         "node/strongroom_node/core/mounts/table.py",  # mounts/, auth/
         "node/strongroom_node/runtime/usage_service.py",  # usage-began
-        "node/strongroom_node/ha/drill.py",  # drill
     },
     "core/audit/": {"node/strongroom_node/audit/table.py"},
     "core/config/": {"node/strongroom_node/core/settings.py"},

@@ -160,3 +160,30 @@ async def test_drill_never_removes_an_operators_mount_at_the_drill_mount_path(cl
     with pytest.raises(BadRequest, match="already in use"):
         await cluster.start("step-down")
     assert cluster.has_mount
+
+
+async def lock_for_roll(cluster):
+    await cluster.node.request("update", "sys/roll-lock", id="a", ttl=100)
+
+
+async def test_drill_and_roll_exclude_each_other(cluster):
+    await lock_for_roll(cluster)
+    assert "operator roll" in await cluster.drills.find_blocker()
+    await cluster.node.request("delete", "sys/roll-lock")
+    await cluster.start("silence", 3000)
+    with pytest.raises(BadRequest, match="a failover drill is running"):
+        await lock_for_roll(cluster)
+    cluster.reachable.remove("n2")
+    await cluster.wait_for_outcome()
+    await lock_for_roll(cluster)
+
+
+async def test_drill_is_rejected_if_a_roll_starts_while_the_standbys_are_probed(cluster):
+    async def probe(*_):
+        await lock_for_roll(cluster)
+        return True
+
+    cluster.probe = probe
+    with pytest.raises(BadRequest, match="operator roll"):
+        await cluster.start("step-down")
+    assert cluster.drills.read_latest() is None

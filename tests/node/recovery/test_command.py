@@ -260,3 +260,12 @@ async def test_format_limit_applies_unless_the_backup_has_a_higher_format(rig, r
     assert any("max_storage_format has no effect" in each for each in report["warnings"]) == (expected > limit)
     async with rig.run_recovered(old, before_start=lambda node: node.store.set_format_limit(5)) as new:
         assert (new.store.log.members.format, await new.get("a")) == (expected, SECRET)
+
+
+async def test_recovered_cluster_is_not_locked_by_a_roll_of_its_source(rig):
+    async with rig.run_source() as old:
+        await old.request("update", "sys/roll-lock", id="old", ttl="24h")
+        await old.archive()
+    await rig.recover()
+    async with rig.run_recovered(old) as new:
+        assert new.store.barrier.root_view.get("core/raft/roll-lock") is None

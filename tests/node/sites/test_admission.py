@@ -355,3 +355,12 @@ async def test_secondary_redirects_inline_auth_requests_but_rejects_them_on_site
         await pair.west.core.dispatcher.handle(Request(Operation.READ, "kv/config", headers=headers))
     with pytest.raises(BadRequest, match="on its own paths"):
         await pair.west.core.dispatcher.handle(Request(Operation.UPDATE, "sys/seal", headers=headers))
+
+
+async def test_each_site_has_its_own_roll_lock(pair):
+    await pair.link()
+    sites = {"east": pair.east, "west": pair.west}
+    for name, site in sites.items():
+        await site.request("update", "sys/roll-lock", id=name, ttl="1h")
+        await pair.converge(pair.east, pair.west)
+    assert [(await site.request("read", "sys/roll-lock")).data["id"] for site in sites.values()] == list(sites)

@@ -40,6 +40,7 @@ SUDO = """
     replication/dr/primary/demote:update replication/dr/primary/disable:update replication/dr/primary/enable:update
     replication/dr/primary/revoke-secondary:update replication/dr/primary/secondary-token:update
     replication/dr/secondary/enable:update revoke-force/{prefix+}:update revoke-prefix/{prefix+}:update
+    roll-lock:read,update,delete
     rotate/keyring:update rotate:update seal-change/init:read,update,delete seal-change/update:update seal:update
     step-down:update storage/raft/authority:read,update storage/raft/snapshot-auto/config/{name}:read,update,delete
     storage/raft/snapshot-auto/config:list storage/raft/snapshot-auto/status/{name}:read storage/raft/verify:read,update

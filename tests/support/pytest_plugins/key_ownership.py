@@ -30,6 +30,7 @@ OWNERS = (
         reason="only the caller's own factors",
     ),
     Owner(r"sys/drill", shared=("core/drill", "core/mounts/", "logical/"), reason="only the drill's own mount"),
+    Owner(r"sys/roll-lock", ("core/raft/roll-lock",)),
     Owner(r"sys/drill/recovery.*", ("core/raft/drill-markers", "core/drill-recovery")),
     Owner(r"sys/events/recording"),
     Owner(r"sys/events/webhooks.*", ("webhooks/config/",), ("webhooks/",), "the sender changes queues and states"),

@@ -57,7 +57,8 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_PRESERVED_RECORDS: Final = ("authorities", "departures")  # the cluster's CAs and former members
+_ROLL_LOCK: Final = "roll-lock"
+_PRESERVED_RECORDS: Final = ("authorities", "departures", _ROLL_LOCK)  # the CAs, former members and a running roll
 _NODES_MAX: Final = 1024
 
 
@@ -441,6 +442,7 @@ class SnapshotRestorer:
         # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
         local_prefixes += (SERIES_KEY.encode(),)
         local_prefixes += (RESULT_KEY.encode(),)  # describes other stores
+        local_prefixes += ((_PREFIX + _ROLL_LOCK).encode(),)  # no command would release it
         local_prefixes += (DOWNLOAD_KEY.encode(), DRILL_RESULT_KEY.encode())  # may describe another cluster's backups
         # Without its progress, the log archive starts a new timeline.
         local_prefixes += (PROGRESS_PREFIX.encode(),)

@@ -1,6 +1,8 @@
 """The requests of a rolling restart, which must work while any one node is down."""
 
+import json
 import re
+import secrets
 import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
@@ -18,21 +20,19 @@ from strongroom_node.problems.declared import nodes
 REQUEST_TIMEOUT_SECONDS: Final = 5.0
 """Long enough for an election. A request that reached a host during its reboot is repeated."""
 
-POLICY: Final = """path "sys/ha-status" {
-  capabilities = ["read"]
+LOCK_PATH: Final = "sys/roll-lock"
+
+_REQUIRED_CAPABILITIES: Final = {
+    "sys/ha-status": ["read"],
+    "sys/step-down": ["update", "sudo"],
+    LOCK_PATH: ["read", "update", "delete", "sudo"],
+    "sys/metrics": ["read"],
+    "sys/host-info": ["read"],
 }
-path "sys/step-down" {
-  capabilities = ["update", "sudo"]
-}
-path "sys/problems" {
-  capabilities = ["read"]
-}
-path "sys/metrics" {
-  capabilities = ["read"]
-}
-path "sys/host-info" {
-  capabilities = ["read"]
-}"""
+POLICY: Final = "\n".join(
+    f'path "{path}" {{\n  capabilities = {json.dumps(capabilities)}\n}}'
+    for path, capabilities in (_REQUIRED_CAPABILITIES | {"sys/problems": ["read"]}).items()
+)
 
 _START_TIME: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.MULTILINE)
 
@@ -46,13 +46,12 @@ class Uptime(NamedTuple):
 
 def check_capabilities(client: SyncClient) -> None:
     """Reject a token with which the roll could start, but not complete. Raises RollFailed."""
-    required = {"sys/step-down": {"update", "sudo"}, "sys/metrics": {"read"}, "sys/host-info": {"read"}}
     try:
-        granted = client.call("POST", "sys/capabilities-self", {"paths": list(required)}).data()
+        granted = client.call("POST", "sys/capabilities-self", {"paths": list(_REQUIRED_CAPABILITIES)}).data()
     except ClientError:  # only the default policy allows this request
         return
-    for path, capabilities in required.items():
-        if "root" not in granted[path] and not capabilities.issubset(granted[path]):
+    for path, capabilities in _REQUIRED_CAPABILITIES.items():
+        if "root" not in granted[path] and not set(capabilities).issubset(granted[path]):
             raise RollFailed(f"The token cannot use {path}. It needs this policy:\n\n{POLICY}")
 
 
@@ -67,6 +66,8 @@ class ClusterClient:
             name: client.with_settings(address=address) for name, address in addresses.items() if address in reachable
         }
         self._clients = [client, *self._node_clients.values()]
+        self._lock_id = secrets.token_hex(16)
+        self._may_hold_lock = False
 
     def read_members(self) -> Members:
         """Read the members from the active node. Raises ClientError or RollFailed."""
@@ -75,6 +76,27 @@ class ClusterClient:
         except ClientError:
             self._clients.append(self._clients.pop(0))
             raise
+
+    def acquire_lock(self, ttl_seconds: float) -> None:
+        """Acquire or renew the cluster's lock. Raises ClientError, or RollFailed if another command holds it."""
+        self._may_hold_lock = True  # a request that fails may still be committed
+        try:
+            _call(self._clients[0], "POST", LOCK_PATH, {"id": self._lock_id, "ttl": round(ttl_seconds)})
+        except ClientError as error:
+            if isinstance(error, APIError) and error.status == 400:
+                raise RollFailed(f"Cannot lock the cluster: {' '.join(error.errors)}.") from None
+            self._clients.append(self._clients.pop(0))
+            raise
+
+    def release_lock(self) -> bool:
+        """Release this command's lock, and return whether it is known to be gone."""
+        if not self._may_hold_lock:
+            return True
+        for client in [*self._clients, self._clients[0]]:  # a load balancer may choose the stopped node once
+            with suppress(ClientError):
+                client.call("DELETE", LOCK_PATH, query={"id": self._lock_id})
+                return True
+        return False
 
     def step_down(self) -> None:
         """Make the active node step down. Raises ClientError or RollFailed."""
@@ -119,9 +141,9 @@ def _read_hostname(client: SyncClient) -> str:
     return str(_call(client, "GET", "sys/host-info").data()["host"]["hostname"])
 
 
-def _call(client: SyncClient, method: str, path: str, **query: str) -> Response:
+def _call(client: SyncClient, method: str, path: str, body: object = None, **query: str) -> Response:
     try:
-        return client.call(method, path, query=query)
+        return client.call(method, path, body, query=query)
     except APIError as error:
         if error.status == 403:
             raise RollFailed(f"The token has expired, or may not use {path}.") from None

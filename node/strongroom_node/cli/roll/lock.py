@@ -1,4 +1,4 @@
-"""Exclude a second rolling restart by the same user on the same machine. Two at once could each stop a voter."""
+"""Exclude a second rolling restart by the same user on the same machine. Nodes of 0.6.0 have no `sys/roll-lock`."""
 
 import hashlib
 import sys

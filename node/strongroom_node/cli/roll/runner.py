@@ -10,7 +10,7 @@ from typing import Final
 from strongroom_client.errors import APIError, ClientError
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, format_seconds
-from strongroom_node.cli.roll.cluster import ClusterClient
+from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
 from strongroom_node.cli.roll.decision import EXIT_CONNECTION_LOST, Action, Restart, Roll, Step
 from strongroom_node.cli.roll.members import Members, RollFailed
 from strongroom_node.cli.roll.plan import find_own_address
@@ -42,21 +42,36 @@ class RollRunner:
         self._is_shamir = is_shamir
         self._members: Members = {}
         self._sealed_nodes: set[str] = set()
+        self._has_warned_of_lock = False
         self._progress = ProgressLine(context.streams.stderr)
 
     def run(self) -> None:
         """Restart all nodes. Raises RollFailed."""
-        with self._progress:
-            while self.roll.pending:
-                self._progress.start_step(len(self.roll.completed) + 1, len(self._commands))
-                self._take_step(self._poll())
+        try:
+            with self._progress:
+                while self.roll.pending:
+                    self._progress.start_step(len(self.roll.completed) + 1, len(self._commands))
+                    self._take_step(self._poll())
+        finally:
+            if not self._cluster.release_lock() and _supports_lock(self._members):
+                command = f"{self._context.program} delete {LOCK_PATH}"
+                self._context.streams.print_stderr(f'The cluster may still be locked. "{command}" unlocks it.')
 
     def _poll(self) -> Step:
         try:
             self._members = self._cluster.read_members()
+            if self.roll.restart is None:  # the next step may stop a node
+                self._lock_cluster()
         except ClientError as error:
             return self.roll.wait(f"the active node ({_summarize_error(error)})", time.monotonic())
         return self.roll.decide(self._members, time.monotonic())
+
+    def _lock_cluster(self) -> None:
+        if _supports_lock(self._members):
+            self._cluster.acquire_lock(2 * self._timeout_seconds)  # for the program, and the wait for its node
+        elif not self._has_warned_of_lock:
+            self._has_warned_of_lock = True
+            self._print('Nodes of 0.6.0 cannot lock the cluster. Make sure that no other "operator roll" is running.')
 
     def _take_step(self, step: Step) -> None:
         restart = self.roll.restart
@@ -119,6 +134,11 @@ def run_program(context: Context, command: Sequence[str], timeout_seconds: float
             process.wait(TERMINATION_SECONDS_MAX)
         process.kill()
         process.wait()
+
+
+def _supports_lock(members: Members) -> bool:
+    """Return whether all running nodes have the route. It is as old as the instance ID."""
+    return all(member.instance_id for member in members.values() if member.is_reachable)
 
 
 def _summarize_error(error: ClientError) -> str:

@@ -198,3 +198,27 @@ def test_plan_and_failures_restart_no_further_node(tmp_path):
         operator = Operator(cluster, cluster.leader().address, POLICY.replace(', "sudo"', ""))
         with operator.running("-yes", *REQUEST_RESTART):
             operator.assert_exit(1, "cannot use sys/step-down")
+
+
+@pytest.mark.parametrize("storage_name", ["raft", "postgresql"])
+def test_roll_excludes_another_operator_also_after_its_step_down(tmp_path, storage_name):
+    with (
+        running_storage(storage_name) as storage,
+        running_kv_cluster(tmp_path, seal=STATIC_SEAL, storage=storage, tls="required") as cluster,
+        running_haproxy(tmp_path, cluster.tls_endpoints) as balancer,
+    ):
+        operator = Operator(cluster, balancer.address)
+        (tmp_path / "other").mkdir()
+        environment = clean_environment(tmp_path / "other", operator.variables)
+
+        def run_other_roll():
+            command = [BINARY, "operator", "roll", "-yes", "false", "{node}"]
+            return subprocess.run(command, env=environment, capture_output=True, text=True, check=False).stderr
+
+        with operator.running("-yes", *REQUEST_RESTART):
+            for _ in cluster:
+                node = operator.take_request()
+                assert "Cannot lock the cluster: another" in run_other_roll()
+                operator.restart(node)
+            operator.assert_exit(0, "Success!")
+        assert "The program failed" in run_other_roll()
