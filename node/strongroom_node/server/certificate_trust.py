@@ -25,12 +25,9 @@ class CertificateTrust:
     def __init__(self, targets: Sequence[JoinTarget]) -> None:
         self.targets = targets
         self.error = ""
-        self._was_trusted = False
-
-    @property
-    def is_lost(self) -> bool:
-        """Return whether a reload has caused the error. One from the start may only mean that the stanza is stale."""
-        return self._was_trusted and bool(self.error)
+        self.is_lost = False
+        """Whether a new certificate has caused the error. Any other error may only mean that the stanza is wrong."""
+        self._trusting_client: ssl.SSLContext | None = None  # the last one that accepted a certificate
 
     def verify(self, listeners: Iterable[Listener], api_addr: str) -> None:
         """Verify the certificate of the listener at `api_addr`, if a stanza says how."""
@@ -39,13 +36,19 @@ class CertificateTrust:
         if target is None or not (targets and target.ca_certificate):
             return
         url = urlsplit(api_addr)
-        for listener in listeners:
-            if listener.tls_context is not None and listener.settings.port == url.port:
-                host = target.tls_server_name or url.hostname
-                self.error = _find_verification_error(listener.tls_context, target.create_tls_context(), host)
-                if not self.error:  # another listener may have the same port on loopback
-                    self._was_trusted = True
-                    return
+        host = target.tls_server_name or url.hostname
+        servers = [each.tls_context for each in listeners if each.tls_context and each.settings.port == url.port]
+        for server in servers:
+            client = target.create_tls_context()
+            self.error = _find_verification_error(server, client, host)
+            if not self.error:  # another listener may have the same port on loopback
+                self._trusting_client = client
+                break
+        self.is_lost = (
+            bool(self.error)
+            and self._trusting_client is not None
+            and all(_find_verification_error(server, self._trusting_client, host) for server in servers)
+        )
 
 
 def _find_verification_error(server: ssl.SSLContext, client: ssl.SSLContext, host: str | None) -> str:

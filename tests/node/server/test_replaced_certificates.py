@@ -167,3 +167,17 @@ async def test_automatic_reload_verifies_the_certificate_against_the_current_ca(
         write_chain(tmp_path, create_trusted_ca(tmp_path))
         await wait_until(lambda: context.current is not context)
         assert read_trust(node) == ("", False)
+
+
+@pytest.mark.integration
+async def test_replaced_join_ca_is_only_a_warning_until_the_certificate_is_wrong_too(tmp_path):
+    ca = create_trusted_ca(tmp_path)
+    write_chain(tmp_path, ca)
+    async with running_raft_node(tmp_path) as node:
+        create_trusted_ca(tmp_path)
+        for has_chain in (True, False, True):
+            write_chain(tmp_path, ca, has_chain=has_chain)
+            node.reload({})
+            warning, is_invalid = read_trust(node)
+            assert warning
+            assert is_invalid is not has_chain
