@@ -11,13 +11,14 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.log import DatabaseLog
+from strongroom_cluster.database.log import STEP_DOWN_WAIT_SECONDS, DatabaseLog
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
 from strongroom_cluster.health.conditions import Condition, Severity
 from strongroom_cluster.health.handover import (
     REPORT_AGE_SECONDS_MAX,
     SETTLE_SECONDS,
+    SLOW_PERIOD_SECONDS,
     HandoverPolicy,
     NodeReport,
     can_take_over,
@@ -32,12 +33,21 @@ CAMPAIGN_DELAY_SECONDS: Final = 0.5
 UNREADABLE_SECONDS: Final = REPORT_AGE_SECONDS_MAX + SETTLE_SECONDS
 """How long a leader may fail to read while a standby can. Reports from before a shared outage expire sooner."""
 
+PARTITIONED_DELAY_SECONDS: Final = STEP_DOWN_WAIT_SECONDS + 1.0
+"""How long a partitioned standby leaves a free leadership to others, including the node that has released it."""
+
 
 class DatabaseHandover:
     """Decides when this node campaigns, and when it releases the leadership. Call `run` while the log runs."""
 
     def __init__(
-        self, log: DatabaseLog, disk_health: DiskHealth, monotonic: Callable[[], float] = time.monotonic
+        self,
+        log: DatabaseLog,
+        disk_health: DiskHealth,
+        monotonic: Callable[[], float] = time.monotonic,
+        *,
+        node_id: str,
+        is_partitioned: Callable[[], bool],
     ) -> None:
         self.list_peer_reports: Callable[[], Mapping[str, NodeReport]] = dict
         """Returns the latest report of each standby. The node layer sets this, because it receives them."""
@@ -45,13 +55,20 @@ class DatabaseHandover:
         self._log = log
         self._disk_health = disk_health
         self._monotonic = monotonic
+        self._node_id = node_id
+        self._is_partitioned = is_partitioned
+        self._last_leader: str | None = None
+        self._had_successor = False  # during the current leadership
+        self._partitioned_since = inf
         self._policy = HandoverPolicy()
         self._leader_changed_at = monotonic()
         self._unreadable_since = inf
         log.watch_leader(self._record_leader_change)
         log.add_campaign_condition(self.may_campaign)
 
-    def _record_leader_change(self, _leader: str | None) -> None:
+    def _record_leader_change(self, leader: str | None) -> None:
+        self._last_leader = leader or self._last_leader
+        self._had_successor = False
         self._leader_changed_at = self._monotonic()
         self._unreadable_since = inf
 
@@ -61,6 +78,8 @@ class DatabaseHandover:
         if not self._log.peer_addresses and conditions.can_read:
             return True
         delay_seconds = conditions.severity * CAMPAIGN_DELAY_SECONDS
+        if self._last_leader != self._node_id and self._is_partitioned():
+            delay_seconds += PARTITIONED_DELAY_SECONDS
         return conditions.severity < Severity.CORRUPT and self._monotonic() >= self._leader_changed_at + delay_seconds
 
     async def run(self) -> None:
@@ -87,7 +106,14 @@ class DatabaseHandover:
         has_successor = any(can_take_over(own.conditions, peer.conditions) for peer in peers.values())
         is_unreadable = has_successor and not own.conditions.can_read
         self._unreadable_since = min(self._unreadable_since, now) if is_unreadable else inf
+        # The standbys' hosts may be down instead. This node then leads again, and stays, because no report arrives.
+        self._had_successor |= has_successor
+        is_partitioned = self._had_successor and own.conditions.can_read and self._is_partitioned()
+        self._partitioned_since = min(self._partitioned_since, now) if is_partitioned else inf
         is_due = is_corrupt or now >= self._unreadable_since + UNREADABLE_SECONDS
         if is_due or self._policy.select_successors(own, peers, quorum, now):
             _log.warning("releasing leadership", reason=own.reason, latency_seconds=own.latency_seconds)
+            await self._log.transfer_leadership()
+        elif now >= self._partitioned_since + SLOW_PERIOD_SECONDS:
+            _log.warning("releasing leadership", reason="this node has lost its connections to all standbys")
             await self._log.transfer_leadership()

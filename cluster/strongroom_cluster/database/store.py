@@ -89,7 +89,12 @@ class DatabaseStore:
         self.disk_watch = DiskWatch(lambda: bool(log.peer_addresses))
         self.conditions = log.conditions
         self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
-        self.handover = DatabaseHandover(log, self.disk_watch.health)
+        self.handover = DatabaseHandover(
+            log,
+            self.disk_watch.health,
+            node_id=settings.node_id,
+            is_partitioned=lambda: self.peer_connections.is_partitioned(self.stored_addresses),
+        )
         self._handover_task: asyncio.Task[None] | None = None
         self.group_commit = GroupCommit(log, describe_disk_shortage=lambda: "the database has no space left")
         self.barrier = Barrier(

@@ -1,10 +1,11 @@
 """Forward requests to the active node, each at most once."""
 
 import asyncio
+import errno
 import socket
 import ssl
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -59,6 +60,7 @@ class ForwardSender:
         self._failing_since: dict[str, float] = {}
         self.unreachable_peers: set[str] = set()
         """The peers to which no link can be opened. A peer that only responds slowly is not among them."""
+        self._unreachable_hosts: set[str] = set()  # those of them whose host does not even refuse the connection
         self._is_closed = False
         if credentials is not None:
             self.apply_credentials(credentials)
@@ -74,6 +76,10 @@ class ForwardSender:
     def in_flight_count(self) -> int:
         """Return the number of requests in flight."""
         return self._in_flight_limit.count
+
+    def is_partitioned(self, peers: Collection[str]) -> bool:
+        """Return whether no link is open, and the hosts of several of `peers` are unreachable."""
+        return not self._links and len(self._unreachable_hosts.intersection(peers)) > 1
 
     def preconnect(self, peer: str, address: str) -> None:
         """Connect to a newly known active node ahead of the first request."""
@@ -167,7 +173,7 @@ class ForwardSender:
         if dial.cancelled():
             return
         error = dial.exception()
-        self._record_dial(target[0], is_success=error is None)
+        self._record_dial(target[0], error)
         if isinstance(error, ssl.SSLError | CertificateInvalid):
             self.rejection_log.report_rejection(str(error), target[0])
         elif error is None:
@@ -175,13 +181,16 @@ class ForwardSender:
                 self._links.pop(other).retire()
             self._links[target] = dial.result()
 
-    def _record_dial(self, peer: str, *, is_success: bool) -> None:
+    def _record_dial(self, peer: str, error: BaseException | None) -> None:
         now = asyncio.get_running_loop().time()
-        if is_success or any(link.peer == peer and link.is_usable for link in self._links.values()):
+        self._unreachable_hosts.discard(peer)
+        if error is None or any(link.peer == peer and link.is_usable for link in self._links.values()):
             self._failing_since.pop(peer, None)
             self.unreachable_peers.discard(peer)
         elif now - self._failing_since.setdefault(peer, now) >= UNREACHABLE_AFTER_SECONDS:
             self.unreachable_peers.add(peer)
+            if isinstance(error, TimeoutError) or getattr(error, "errno", 0) in {errno.EHOSTUNREACH, errno.ENETUNREACH}:
+                self._unreachable_hosts.add(peer)
 
     async def _open_link(self, target: tuple[str, str]) -> "_SenderLink":
         link = _SenderLink(self)

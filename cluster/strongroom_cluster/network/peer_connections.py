@@ -1,7 +1,7 @@
 """This node's connections to its peers: the cluster port, consensus, request forwarding and stall notices."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final, Protocol
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
@@ -183,6 +183,14 @@ class PeerConnections:
     def is_forwarding_failing(self, leader: str | None) -> bool:
         """Return whether this node keeps failing to connect to the leader."""
         return self._outgoing is not None and leader in self._outgoing.unreachable_peers
+
+    def is_partitioned(self, peers: Collection[str]) -> bool:
+        """Return whether several peers' hosts are unreachable, and no peer is connected in either direction."""
+        return (
+            self._outgoing is not None
+            and self._outgoing.is_partitioned(peers)
+            and not any(map(self.has_connection_from, peers))
+        )
 
     def disconnect_non_members(self) -> None:
         """Close the connections of nodes that are no longer members."""

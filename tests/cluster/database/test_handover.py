@@ -26,11 +26,14 @@ OLDER = report(latency=None)
 class FakeLog:
     state = LeadershipState.ACTIVE
     peer_addresses = ("b:1",)
+    is_partitioned = False
 
     def __init__(self, own):
         self.now = 0
         self.conditions = SimpleNamespace(read=lambda: own.conditions)
-        self.handover = DatabaseHandover(self, own, lambda: self.now)
+        self.handover = DatabaseHandover(
+            self, own, lambda: self.now, node_id="a", is_partitioned=lambda: self.is_partitioned
+        )
 
     def watch_leader(self, listener):
         self.on_leader_change = listener
@@ -103,3 +106,35 @@ def test_node_campaigns_later_the_worse_its_conditions_are(own, has_peers, delay
     log.now = 100
     log.on_leader_change(None)
     assert next((log.now - 100 for log.now in (100, 100.5, 101, 1000) if log.may_campaign()), None) == delay
+
+
+@pytest.mark.parametrize(
+    ("own", "standby", "partition", "releases"),
+    [
+        (FAST, FAST, range(10, 1000), [20]),
+        (FAST, FAST, range(10, 20), []),
+        (FAST, SLOW._replace(age_seconds=100), range(10, 1000), []),
+        (UNREADABLE, FAST, range(10, 1000), []),
+    ],
+)
+async def test_leader_that_loses_its_standbys_in_a_partition_releases_once(own, standby, partition, releases):
+    log = FakeLog(own)
+    log.handover.list_peer_reports = lambda: {} if log.now else {"b": standby}
+    released_at = []
+    for log.now in range(1000):
+        log.is_partitioned = log.now in partition
+        await log.handover.check()
+        if log.state is LeadershipState.STANDBY:
+            released_at.append(log.now)
+            log.state = LeadershipState.ACTIVE
+            log.on_leader_change("a")
+    assert released_at == releases
+
+
+@pytest.mark.parametrize(("last_leader", "delay"), [("a", 0), ("b", 3)])
+def test_partitioned_node_campaigns_late_unless_it_was_the_leader(last_leader, delay):
+    log = FakeLog(FAST)
+    log.is_partitioned = True
+    log.on_leader_change(last_leader)
+    log.on_leader_change(None)
+    assert next(log.now for log.now in range(10) if log.may_campaign()) == delay

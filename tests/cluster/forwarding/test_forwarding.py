@@ -1,6 +1,7 @@
 """Forwarding over real TLS: at-most-once delivery, distinct outcomes, and rejection of unauthorized peers."""
 
 import asyncio
+import errno
 import ssl
 from collections.abc import AsyncIterator
 
@@ -550,3 +551,24 @@ async def test_peer_is_unreachable_only_while_dials_keep_failing_and_no_link_wor
         assert not await fail_dial()
     finally:
         await stranger.close()
+
+
+@pytest.mark.parametrize(
+    ("code", "is_partitioned"),
+    [(errno.ETIMEDOUT, True), (errno.EHOSTUNREACH, True), (errno.ENETUNREACH, True), (errno.ECONNREFUSED, False)],
+)
+async def test_partition_needs_several_unreachable_hosts_and_no_link(active, standby, code, is_partitioned):
+    async def fail_dial(*_):
+        raise OSError(code, "")
+
+    peers = ["n3", "n4"]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sender, "UNREACHABLE_AFTER_SECONDS", 0)
+        patch.setattr(sender, "dial_peer", fail_dial)
+        for peer in peers:
+            with pytest.raises(ForwardRejected):
+                await standby.forward(peer, active.address, {}, b"", 60)
+    assert standby.is_partitioned(peers) is is_partitioned
+    assert not standby.is_partitioned(peers[:1])
+    await standby.forward("n1", active.address, {}, b"", 60)
+    assert not standby.is_partitioned(peers)
