@@ -25,6 +25,7 @@ _BOOKKEEPING_PREFIXES: Final = (
     b"namespaces/due/",
     b"namespaces/ledger/",
     b"core/raft/nodes/",
+    b"core/raft/roll-lock",
     b"core/raft/verify/",
     STATUS_PREFIX.encode(),
     PROGRESS_PREFIX.encode(),

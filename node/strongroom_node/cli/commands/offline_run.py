@@ -1,15 +1,15 @@
 """What `operator takeover`, `recover` and `handback` share: key prompts, progress, timing and interruption."""
 
-import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from types import ModuleType
 from typing import Final
 
+from strongroom_node.cli.commands.signals import handle_first_signal
 from strongroom_node.cli.commands.snapshot_verify import create_share_reader
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import CommandFailed
@@ -72,7 +72,7 @@ class OfflineRun:
         """Show the progress and handle signals while the server code runs."""
         try:
             # The server code logs to standard output, which is reserved for the report.
-            with _handle_first_signal(self._interrupt), self._progress, redirect_stdout(sys.stderr):
+            with handle_first_signal(self._interrupt), self._progress, redirect_stdout(sys.stderr):
                 yield
         except KeyboardInterrupt as error:
             raise CommandFailed(self._interrupted_message, EXIT_FAILED) from error
@@ -83,28 +83,3 @@ class OfflineRun:
         self._is_interrupted.set()
         if not self._is_writing.is_set():
             raise KeyboardInterrupt
-
-
-@contextmanager
-def _handle_first_signal(interrupt: Callable[[], None]) -> Iterator[None]:
-    """Call `interrupt` for the first signal. Ignore later ones, which would abort the deletion of temporary files."""
-    is_main_thread = threading.current_thread() is threading.main_thread()
-    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main_thread else ()
-    previous_handlers = {
-        signal_number: handler
-        for signal_number in signals
-        if (handler := signal.getsignal(signal_number)) != signal.SIG_IGN
-    }
-
-    def handle_signal(*_arguments: object) -> None:
-        for signal_number in previous_handlers:
-            signal.signal(signal_number, signal.SIG_IGN)
-        interrupt()
-
-    for signal_number in previous_handlers:
-        signal.signal(signal_number, handle_signal)
-    try:
-        yield
-    finally:
-        for signal_number, handler in previous_handlers.items():
-            signal.signal(signal_number, handler)

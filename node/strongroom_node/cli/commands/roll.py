@@ -6,6 +6,7 @@ from typing import Final
 
 from strongroom_client.common.durations import SECOND
 from strongroom_node.cli.command import UNLIMITED, Command
+from strongroom_node.cli.commands.signals import handle_first_signal
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
@@ -95,7 +96,8 @@ def _plan_and_run(context: Context, timeout_seconds: float) -> int:
 
 def _restart_nodes(context: Context, runner: RollRunner, skipped: Sequence[str]) -> int:
     try:
-        runner.run()
+        with handle_first_signal(_interrupt):
+            runner.run()
     except RollFailed as error:
         raise RollFailed(f"{error}\n{_explain_continuation(context, runner.roll, skipped)}") from error
     except KeyboardInterrupt:
@@ -103,6 +105,10 @@ def _restart_nodes(context: Context, runner: RollRunner, skipped: Sequence[str])
         raise
     context.streams.print_line(f"Success! Restarted {', '.join(runner.roll.completed)}.")
     return OK
+
+
+def _interrupt() -> None:
+    raise KeyboardInterrupt
 
 
 def _print_plan(context: Context, members: Members, commands: Mapping[str, Sequence[str]]) -> None:
@@ -129,6 +135,12 @@ ROLL: Final = Command(
     HELP,
     _run_roll,
     flags=(
+        Flag(
+            "lock",
+            "Lock the cluster against another roll. Disable this only if the cluster cannot write.",
+            kind="bool",
+            default="true",
+        ),
         Flag("skip", "IDs of nodes not to restart, separated by commas. May be repeated.", kind="strings"),
         Flag(
             "timeout",

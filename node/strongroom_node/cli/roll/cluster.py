@@ -34,6 +34,9 @@ POLICY: Final = "\n".join(
     for path, capabilities in (_REQUIRED_CAPABILITIES | {"sys/problems": ["read"]}).items()
 )
 
+_PATH_DISABLED: Final = "path disabled in replication DR secondary mode"
+"""How a secondary's node of 0.6.0 rejects the lock. After an election, such a node is briefly listed as down."""
+
 _START_TIME: Final = re.compile(rb"^process_start_time_seconds (\S+)$", re.MULTILINE)
 
 
@@ -83,15 +86,16 @@ class ClusterClient:
         try:
             _call(self._clients[0], "POST", LOCK_PATH, {"id": self._lock_id, "ttl": round(ttl_seconds)})
         except ClientError as error:
-            if isinstance(error, APIError) and error.status == 400:
+            if isinstance(error, APIError) and error.status == 400 and _PATH_DISABLED not in error.errors:
                 raise RollFailed(f"Cannot lock the cluster: {' '.join(error.errors)}.") from None
             self._clients.append(self._clients.pop(0))
             raise
 
     def release_lock(self) -> bool:
-        """Release this command's lock, and return whether it is known to be gone."""
+        """Release this command's lock, if any. Return False if the attempt fails."""
         if not self._may_hold_lock:
             return True
+        self._may_hold_lock = False
         for client in [*self._clients, self._clients[0]]:  # a load balancer may choose the stopped node once
             with suppress(ClientError):
                 client.call("DELETE", LOCK_PATH, query={"id": self._lock_id})

@@ -61,15 +61,29 @@ class RollRunner:
         try:
             self._members = self._cluster.read_members()
             if self.roll.restart is None:  # the next step may stop a node
-                self._lock_cluster()
+                if failure := self._lock_cluster():
+                    return self.roll.wait(f"the lock, which -lock=false omits ({failure})", time.monotonic())
+                self._members = self._cluster.read_members()  # the write may have taken seconds
         except ClientError as error:
             return self.roll.wait(f"the active node ({_summarize_error(error)})", time.monotonic())
         return self.roll.decide(self._members, time.monotonic())
 
-    def _lock_cluster(self) -> None:
-        if _supports_lock(self._members):
+    def _lock_cluster(self) -> str:
+        """Acquire or renew the lock. Return why the request must be retried, or ""."""
+        if not self._context.flags.get_bool("lock"):
+            return ""
+        if not _supports_lock(self._members):
+            self._continue_without_lock()
+            return ""
+        try:
             self._cluster.acquire_lock(2 * self._timeout_seconds)  # for the program, and the wait for its node
-        elif not self._has_warned_of_lock:
+        except ClientError as error:
+            return _summarize_error(error)
+        return ""
+
+    def _continue_without_lock(self) -> None:
+        self._cluster.release_lock()  # at the end of a rollback, no node has the route
+        if not self._has_warned_of_lock:
             self._has_warned_of_lock = True
             self._print('Nodes of 0.6.0 cannot lock the cluster. Make sure that no other "operator roll" is running.')
 
@@ -103,6 +117,7 @@ class RollRunner:
             return
         if self._is_shamir and self._cluster.is_sealed(member.node_id):
             self.roll.extend_deadline(time.monotonic())  # key holders take as long as they need
+            self._lock_cluster()
             if member.node_id not in self._sealed_nodes:
                 self._sealed_nodes.add(member.node_id)
                 address = shlex.quote(find_own_address(member, self._members) or "NODE_ADDRESS")

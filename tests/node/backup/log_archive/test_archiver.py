@@ -101,6 +101,7 @@ async def test_idle_cluster_uploads_nothing_although_it_counts_usage_and_records
         before = node.store.applied_index
         await node.request("read", "team/sys/mounts")
         await node.read_status()
+        await node.request("update", "sys/roll-lock", id="a", ttl=1)
         node.clock.advance(86400)
         assert await node.core.usage.flush()
         await node.core.usage.maintain_namespaces()

@@ -219,6 +219,7 @@ def test_roll_excludes_another_operator_also_after_its_step_down(tmp_path, stora
             for _ in cluster:
                 node = operator.take_request()
                 assert "Cannot lock the cluster: another" in run_other_roll()
+                assert cluster.root(node, "GET", "sys/roll-lock").status == 200  # the other roll did not release it
                 operator.restart(node)
             operator.assert_exit(0, "Success!")
         assert "The program failed" in run_other_roll()
