@@ -41,7 +41,8 @@ def test_startup_imports_no_cloud_module_and_the_plugins_import_no_azure_library
     program = """if True:
         import sys
         import strongroom_node.assembly, strongroom_node.server.node
-        assert not [name for name in sys.modules if "azure" in name or ".cloud" in name]
+        auto_join_parser = {"strongroom_node.ha.join.clouds", "strongroom_node.ha.join.clouds.queries"}
+        assert {name for name in sys.modules if "azure" in name or ".cloud" in name} == auto_join_parser
         import strongroom_node.auth.azure, strongroom_node.engines.azure, strongroom_node.seals.azurekeyvault
         assert not {"azure", "msal", "requests"} & sys.modules.keys()
     """
