@@ -101,7 +101,10 @@ class Checkpointer:
         if self._copy_future is not None:
             await asyncio.wait([self._copy_future])
         self.start_checkpoint()
-        if self._copy_future is None or not await asyncio.shield(self._copy_future):
+        if (copy := self._copy_future) is None:
+            raise InterruptedError
+        await asyncio.wait([copy])  # unlike `await`, this lets `_finish` run first even if the copy is already done
+        if not copy.result():
             raise InterruptedError
         if self._deletion_future is not None:
             await asyncio.shield(asyncio.wrap_future(self._deletion_future))

@@ -331,3 +331,19 @@ async def test_close_aborts_a_check(node) -> None:
 def test_stale_digest_in_a_snapshot_of_an_earlier_release_is_dropped() -> None:
     stream = b"".join(stream_snapshot(iter([(DIGEST_KEY, b"stale"), (b"a", b"1")]), 1, 1))
     assert SnapshotParser().feed(stream) == [(b"a", b"1")]
+
+
+async def test_checkpoint_deletes_its_segments_even_if_the_copy_is_complete_at_once(node, monkeypatch):
+    """On Python 3.14, `wrap_future` returns a completed future if the thread has already finished."""
+
+    def wrap_completed(future):
+        wrapped = asyncio.get_running_loop().create_future()
+        wrapped.set_result(future.result())
+        return wrapped
+
+    await node.put("large", bytes(20_000))
+    await node.put("last")
+    with monkeypatch.context() as patch:
+        patch.setattr(asyncio, "wrap_future", wrap_completed)
+        await node.checkpoint()
+    assert len(list(node.directory.glob("journal/*.log"))) == 1
