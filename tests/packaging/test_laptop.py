@@ -132,6 +132,7 @@ def test_agent_renders_a_template_on_macos(node, tmp_path):
 
 NOT_IMPORTABLE_ON_WINDOWS = ("--ignore=tests/node/cli/importer", "--ignore=tests/node/cli/test_agent.py")
 NOT_ON_WINDOWS = """
+    test_signal_releases_the_lock[SIGHUP]
     test_vault_import test_run.py test_server_options unix_socket unreachable_socket another_user
     password_prompt_does_not_echo write_to_a_full_disk malformed_signing_response form_post_callback_is_forwarded
     oidc_login_stores_the_token every_command_loads test_launchers.py test_allowances.py shows_a_qr_code
