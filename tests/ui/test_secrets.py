@@ -47,7 +47,10 @@ def test_search_reveal_compare_restore_and_logout_work_by_keyboard_alone(open_ta
     expect(main).to_contain_text("new-value")
     activate("History", "Shift+Tab")
     expect(tab.page.get_by_label("From")).to_be_visible()
-    activate("Compare")
+    activate("Reveal values")  # the page starts with this comparison, so only the masking shows that a new one is done
+    expect(main).to_contain_text("old-value")
+    activate("Compare", "Shift+Tab")
+    expect(main).not_to_contain_text("old-value")
     expect(main).to_contain_text("1 key differs")
     activate("Reveal values")
     expect(main.locator(".diff pre")).to_have_text(["old-value", "new-value"])
