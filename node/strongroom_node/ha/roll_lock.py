@@ -5,6 +5,7 @@ from typing import Final
 
 from msgspec import Struct, msgpack
 
+from strongroom_node.backup.snapshots.layout import ROLL_LOCK_KEY
 from strongroom_node.ha.drill_record import DRILL_KEY, decode_drill_record
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_storage.transaction import Transaction
@@ -14,7 +15,6 @@ TTL_SECONDS_MAX: Final = 24 * 3600
 """Longer than any restart. A longer TTL is capped, so that an abandoned lock ends."""
 
 _CLOCK_SKEW_SECONDS_MAX: Final = 60
-_KEY: Final = "core/raft/roll-lock"
 
 
 class RollLock(Struct, frozen=True, kw_only=True):
@@ -35,7 +35,7 @@ class RollLock(Struct, frozen=True, kw_only=True):
 
 def find_roll_lock(root: StorageView | Transaction, now: float) -> RollLock | None:
     """Return the lock unless it has expired. One from the far future is due to a wrong clock, and is ignored."""
-    lock = root.get_cached(_KEY, _decode_lock)
+    lock = root.get_cached(ROLL_LOCK_KEY, _decode_lock)
     return lock if lock and lock.renew_time - _CLOCK_SKEW_SECONDS_MAX <= now < lock.expire_time else None
 
 
@@ -48,15 +48,15 @@ async def acquire_roll_lock(root: StorageView, lock: RollLock) -> None:
         drill = tx.get_cached(DRILL_KEY, decode_drill_record)
         if drill and drill.state == "running" and not drill.is_expired(now):
             raise BadRequest("a failover drill is running; retry when it has ended")
-        tx.put(_KEY, msgpack.encode(lock))
+        tx.put(ROLL_LOCK_KEY, msgpack.encode(lock))
     await tx.commit()
 
 
 async def release_roll_lock(root: StorageView, lock_id: str | None) -> None:
     """Release the lock with this ID, or with None, any lock."""
     with root.transaction() as tx:
-        if lock_id is None or ((current := tx.get_cached(_KEY, _decode_lock)) and current.id == lock_id):
-            tx.delete(_KEY)
+        if lock_id is None or ((current := tx.get_cached(ROLL_LOCK_KEY, _decode_lock)) and current.id == lock_id):
+            tx.delete(ROLL_LOCK_KEY)
     await tx.commit()
 
 

@@ -8,6 +8,7 @@ from strongroom_node.backup.continuity import CONTINUITY_ENABLED_KEY, CONTINUITY
 from strongroom_node.backup.snapshots.layout import (
     DOWNLOAD_KEY,
     PROGRESS_PREFIX,
+    ROLL_LOCK_KEY,
     SERIES_KEY,
     STATUS_PREFIX,
     Origin,
@@ -36,7 +37,7 @@ _DROPPED_PREFIXES: Final = (
     PROGRESS_PREFIX.encode(),
     DOWNLOAD_KEY.encode(),
     b"core/drill",
-    b"core/raft/roll-lock",
+    ROLL_LOCK_KEY.encode(),
     # The missing markers signal to webhooks and secret sync that history was discarded.
     CONTINUITY_MARKER_PREFIX.encode(),
 )

@@ -30,6 +30,9 @@ DRILL_RESULT_PREFIX: Final = f"{DRILL_RESULT_KEY}/"
 DOWNLOAD_KEY: Final = "core/raft/snapshot-download"
 """The record with the time at which a client last downloaded a snapshot."""
 
+ROLL_LOCK_KEY: Final = "core/raft/roll-lock"
+"""The lock of a rolling restart. It is never restored, because no command would release it."""
+
 SCHEDULE_PREFIX: Final = "core/raft/snapshot-auto/"
 STATUS_PREFIX: Final = "core/raft/snapshot-status/"
 

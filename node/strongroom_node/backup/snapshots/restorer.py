@@ -30,6 +30,7 @@ from strongroom_node.backup.snapshots.layout import (
     DRILL_RESULT_KEY,
     DRILL_RESULT_PREFIX,
     PROGRESS_PREFIX,
+    ROLL_LOCK_KEY,
     SCHEDULE_PREFIX,
     SERIES_KEY,
     STATUS_PREFIX,
@@ -57,8 +58,7 @@ _SPACE_CHECK_INTERVAL_BYTES: Final = 16 << 20
 
 _PREFIX: Final = "core/raft/"
 _NODES: Final = "nodes/"
-_ROLL_LOCK: Final = "roll-lock"
-_PRESERVED_RECORDS: Final = ("authorities", "departures", _ROLL_LOCK)  # the CAs, former members and a running roll
+_PRESERVED_RECORDS: Final = ("authorities", "departures")  # the cluster's CAs and former members
 _NODES_MAX: Final = 1024
 
 
@@ -433,7 +433,7 @@ class SnapshotRestorer:
         names = [*_PRESERVED_RECORDS, *(_NODES + name for name in view.list_page(_NODES, limit=_NODES_MAX))]
         overrides = {_PREFIX + name: value for name in names if (value := view.get(name)) is not None}
         site_paths = [SITE_PREFIX.decode() + name for name in barrier.view(SITE_PREFIX.decode()).walk()]
-        for path in (SITE_STATE_KEY.decode(), *site_paths):
+        for path in (ROLL_LOCK_KEY, SITE_STATE_KEY.decode(), *site_paths):
             if (value := barrier.root_view.get(path)) is not None:
                 overrides[path] = value
         # The archive's replication keys are discarded, because they would let this cluster impersonate the site that
@@ -442,7 +442,7 @@ class SnapshotRestorer:
         # With the archive's series, this cluster would delete the backups of the cluster that created the snapshot.
         local_prefixes += (SERIES_KEY.encode(),)
         local_prefixes += (RESULT_KEY.encode(),)  # describes other stores
-        local_prefixes += ((_PREFIX + _ROLL_LOCK).encode(),)  # no command would release it
+        local_prefixes += (ROLL_LOCK_KEY.encode(),)
         local_prefixes += (DOWNLOAD_KEY.encode(), DRILL_RESULT_KEY.encode())  # may describe another cluster's backups
         # Without its progress, the log archive starts a new timeline.
         local_prefixes += (PROGRESS_PREFIX.encode(),)
