@@ -84,11 +84,8 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Disable the garbage collector while tests are collected, where it frees little and takes a fifth of the time."""
-    gc.disable()
-    try:
+    with gc_disabled():
         return (yield)
-    finally:
-        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -5,6 +5,7 @@ import gc
 import json
 
 import pytest
+from support.harness.faults.pauses import gc_disabled
 from support.harness.node import running_node
 
 from strongroom_node.audit.writer import AuditWriteFailed
@@ -178,13 +179,10 @@ async def test_audited_requests_create_no_reference_cycles(audited):
     node, _ = audited
     await node.request("read", "sys/mounts")
     gc.collect()
-    gc.disable()
-    try:
+    with gc_disabled():
         for _ in range(50):
             await node.request("read", "sys/mounts")
         assert gc.collect() < 50
-    finally:
-        gc.enable()
 
 
 async def test_denied_sys_audit_request_is_not_recorded_while_the_spool_is_full(audited):

@@ -1,9 +1,9 @@
 """The cache of open namespaces, and the state that outlives an eviction."""
 
-import gc
 import weakref
 
 import pytest
+from support.harness.faults.pauses import gc_disabled
 from support.harness.namespaces import create_namespaces, create_token
 
 from strongroom_node.identity import lockout
@@ -27,8 +27,7 @@ async def test_only_idle_namespaces_are_evicted(node):
 async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
     """The server collects rarely, so cycles would let memory grow with each eviction."""
     token = await create_token(node, "a/")
-    gc.disable()
-    try:
+    with gc_disabled():
         for path in ("kv/x", "sys/mounts", "accounts/creds", "auth/token/lookup-self"):
             await node.request("read", f"a/{path}", token)
         components = node.core.namespaces.open(node.ids["a"]).components
@@ -38,8 +37,6 @@ async def test_an_evicted_namespace_is_freed_without_a_garbage_collection(node):
         node.core.namespaces.evict(node.ids["a"])
         await node.core.namespaces.node.engine_close_tasks.join()
         assert [name for name, reference in references.items() if reference() is not None] == []
-    finally:
-        gc.enable()
 
 
 @pytest.mark.integration

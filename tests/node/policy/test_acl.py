@@ -1,10 +1,10 @@
-import gc
 import itertools
 import sys
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+from support.harness.faults.pauses import gc_disabled
 from support.suites.acl_oracle import oracle_capabilities
 
 from strongroom_node.policy import capability, segments
@@ -317,13 +317,12 @@ def count_calls(work):
         nonlocal count
         count += event in {"call", "c_call"}
 
-    gc.disable()  # finalizers of other tests' garbage would count as calls
-    sys.setprofile(on_event)
-    try:
-        work()
-    finally:
-        sys.setprofile(None)
-        gc.enable()
+    with gc_disabled():  # finalizers of other tests' garbage would count as calls
+        sys.setprofile(on_event)
+        try:
+            work()
+        finally:
+            sys.setprofile(None)
     return count
 
 

@@ -1,10 +1,10 @@
 """The cache of compiled policies stays within its budget in bytes, and compiles large policies on a thread."""
 
-import gc
 import threading
 import tracemalloc
 
 import pytest
+from support.harness.faults.pauses import gc_disabled
 from support.harness.namespaces import create_namespaces, create_token
 from support.harness.node import running_node
 
@@ -38,14 +38,13 @@ def create_cache(texts, get_generation=int, offload=run_inline):
 
 
 def measure_retained_bytes(work):
-    gc.disable()  # an evicted entry must not wait for the garbage collector
-    tracemalloc.start()
-    try:
-        work()
-        return tracemalloc.get_traced_memory()[0]
-    finally:
-        tracemalloc.stop()
-        gc.enable()
+    with gc_disabled():  # an evicted entry must not wait for the garbage collector
+        tracemalloc.start()
+        try:
+            work()
+            return tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
 
 
 def test_nonexistent_policy_names_reuse_the_cached_acl():

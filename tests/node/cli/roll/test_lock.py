@@ -73,7 +73,7 @@ def test_roll_takes_no_step_without_the_lock_of_the_cluster(strongroom, vault, d
     vault.add_response("DELETE", LOCK_PATH, status=204)
     outcome = strongroom(*COMMAND)
     assert (outcome.code, len(decisions), message in outcome.err) == (1, count, True)
-    assert [each.method for each in vault.requests if LOCK_PATH in each.path] == ["POST", "POST", "DELETE"]
+    assert list_lock_methods(vault) == ["POST", "POST", "DELETE"]
     assert "may still be locked" not in outcome.err
 
 

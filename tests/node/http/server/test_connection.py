@@ -1,13 +1,13 @@
 """HTTP messages on real connections: ordering, limits, timeouts and disconnects."""
 
 import asyncio
-import gc
 import socket
 import struct
 import weakref
 
 import pytest
 from support.harness.edge import FakeCore, edge, message
+from support.harness.faults.pauses import gc_disabled
 from support.harness.node import running_node
 
 from strongroom_node.http.settings import Timeouts
@@ -346,14 +346,11 @@ async def test_rejected_request_is_freed_without_the_garbage_collector(data):
     async with edge() as node:
         client = await node.connect()
         connection = weakref.ref(await node.connection())
-        gc.disable()
-        try:
+        with gc_disabled():
             assert (await client.request(data)).status // 100 == 4
             assert await client.is_closed()
             client.writer.close()
             await node.until(lambda: connection() is None)
-        finally:
-            gc.enable()
 
 
 async def test_parsing_a_body_of_many_tiny_chunks_yields_to_the_event_loop():

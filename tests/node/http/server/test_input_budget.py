@@ -1,12 +1,12 @@
 """The memory that heads and unread input may take, while idle and in flight."""
 
 import asyncio
-import gc
 import tracemalloc
 from contextlib import asynccontextmanager
 
 import pytest
 from support.harness.edge import FakeCore, edge, message
+from support.harness.faults.pauses import gc_disabled
 
 from strongroom_node.http.server import budgets
 from strongroom_node.http.server.output import Output
@@ -83,17 +83,16 @@ async def test_connection_retains_nothing_of_a_large_request(request_bytes, stat
     async with edge() as node:
         first, *clients = [await node.connect() for _ in range(5)]
         await first.request(request_bytes)  # fills the cache of aiohttp's URL library
-        gc.disable()
-        tracemalloc.start()
-        try:
-            for client in clients:
-                assert (await client.request(request_bytes)).status == status
-            node.core.requests.clear()
-            assert await (await node.connect()).is_alive()
-            retained_bytes = tracemalloc.get_traced_memory()[0]
-        finally:
-            tracemalloc.stop()
-            gc.enable()
+        with gc_disabled():
+            tracemalloc.start()
+            try:
+                for client in clients:
+                    assert (await client.request(request_bytes)).status == status
+                node.core.requests.clear()
+                assert await (await node.connect()).is_alive()
+                retained_bytes = tracemalloc.get_traced_memory()[0]
+            finally:
+                tracemalloc.stop()
         assert retained_bytes < 25_000 * len(clients)
         assert status != 200 or await clients[0].is_alive()
 

@@ -1,7 +1,6 @@
 """Record boundaries, truncation, half-closes and buffers of the listener's TLS transport."""
 
 import asyncio
-import gc
 import socket
 import ssl
 import weakref
@@ -15,6 +14,7 @@ from hypothesis import strategies as st
 from OpenSSL import SSL
 from support.harness.clients.manual_tls import ManualTLSClient
 from support.harness.edge import FakeCore, edge, message
+from support.harness.faults.pauses import gc_disabled
 from support.suites.pipelining import encoded_requests, recording_edge
 
 from strongroom_node.http.server import tls_transport
@@ -352,12 +352,9 @@ async def test_client_that_renegotiates_without_reading_is_disconnected(tls):
 
 async def test_closed_session_is_freed_without_the_garbage_collector(tls, context):
     async with edge(tls=tls) as node:
-        gc.disable()
-        try:
+        with gc_disabled():
             client = await node.connect(ssl=context)
             assert await client.is_alive()
             session = weakref.ref((await node.connection()).transport.get_extra_info("ssl_object"))
             client.writer.close()
             await node.until(lambda: session() is None)
-        finally:
-            gc.enable()

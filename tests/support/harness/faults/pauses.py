@@ -24,7 +24,7 @@ class Pauses:
 
 @contextmanager
 def gc_disabled():
-    """Keep collections out of a measurement. Their cost depends on the objects that earlier tests have left."""
+    """Disable the garbage collector, whose timing and cost depend on the objects that earlier tests have left."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -80,13 +80,12 @@ async def count_calls(request, *, is_background_counted=True):
         handle = loop.call_soon(start_iteration)
 
     handle = loop.call_soon(start_iteration)
-    gc.disable()  # the finalizers of earlier tests' objects would count as calls
-    sys.setprofile(count_call)
-    try:
-        await request
-    finally:
-        sys.setprofile(None)
-        gc.enable()
-        handle.cancel()
-        is_counted.reset(reset_token)
+    with gc_disabled():  # the finalizers of earlier tests' objects would count as calls
+        sys.setprofile(count_call)
+        try:
+            await request
+        finally:
+            sys.setprofile(None)
+            handle.cancel()
+            is_counted.reset(reset_token)
     return calls
