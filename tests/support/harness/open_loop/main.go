@@ -86,7 +86,11 @@ func main() {
 	var seconds []map[string]int
 	start := time.Now()
 	run := func(client, number int, at time.Duration) {
-		outcome := send(j, clients[client%len(clients)], number)
+		// A generator that caught up on requests this late would extend a burst into the next phase.
+		outcome := "not sent"
+		if time.Since(start) < at+toDuration(j.Timeout) {
+			outcome = send(j, clients[client%len(clients)], number)
+		}
 		lock.Lock()
 		defer lock.Unlock()
 		for len(seconds) <= int(at.Seconds()) {
