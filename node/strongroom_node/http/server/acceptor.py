@@ -7,6 +7,7 @@ the socket for the next reader.
 import asyncio
 import socket
 import ssl
+from collections import OrderedDict
 from collections.abc import Callable, Sequence, Sized
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,7 @@ import structlog
 
 from strongroom_node.http.forwarded_for import is_in_networks
 from strongroom_node.http.server.context import ListenerContext
-from strongroom_node.http.server.handshakes import ClientAddress, HandshakeQueue
+from strongroom_node.http.server.handshakes import QUEUE_NAME, ClientAddress, HandshakeQueue
 from strongroom_node.http.server.sockets import BACKLOG
 from strongroom_node.http.server.tls_transport import TLSTransport
 from strongroom_node.http.settings import ProxyProtocol
@@ -27,15 +28,16 @@ _PEEK_FLAGS: Final = socket.MSG_PEEK | socket.MSG_DONTWAIT
 _ACCEPT_BATCH_MAX: Final = 64
 _ACCEPT_BACKOFF_SECONDS: Final = 0.1
 PENDING_CONNECTIONS_DIVISOR: Final = 8
-"""A listener's connection limit, divided by this number, is its limit of silent sockets and running handshakes.
+"""A listener's connection limit, divided by this number, is its reserve of sockets for pending connections.
 
 A client that sends nothing stays pending for ten seconds. Without a limit, such clients could use up the node's file
-descriptors, and the node stops if its journal cannot open a file. Sockets that wait for their turn may also use the
-free part of the connection limit.
+descriptors, and the node stops if its journal cannot open a file. Silent and queued sockets may also use the free part
+of the connection limit: a busy client opens thousands before it sends its first ClientHello. Running handshakes may
+not, because each can buffer over 100 KiB.
 """
 
 _PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Lower bound of that limit, so that no connection is evicted in the loop iteration after it was accepted."""
+"""Lower bound of that reserve, so that no connection is evicted in the loop iteration after it was accepted."""
 
 _log = structlog.get_logger("http")
 
@@ -90,8 +92,10 @@ class Acceptor:
         self.port = 0
         """The bound port, or 0 without a TCP socket."""
         self._dispatch = dispatch
-        self._pending: dict[_Arrival | asyncio.Task[None], None] = {}
-        """The sockets and handshakes that wait for their client, in order of arrival."""
+        self._silent: OrderedDict[_Arrival, None] = OrderedDict()
+        """The sockets that wait for a PROXY header or a ClientHello, oldest first."""
+        self._running: OrderedDict[asyncio.Task[None], None] = OrderedDict()
+        """The handshakes that have started, oldest first."""
         self.handshakes = HandshakeQueue(self._start_connection, listener.record_rejection)
         self.open(server_sockets)
 
@@ -111,7 +115,7 @@ class Acceptor:
     @property
     def has_pending(self) -> bool:
         """Return whether any connection is pending."""
-        return bool(self._pending or self.handshakes)
+        return bool(self._silent or self.handshakes or self._running)
 
     def close(self) -> None:
         """Accept the backlog, whose clients may already have sent requests, then close the sockets. Idempotent."""
@@ -124,8 +128,10 @@ class Acceptor:
     def cancel_pending(self) -> None:
         """Cancel the connections that still await a PROXY header or a TLS handshake."""
         self.handshakes.close()
-        while self._pending:
-            self._cancel_oldest()
+        while self._silent:
+            self._close_oldest_silent()
+        while self._running:
+            self._cancel_oldest_running()
 
     def _watch_socket(self, server_socket: socket.socket) -> None:
         if server_socket.fileno() >= 0:
@@ -194,9 +200,9 @@ class Acceptor:
             self.adopt_connection(client, arrival.peer)
 
     def _wait_for_input(self, arrival: _Arrival) -> None:
-        if arrival in self._pending:
+        if arrival in self._silent:
             return
-        self._pending[arrival] = None
+        self._silent[arrival] = None
         loop = self._context.loop
         loop.add_reader(arrival.client.fileno(), self._inspect_input, arrival)
         timeouts = self._context.settings.timeouts
@@ -205,8 +211,8 @@ class Acceptor:
         self._enforce_limits()
 
     def _stop_waiting(self, arrival: _Arrival) -> None:
-        if arrival in self._pending:
-            del self._pending[arrival]
+        if arrival in self._silent:
+            del self._silent[arrival]
             self._context.loop.remove_reader(arrival.client.fileno())
             if arrival.timer is not None:
                 arrival.timer.cancel()
@@ -220,22 +226,33 @@ class Acceptor:
     # --- limits
 
     def _enforce_limits(self) -> None:
+        """Evict from the largest stage, so that a flood at one stage leaves the clients at the others alone."""
         settings = self._context.settings
-        pending_max = max(settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
-        socket_count = len(self._listener.connections) + len(self._pending) + len(self.handshakes)
-        is_full = socket_count > settings.connections_max + pending_max
-        if is_full and len(self.handshakes) > len(self._pending):
-            self.handshakes.evict()
-        elif (is_full or len(self._pending) > pending_max) and settings.needs_handshake:
-            self._cancel_oldest()
+        if not settings.needs_handshake:
+            return
+        reserve = max(settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
+        stages: tuple[Sized, ...] = self._silent, self.handshakes, self._running
+        if len(self._running) > reserve:
+            self._evict_from(self._running)
+        elif len(self._listener.connections) + sum(map(len, stages)) > settings.connections_max + reserve:
+            self._evict_from(max(stages, key=len))
 
-    def _cancel_oldest(self) -> None:
-        oldest = next(iter(self._pending))
-        if isinstance(oldest, _Arrival):
-            self._close_arrival(oldest, ConnectionAbortedError())
+    def _evict_from(self, stage: Sized) -> None:
+        if stage is self.handshakes:
+            self.handshakes.evict()
+            return
+        if stage is self._silent:
+            self._close_oldest_silent()
         else:
-            del self._pending[oldest]
-            oldest.cancel()
+            self._cancel_oldest_running()
+        self._listener.record_rejection(QUEUE_NAME, "full")
+
+    def _close_oldest_silent(self) -> None:
+        self._close_arrival(next(iter(self._silent)), ConnectionAbortedError())
+
+    def _cancel_oldest_running(self) -> None:
+        task, _ = self._running.popitem(last=False)
+        task.cancel()
 
     # --- handshakes
 
@@ -250,7 +267,7 @@ class Acceptor:
         task = self._context.loop.create_task(
             self._connect(client, peer, group, relayed_certificates=relayed_certificates)
         )
-        self._pending[task] = None
+        self._running[task] = None
         task.add_done_callback(partial(self._finish_connecting, client, peer))
         self._enforce_limits()
 
@@ -273,7 +290,7 @@ class Acceptor:
             _log_rejection(error, peer)
 
     def _finish_connecting(self, client: socket.socket, peer: ClientAddress, task: asyncio.Task[None]) -> None:
-        self._pending.pop(task, None)
+        self._running.pop(task, None)
         if task.cancelled():
             client.close()
         elif (error := task.exception()) is not None:

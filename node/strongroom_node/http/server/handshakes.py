@@ -16,6 +16,8 @@ from strongroom_node.sdk.concurrency._fair_queue import WAIT_LIMIT_SECONDS_MIN, 
 ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
 
+QUEUE_NAME: Final = "handshakes"
+
 IDLE_ITERATION_CPU_SECONDS: Final = 0.0001
 """A loop iteration that took less has served no request, so the next handshake may start."""
 
@@ -43,7 +45,6 @@ _ADDRESSES_MAX: Final = 16384
 _SKIPS_PER_ITERATION: Final = 128
 _RECORD_HEADER_BYTES: Final = 5
 _TCP_ESTABLISHED: Final = b"\x01"  # the first byte of Linux's `tcp_info`
-_QUEUE_NAME: Final = "handshakes"
 
 
 class HandshakeQueue:
@@ -166,7 +167,7 @@ class HandshakeQueue:
     def _reject(self, client: socket.socket, reason: str) -> None:
         self._waiting.pop(client, None)
         client.close()
-        self._record_rejection(_QUEUE_NAME, reason)
+        self._record_rejection(QUEUE_NAME, reason)
 
 
 def _is_connected(client: socket.socket) -> bool:

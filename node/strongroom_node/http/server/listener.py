@@ -191,7 +191,7 @@ class Listener:
             self._acceptor.handshakes.record_abandoned_request(address, group, is_ambiguous=is_ambiguous)
 
     def record_rejection(self, queue: str, reason: str) -> None:
-        """Count a connection that was closed before its handshake."""
+        """Count a connection that was closed before its first request."""
         self.responder.components.metrics.record_overload_rejection(queue, reason)
         self.notify_if_drained()
 
@@ -206,9 +206,10 @@ class Listener:
         Return False if none can be evicted or the listener is closed.
         """
         connections_max = self.settings.connections_max
-        if self.context.is_closed or (
-            len(self.connections) >= connections_max and not self._evict_idle(connections_max)
-        ):
+        if self.context.is_closed:
+            return False
+        if len(self.connections) >= connections_max and not self._evict_idle(connections_max):
+            self.record_rejection("connections", "full")
             return False
         self.connections[connection] = None
         return True

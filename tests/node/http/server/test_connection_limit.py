@@ -62,5 +62,6 @@ async def test_connection_with_a_request_in_flight_is_not_evicted():
             client.send(message("GET", "/v1/a"))
         await node.until(lambda: len(requests) == 2)
         assert await (await node.connect()).is_closed()
+        assert node.core.rejections == [("connections", "full")]
         may_finish.set()
         assert [(await client.reply()).status for client in clients] == [200, 200]

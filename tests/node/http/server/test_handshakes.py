@@ -14,7 +14,7 @@ from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import handshakes
 from strongroom_node.http.server.handshakes import GROUPS_PER_ADDRESS_MAX, HandshakeQueue
-from strongroom_node.http.settings import Timeouts, TLSSettings
+from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
 
 
 def build_hello(length=300):
@@ -165,6 +165,67 @@ async def test_waiting_sockets_count_toward_the_connection_limit(tls, monkeypatc
         with pytest.raises(ConnectionResetError):
             await server.clients[0].rest()
         assert server.core.rejections == [("handshakes", "full")]
+
+
+RESERVE = 128
+PATIENT = Timeouts(head=1000, tls_handshake=1000, proxy_header=1000)
+PROXY_HEADER = b"PROXY TCP4 192.0.2.1 127.0.0.1 4711 8200\r\n"
+
+
+async def open_silent_sockets(server, count, first_bytes=b""):
+    for _ in range(count):
+        (await server.connect()).send(first_bytes)
+    return server.clients[-count:]
+
+
+async def open_stalled_handshake(server):
+    running = server.listener._acceptor._running
+    earlier = set(running)
+    client = await server.connect()
+    client.send(build_hello())
+    await server.until(lambda: set(running) - earlier)
+    return client
+
+
+@pytest.mark.parametrize(
+    ("early_bytes", "late_bytes", "has_tls"),
+    [
+        pytest.param(b"", b"", True, id="late hello"),
+        pytest.param(PROXY_HEADER, b"", True, id="late hello behind a balancer"),
+        pytest.param(b"", PROXY_HEADER, False, id="late PROXY header"),
+    ],
+)
+async def test_silent_sockets_are_closed_only_above_the_connection_limit(tls, early_bytes, late_bytes, has_tls):
+    proxy_protocol = ProxyProtocol("use_always") if early_bytes or late_bytes else None
+    async with edge(
+        tls=tls[0] if has_tls else None, proxy_protocol=proxy_protocol, connections_max=20, timeouts=PATIENT
+    ) as server:
+        oldest, second, *_ = await open_silent_sockets(server, 20 + RESERVE + 1, early_bytes)
+        assert await oldest.is_closed()
+        second.send(late_bytes)
+        if has_tls:
+            await second.writer.start_tls(tls[1], server_hostname="127.0.0.1")
+        assert await second.is_alive()
+        assert server.core.rejections == [("handshakes", "full")]
+
+
+async def test_silent_sockets_evict_no_running_handshake(tls):
+    async with edge(tls=tls[0], connections_max=20, timeouts=PATIENT) as server:
+        running = await open_stalled_handshake(server)
+        oldest, *_ = await open_silent_sockets(server, 20 + RESERVE)
+        assert await oldest.is_closed()
+        assert not running.reader.at_eof()
+        assert server.core.rejections == [("handshakes", "full")]
+
+
+async def test_running_handshakes_are_limited_to_the_reserve_and_evict_no_silent_socket(tls):
+    async with edge(tls=tls[0], connections_max=20, timeouts=PATIENT) as server:
+        silent = await server.connect()
+        oldest, *_ = [await open_stalled_handshake(server) for _ in range(RESERVE + 1)]
+        assert server.core.rejections == [("handshakes", "full")]
+        assert await oldest.is_closed()
+        await silent.writer.start_tls(tls[1], server_hostname="127.0.0.1")
+        assert await silent.is_alive()
 
 
 async def test_client_that_sends_no_hello_times_out(tls):
