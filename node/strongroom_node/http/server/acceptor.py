@@ -232,7 +232,7 @@ class Acceptor:
             return
         reserve = max(settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
         stages: tuple[Sized, ...] = self._silent, self.handshakes, self._running
-        if len(self._running) > reserve:
+        if settings.tls is not None and len(self._running) > reserve:
             self._evict_from(self._running)
         elif len(self._listener.connections) + sum(map(len, stages)) > settings.connections_max + reserve:
             self._evict_from(max(stages, key=len))

@@ -6,7 +6,7 @@ import socket
 import ssl
 import struct
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 import trustme
@@ -209,6 +209,14 @@ async def test_silent_sockets_are_closed_only_above_the_connection_limit(tls, ea
         assert server.core.rejections == [("handshakes", "full")]
 
 
+async def test_late_proxy_headers_that_arrive_together_are_all_served_without_tls():
+    async with edge(proxy_protocol=ProxyProtocol("use_always"), connections_max=200, timeouts=PATIENT) as server:
+        clients = await open_silent_sockets(server, RESERVE + 10)
+        for client in clients:
+            client.send(PROXY_HEADER + message("GET", "/v1/a"))
+        assert {(await client.reply()).status for client in clients} == {200}
+
+
 async def test_silent_sockets_evict_no_running_handshake(tls):
     async with edge(tls=tls[0], connections_max=20, timeouts=PATIENT) as server:
         running = await open_stalled_handshake(server)
@@ -226,6 +234,23 @@ async def test_running_handshakes_are_limited_to_the_reserve_and_evict_no_silent
         assert await oldest.is_closed()
         await silent.writer.start_tls(tls[1], server_hostname="127.0.0.1")
         assert await silent.is_alive()
+
+
+async def test_established_connections_reduce_the_limit_of_silent_sockets(tls):
+    async with edge(tls=tls[0], connections_max=1, timeouts=PATIENT) as server:
+        established = await server.connect(ssl=tls[1])
+        assert await established.is_alive()
+        oldest, *_ = await open_silent_sockets(server, RESERVE + 1)
+        assert await oldest.is_closed()
+        assert await established.is_alive()
+
+
+async def test_drain_closes_a_running_handshake(tls):
+    async with edge(tls=tls[0], timeouts=PATIENT) as server:
+        running = await open_stalled_handshake(server)
+        await server.listener.drain(0)
+        with suppress(ConnectionResetError):  # the node may not have read the ClientHello yet
+            assert await running.is_closed()
 
 
 async def test_client_that_sends_no_hello_times_out(tls):
