@@ -31,8 +31,9 @@ def measure_point(name: str, multiple: float, generator: Path, seconds: int, pro
         load.measure_capacity()  # warms the server up
         capacity = load.measure_capacity()
         outcomes = load.run((WARM_SECONDS, LOADS[0] * capacity), (seconds, multiple * capacity))
-    served = round(statistics.mean(second["served"] for second in outcomes[-seconds // 2 :]))
-    offered = round(multiple * capacity)
+    second_half = outcomes[-seconds // 2 :]
+    served = round(statistics.mean(second["served"] for second in second_half))
+    offered = round(statistics.mean(second.total() - second["not sent"] for second in second_half))
     progress.print(f"{name}: {served} of {offered} requests a second")
     return {"server": LABELS[name], "capacity": capacity, "offered": offered, "served": served}
 

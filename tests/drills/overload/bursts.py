@@ -112,7 +112,7 @@ async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Count
 
 
 async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
-    """Send one burst, and return the number of its requests that were not served."""
+    """Send one burst, and return the number of its requests that were sent but not served."""
     capacity = await asyncio.to_thread(load.measure_capacity)
     base_rate = BASE_LOAD * capacity
     phases = (LEAD_SECONDS, base_rate), (burst.seconds, BURST_LOAD * capacity), (TAIL_SECONDS, base_rate)
@@ -129,13 +129,14 @@ async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
     drill.log(f"served each second: {[second['served'] for second in seconds]}")
     drill.report.figures |= {
         f"{burst.name} % of capacity": round(100 * goodput),
+        f"{burst.name} not sent": outcomes["not sent"],
         f"{burst.name} recovery s": recovery_seconds,
         f"{burst.name} % of probes": round(100 * probe_share),
     }
     assert recovery_seconds <= RECOVERY_SECONDS_MAX, f"{burst.name}: the cluster did not recover"
     assert probe_share >= 0.9, f"{burst.name}: other clients were not served"
     assert not any(outcome.startswith("status") for outcome in outcomes), f"{burst.name}: a request failed"
-    return outcomes.total() - outcomes["served"]
+    return outcomes.total() - outcomes["served"] - outcomes["not sent"]
 
 
 def run_patient_batch(load: OpenLoop) -> None:

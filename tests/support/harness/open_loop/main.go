@@ -1,7 +1,7 @@
 // An open-loop load generator with Go's HTTP client, which Vault's CLI, agent and Terraform provider use.
 //
 // That client dials whenever a request finds no idle connection, and closes the connection of a request that times out.
-// The program reads one JSON job from standard input, and prints the outcomes by the second in which they were sent.
+// The program reads one JSON job from standard input, and prints the outcomes by the second in which they were due.
 package main
 
 import (
