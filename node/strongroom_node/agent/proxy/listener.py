@@ -25,7 +25,13 @@ CONNECTIONS_MAX: Final = 384
 Each may also need an upstream connection, and the total must stay below the usual limit of 1,024 open files.
 """
 
+HANDSHAKES_RESERVE: Final = 128
+"""Sockets for unfinished TLS handshakes, which may also use the free part of the connection limit."""
+
 HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
+
+_ACCEPT_BATCH_MAX: Final = 16
+"""Sockets accepted in a loop iteration. They exceed the limits for the few iterations that setting them up takes."""
 
 _log: Final = structlog.get_logger("agent.listener")
 
@@ -38,7 +44,8 @@ class Listener:
         self._config, self._handle = config, handle
         self._connections: set[asyncio.Task[None]] = set()
         self._body_sizes: dict[ClientConnection, int] = {}
-        self._is_full = False
+        self._handshakes: dict[TLSTransport, None] = {}  # oldest first
+        self._is_full = self._has_evicted = False
         self._tls: ssl.SSLContext | None = None
         with self._translate_errors():
             if not config.tls_disable and (config.type == "tcp" or config.tls_cert_file):
@@ -54,9 +61,11 @@ class Listener:
         async with asyncio.TaskGroup() as tasks:
             create_protocol = partial(self._create_protocol, tasks)
             with ExitStack() as servers:
+                servers.callback(self._cancel_handshakes)
                 for bound_socket in self._sockets:
-                    server = await create_server(create_protocol, sock=bound_socket, backlog=BACKLOG)
+                    server = await create_server(create_protocol, sock=bound_socket, backlog=_ACCEPT_BATCH_MAX)
                     servers.callback(server.close)
+                    bound_socket.listen(BACKLOG)  # asyncio uses one number for its batch and the kernel's queue
                 _log.info("listening", type=self._config.type, address=self._config.address, tls=self._tls is not None)
                 await asyncio.Event().wait()
 
@@ -74,7 +83,26 @@ class Listener:
 
         if self._tls is None:
             return create_streams()
-        return TLSTransport(self._tls, create_streams, HANDSHAKE_TIMEOUT_SECONDS)
+        if not self._handshakes:
+            self._has_evicted = False
+        elif len(self._connections) + len(self._handshakes) >= CONNECTIONS_MAX + HANDSHAKES_RESERVE:
+            self._evict_oldest_handshake()
+        tls = TLSTransport(self._tls, create_streams, HANDSHAKE_TIMEOUT_SECONDS)
+        self._handshakes[tls] = None
+        tls.handshake.add_done_callback(lambda _: self._handshakes.pop(tls, None))
+        return tls
+
+    def _evict_oldest_handshake(self) -> None:
+        oldest = next(iter(self._handshakes))
+        del self._handshakes[oldest]
+        oldest.cancel_handshake()
+        if not self._has_evicted:
+            self._has_evicted = True
+            _log.warning("too many unfinished TLS handshakes; closing the oldest", address=self._config.address)
+
+    def _cancel_handshakes(self) -> None:
+        for tls in self._handshakes:
+            tls.cancel_handshake()
 
     def _accept(self, tasks: asyncio.TaskGroup, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         was_full, self._is_full = self._is_full, len(self._connections) >= CONNECTIONS_MAX

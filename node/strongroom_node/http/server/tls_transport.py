@@ -48,18 +48,29 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
         self._protocol: asyncio.Protocol | None = None
         self._handshake_seconds = handshake_seconds
         self._timer: asyncio.TimerHandle | None = None  # for the handshake, and later for a half-close
+        self._has_socket = False
         self._is_established = False
         self._has_received_eof = False
         self._has_sent_eof = False
         self.handshake: asyncio.Future[OSError | None] = asyncio.get_running_loop().create_future()
         """Resolves when the handshake ends. Its error is the result, so that a caller need not retrieve it."""
 
+    def cancel_handshake(self) -> None:
+        """Close the socket, now or once it is attached, unless the handshake has ended."""
+        if not self.handshake.done():
+            self._stop_waiting(ConnectionAbortedError())
+            if self._has_socket:
+                self.abort()
+
     # --- the socket's protocol -----------------------------------------------------------------------
 
     def connection_made(self, transport: Any) -> None:
         """Start the handshake's timeout."""
         self._socket: asyncio.Transport = transport
-        if self._handshake_seconds:
+        self._has_socket = True
+        if self.handshake.done():  # cancelled
+            self.abort()
+        elif self._handshake_seconds:
             self._timer = asyncio.get_running_loop().call_later(self._handshake_seconds, self._fail, TimeoutError())
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 -- the protocol's signature
