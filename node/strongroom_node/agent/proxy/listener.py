@@ -1,10 +1,11 @@
 """A TCP or Unix listener of the agent or proxy: its sockets, TLS and connection limit."""
 
 import asyncio
+import resource
 import socket
 import ssl
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -19,10 +20,13 @@ from strongroom_node.http.server.tls_transport import TLSTransport
 from strongroom_node.http.settings import ListenerSettings, TLSSettings
 from strongroom_node.telemetry.log_format import format_exception
 
+FILES_PER_LISTENER: Final = 1024
+"""The usual soft limit on open files, which is enough for one listener and the rest of the agent."""
+
 CONNECTIONS_MAX: Final = 384
 """The limit on client connections.
 
-Each may also need an upstream connection, and the total must stay below the usual limit of 1,024 open files.
+Each may also need an upstream connection, and the total must stay below `FILES_PER_LISTENER`.
 """
 
 HANDSHAKES_RESERVE: Final = 128
@@ -138,6 +142,20 @@ class Listener:
             yield
         except (OSError, ValueError) as error:
             raise AgentFailed(f"listener {self._config.address}: {describe_error(error)}") from None
+
+
+def reserve_files(listener_count: int) -> None:
+    """Raise the soft limit on open files only as far as the listeners need, because child processes inherit it."""
+    required = listener_count * FILES_PER_LISTENER
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft_limit >= required:
+        return
+    with suppress(OSError, ValueError):  # a system call filter may deny it
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(required, hard_limit), hard_limit))
+    if (limit := resource.getrlimit(resource.RLIMIT_NOFILE)[0]) < required:
+        _log.warning(
+            "clients can use up the open files; raise LimitNOFILE or ulimit -n", limit=limit, required=required
+        )
 
 
 def _bind(config: ListenerConfig, cleanup: ExitStack) -> list[socket.socket]:

@@ -16,7 +16,7 @@ from strongroom_node.agent.proxy.cache import ResponseCache
 from strongroom_node.agent.proxy.eviction import Eviction
 from strongroom_node.agent.proxy.jobs import JobGroup
 from strongroom_node.agent.proxy.lease_cache import LeaseCache
-from strongroom_node.agent.proxy.listener import Listener
+from strongroom_node.agent.proxy.listener import Listener, reserve_files
 from strongroom_node.agent.proxy.outage import OutagePolicy
 from strongroom_node.agent.proxy.routes import Router
 from strongroom_node.agent.proxy.static_cache import StaticSecretCache
@@ -43,6 +43,7 @@ class ProxyService:
         config = runtime.config
         cache = None if config.cache is None else self._create_cache(config.cache, session, auth)
         proxy = APIProxy(runtime, session, None if auth is None else auth.renewer, cache)
+        reserve_files(len(config.listeners))
         with ExitStack() as cleanup:
             self._listeners = [
                 Listener(listener.config, Router(runtime, listener, proxy, stop).handle, cleanup)

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import resource
 import socket
 import ssl
 from contextlib import ExitStack, asynccontextmanager
@@ -83,3 +84,25 @@ async def test_backlog_is_not_accepted_at_once(start_listener, has_tls):
         while not is_closed(silent[-SOCKETS_MAX if has_tls else -1]):
             await asyncio.sleep(0)
             assert count_open_files() - before < SOCKETS_MAX + 100
+
+
+async def test_each_flood_is_logged_once(start_listener, log):
+    async with start_listener() as (connect, open_silent):
+        for flood_count in (1, 2):
+            silent = open_silent(SOCKETS_MAX)
+            await connect()
+            assert log.getvalue().count("too many unfinished TLS handshakes") == flood_count
+            for client in silent:
+                client.shutdown(socket.SHUT_WR)
+            await wait_until(lambda silent=silent: all(map(is_closed, silent)))
+
+
+@pytest.mark.parametrize(("soft", "hard", "expected"), [(1024, 9000, 2048), (4096, 9000, 4096), (1024, 2047, 2047)])
+async def test_file_limit_is_raised_for_two_listeners(app, log, monkeypatch, soft, hard, expected):
+    limits = {resource.RLIMIT_NOFILE: (soft, hard)}  # a real hard limit could not be restored
+    monkeypatch.setattr(resource, "getrlimit", limits.__getitem__)
+    monkeypatch.setattr(resource, "setrlimit", limits.__setitem__)
+    blocks = [f'listener "tcp" {{\n address = "127.0.0.1:{free_port()}"\n tls_disable = true\n}}' for _ in range(2)]
+    async with running_agent(app.configure("\n".join(blocks))):
+        assert limits[resource.RLIMIT_NOFILE] == (expected, hard)
+    assert ("clients can use up the open files" in log.getvalue()) == (expected < 2048)
