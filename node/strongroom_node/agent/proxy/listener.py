@@ -29,8 +29,11 @@ CONNECTIONS_MAX: Final = 384
 Each may also need an upstream connection, and the total must stay below `FILES_PER_LISTENER`.
 """
 
-HANDSHAKES_RESERVE: Final = 128
-"""Sockets for unfinished TLS handshakes, which may also use the free part of the connection limit."""
+FILES_PER_LISTENER_MAX: Final = 4096
+"""Limits the memory of unfinished TLS handshakes in a process that may open more files."""
+
+SPARE_FILES: Final = 192
+"""The part of a listener's files that is left to the rest of the agent, and to sockets that were just accepted."""
 
 HANDSHAKE_TIMEOUT_SECONDS: Final = 10.0
 
@@ -43,9 +46,10 @@ _log: Final = structlog.get_logger("agent.listener")
 class Listener:
     """A bound listener. `cleanup` closes its sockets and removes its socket file."""
 
-    def __init__(self, config: ListenerConfig, handle: Handler, cleanup: ExitStack) -> None:
-        """Load the certificates and bind the address. Raises AgentFailed."""
+    def __init__(self, config: ListenerConfig, handle: Handler, cleanup: ExitStack, files_max: int) -> None:
+        """Load the certificates and bind the address. `files_max` is from `reserve_files`. Raises AgentFailed."""
         self._config, self._handle = config, handle
+        self._sockets_max = files_max - SPARE_FILES
         self._connections: set[asyncio.Task[None]] = set()
         self._body_sizes: dict[ClientConnection, int] = {}
         self._handshakes: dict[TLSTransport, None] = {}  # oldest first
@@ -85,18 +89,24 @@ class Listener:
         def create_streams() -> asyncio.Protocol:
             return asyncio.StreamReaderProtocol(asyncio.StreamReader(), partial(self._accept, tasks))
 
+        def finish_handshake() -> asyncio.Protocol:
+            del self._handshakes[tls]  # before `_accept` counts it as a connection
+            return create_streams()
+
         if self._tls is None:
             return create_streams()
         if not self._handshakes:
             self._has_evicted = False
-        elif len(self._connections) + len(self._handshakes) >= CONNECTIONS_MAX + HANDSHAKES_RESERVE:
-            self._evict_oldest_handshake()
-        tls = TLSTransport(self._tls, create_streams, HANDSHAKE_TIMEOUT_SECONDS)
+        tls = TLSTransport(self._tls, finish_handshake, HANDSHAKE_TIMEOUT_SECONDS)
         self._handshakes[tls] = None
         tls.handshake.add_done_callback(lambda _: self._handshakes.pop(tls, None))
+        self._evict_if_full()
         return tls
 
-    def _evict_oldest_handshake(self) -> None:
+    def _evict_if_full(self) -> None:
+        """Close the oldest handshake if its file is needed. A connection may need a second one for its upstream."""
+        if len(self._handshakes) + 2 * len(self._connections) <= self._sockets_max:
+            return
         oldest = next(iter(self._handshakes))
         del self._handshakes[oldest]
         oldest.cancel_handshake()
@@ -129,6 +139,7 @@ class Listener:
         self._connections.add(task)
         task.add_done_callback(self._connections.discard)
         task.add_done_callback(lambda _: writer.transport.abort())
+        self._evict_if_full()
 
     async def _serve(self, connection: ClientConnection) -> None:
         try:
@@ -144,18 +155,19 @@ class Listener:
             raise AgentFailed(f"listener {self._config.address}: {describe_error(error)}") from None
 
 
-def reserve_files(listener_count: int) -> None:
-    """Raise the soft limit on open files only as far as the listeners need, because child processes inherit it."""
+def reserve_files(listener_count: int) -> int:
+    """Return each listener's share of the open files. Raise the limit only as needed: child processes inherit it."""
     required = listener_count * FILES_PER_LISTENER
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft_limit >= required:
-        return
+        return min(soft_limit // max(listener_count, 1), FILES_PER_LISTENER_MAX)
     with suppress(OSError, ValueError):  # a system call filter may deny it
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(required, hard_limit), hard_limit))
     if (limit := resource.getrlimit(resource.RLIMIT_NOFILE)[0]) < required:
         _log.warning(
             "clients can use up the open files; raise LimitNOFILE or ulimit -n", limit=limit, required=required
         )
+    return FILES_PER_LISTENER
 
 
 def _bind(config: ListenerConfig, cleanup: ExitStack) -> list[socket.socket]:

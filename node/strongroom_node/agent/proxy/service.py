@@ -43,10 +43,10 @@ class ProxyService:
         config = runtime.config
         cache = None if config.cache is None else self._create_cache(config.cache, session, auth)
         proxy = APIProxy(runtime, session, None if auth is None else auth.renewer, cache)
-        reserve_files(len(config.listeners))
+        files_max = reserve_files(len(config.listeners))
         with ExitStack() as cleanup:
             self._listeners = [
-                Listener(listener.config, Router(runtime, listener, proxy, stop).handle, cleanup)
+                Listener(listener.config, Router(runtime, listener, proxy, stop).handle, cleanup, files_max)
                 for listener in config.listeners
             ]
             # Restoring may delete the cache file. Bind the listeners first, so that a failed bind does not lose it.

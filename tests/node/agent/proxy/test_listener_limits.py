@@ -14,18 +14,19 @@ from support.harness.edge import Client
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
-from strongroom_node.agent.proxy import listener
+from strongroom_node.agent.proxy import listener, service
 
 pytestmark = pytest.mark.integration
 
 CONNECTIONS_MAX = 10
-SOCKETS_MAX = CONNECTIONS_MAX + 128
+SOCKETS_MAX = 138
 METRICS = "/agent/v1/metrics"
 
 
 @pytest.fixture
 def start_listener(app, tmp_path, monkeypatch):
     monkeypatch.setattr(listener, "CONNECTIONS_MAX", CONNECTIONS_MAX)
+    monkeypatch.setattr(service, "reserve_files", lambda _count: SOCKETS_MAX + listener.SPARE_FILES)
     monkeypatch.setattr(listener, "HANDSHAKE_TIMEOUT_SECONDS", 1000)
     ca, port, file = trustme.CA(), free_port(), tmp_path / "pair"
     ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(file)
@@ -68,8 +69,8 @@ async def test_oldest_silent_sockets_make_room_for_new_clients(start_listener, l
         established = await connect()
         silent = open_silent(SOCKETS_MAX)
         await connect()
-        await wait_until(lambda: is_closed(silent[1]))
-        assert [client for client in silent if is_closed(client)] == silent[:2]
+        await wait_until(lambda: is_closed(silent[3]))
+        assert [client for client in silent if is_closed(client)] == silent[:4]  # two files for each connection
         assert (await established.get(METRICS)).status == 200
     assert log.getvalue().count("too many unfinished TLS handshakes") == 1
     await wait_until(lambda: all(map(is_closed, silent)))
@@ -81,7 +82,7 @@ async def test_backlog_is_not_accepted_at_once(start_listener, has_tls):
         await connect()
         silent = open_silent(400)
         before = count_open_files()
-        while not is_closed(silent[-SOCKETS_MAX if has_tls else -1]):
+        while not is_closed(silent[1 - SOCKETS_MAX if has_tls else -1]):
             await asyncio.sleep(0)
             assert count_open_files() - before < SOCKETS_MAX + 100
 
@@ -106,3 +107,13 @@ async def test_file_limit_is_raised_for_two_listeners(app, log, monkeypatch, sof
     async with running_agent(app.configure("\n".join(blocks))):
         assert limits[resource.RLIMIT_NOFILE] == (expected, hard)
     assert ("clients can use up the open files" in log.getvalue()) == (expected < 2048)
+
+
+@pytest.mark.parametrize(
+    ("limit", "listener_count", "share"), [(1024, 1, 1024), (6000, 2, 3000), (1 << 20, 1, 4096), (256, 1, 1024)]
+)
+def test_listeners_share_a_higher_file_limit(monkeypatch, limit, listener_count, share):
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (limit, limit))
+    monkeypatch.setattr(resource, "setrlimit", lambda *_: None)
+    assert listener.reserve_files(listener_count) == share
+    assert share - listener.SPARE_FILES > 2 * listener.CONNECTIONS_MAX
