@@ -182,7 +182,7 @@ def secrets_not_revoked(nodes, runbook, database):
         nodes.eventually(lambda: runbook.is_needed or count_attempts() > attempts, "an attempt")
         nodes.leader().request("POST", "cubbyhole/commit", {"after": "the attempt"})
     assert count_attempts() >= ATTEMPTS_MAX
-    runbook.look(nodes.leader(), "leases not revoked")
+    runbook.look(max(nodes, key=lambda node: node.log.count("leases not revoked")), "leases not revoked")
     assert lease in runbook.type(nodes.leader(), "strongroom read sys/leases type=irrevocable")
     execute(database, "ALTER ROLE engine CREATEROLE")
     runbook.type(nodes.leader(), "strongroom lease revoke -sync LEASE_ID", LEASE_ID=lease)
