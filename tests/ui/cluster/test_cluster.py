@@ -111,7 +111,9 @@ def test_failing_audit_file_of_a_standby_and_a_lost_quorum_are_named(open_tab, t
 
 def test_cluster_page_shows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
-        node_ids = [node["node_id"] for node in API(nodes.leader().address, nodes.token).read("sys/ha-status")["nodes"]]
+        api = API(nodes.leader().address, nodes.token)
+        nodes.wait(lambda: len(api.read("sys/ha-status")["nodes"]) == len(nodes.nodes), "all nodes are listed")
+        node_ids = [node["node_id"] for node in api.read("sys/ha-status")["nodes"]]
         summary = f"Safe to stop now, one at a time: {', '.join(node_ids)}"
         tab, _ = watch_failover(open_tab, nodes, summary)
         expect(tab.page.get_by_role("cell", name=HEALTHY)).to_have_count(2)
