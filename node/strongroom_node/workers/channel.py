@@ -1,16 +1,19 @@
 """Short, ordered messages between two processes of a node. A message can carry a socket's file descriptor."""
 
 import asyncio
+import fcntl
 import os
 import socket
+import sys
+import termios
 from collections.abc import Callable
 from typing import Final
 
 from msgspec import msgpack
 
 MESSAGE_BYTES_MAX: Final = 4096
-_MESSAGES_PER_ITERATION: Final = 32
-"""Messages to read before yielding to the event loop."""
+_MESSAGES_PER_ITERATION: Final = 64
+"""Messages to read before yielding to the event loop. A worker gets up to half of the core process's accept batch."""
 
 _LENGTH_BYTES: Final = 4
 
@@ -49,18 +52,27 @@ class Channel:
 
     def __init__(self, own_socket: socket.socket, on_message: MessageCallback, on_close: Callable[[], None]) -> None:
         self._socket = own_socket
+        buffer_size = socket.SOL_SOCKET, socket.SO_SNDBUF
+        own_socket.setsockopt(*buffer_size, own_socket.getsockopt(*buffer_size))  # Linux doubles the value
+        self._socket_backlog_bytes_max = own_socket.getsockopt(*buffer_size) // 2
         self._on_message = on_message
         self._on_close = on_close
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(own_socket.fileno(), self._read)
 
     def send(self, message: bytes, attached_socket: socket.socket | None = None) -> bool:
-        """Send a message, and return whether it was queued. `attached_socket` stays open in this process."""
+        """Send a message, and return whether it was queued. `attached_socket` stays open in this process.
+
+        Sockets may fill only half of the channel. A flood of connections would otherwise leave no room for a read
+        index, new settings or the order to seal.
+        """
         try:
             if attached_socket is None:
                 self._socket.send(message)
-            else:
+            elif self._has_room_for_socket():
                 socket.send_fds(self._socket, [message], [attached_socket.fileno()])
+            else:
+                return False
         except OSError:  # the peer is not reading, or it has exited; `on_close` reports an exit
             return False
         return True
@@ -70,6 +82,12 @@ class Channel:
         if self._socket.fileno() >= 0:
             self._loop.remove_reader(self._socket.fileno())
             self._socket.close()
+
+    def _has_room_for_socket(self) -> bool:
+        if self._socket.fileno() < 0:
+            return False
+        unread_bytes = int.from_bytes(fcntl.ioctl(self._socket, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        return unread_bytes < self._socket_backlog_bytes_max
 
     def _read(self) -> None:
         for _ in range(_MESSAGES_PER_ITERATION):

@@ -86,3 +86,19 @@ async def test_client_socket_is_passed_with_its_peer_address(peer: tuple[str, in
     await ended.wait()
     assert not sender.send(b"x")
     receiver.close()
+
+
+async def test_flood_of_connections_leaves_room_for_other_messages() -> None:
+    sender_socket, receiver_socket = create_socket_pair(socket.SOCK_SEQPACKET)
+    sender = Channel(sender_socket, lambda *_: None, lambda: None)
+    with receiver_socket, socket.socket() as client:
+        count = 0
+        while sender.send(b"connection", client):
+            count += 1
+        assert count >= 128
+        assert all(sender.send(b"read index") for _ in range(100))
+        for _ in range(101):
+            receiver_socket.recv(100)
+        assert sender.send(b"connection", client)
+        sender.close()
+        assert not sender.send(b"connection", client)
