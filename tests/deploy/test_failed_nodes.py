@@ -167,7 +167,7 @@ def unplug(site, node):
 
 
 def connect_to_node(site, stack, open_client, address, node):
-    """Return a client with an open connection to a node. The others stay open, so that `leastconn` moves on."""
+    """Return a client with an open connection to a node."""
     deadline = time.monotonic() + site.cluster.patience
     while (send := stack.enter_context(open_client(site, address)))("GET") != node.name:
         assert time.monotonic() < deadline

@@ -108,7 +108,7 @@ class Traffic:
                 endpoint.close()
             wait_for_connections(0)
             for endpoint in self._kept:
-                endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to the node with the fewest connections
+                endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to each node in turn
             wait_for_connections(2)
 
     def wait_until_served(self, after_seconds: float = 0.0) -> None:
