@@ -31,6 +31,7 @@ RECOVERY_SECONDS_MAX = 15
 TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
 PROBE_INTERVAL_SECONDS = 0.25
 BALANCER_FILES_PER_PROCESS = 2 * 10_000  # see docs/operations/load-balancers.md
+ELECTION_CAUSE = r".*raft: (?:no contact with a leader|stepped down|leadership transfer started|peer disconnected).*"
 
 SETUP = (
     ("sys/mounts/kv", {"type": "kv"}),
@@ -166,7 +167,8 @@ async def overload_loop(drill: Drill) -> None:
         unserved_count += await run_burst(drill, load, burst)
     assert unserved_count, "there was no overload, so the drill has shown nothing"
     await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
-    assert count_leaderships(drill) == leaderships, "the overload caused an election"
+    causes = [line for node in cluster for line in re.findall(ELECTION_CAUSE, node.log)]
+    assert count_leaderships(drill) == leaderships, f"the overload caused an election: {causes}"
     if balancer:
         outages = re.findall(r"Server nodes/.* is DOWN[^.]*", balancer.log.read_text())
         assert not outages, f"HAProxy took a node out of service: {outages}"
