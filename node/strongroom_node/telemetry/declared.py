@@ -237,7 +237,10 @@ DECLARED: Final = (
     MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
     MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
     MetricDeclaration(
-        "overload.rejected", "counter", "Requests that a queue rejected or dropped, in any process", ("queue", "reason")
+        "overload.rejected",
+        "counter",
+        "Requests and connections that a queue or limit rejected or dropped, in any process",
+        ("queue", "reason"),
     ),
     MetricDeclaration(
         "pki.issuer.not_after",
