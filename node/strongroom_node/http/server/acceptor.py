@@ -25,7 +25,12 @@ from strongroom_node.http.wire.proxy_protocol import NoProxyHeader, ProxyHeaderI
 
 _PEEK_BYTES: Final = 4200
 _PEEK_FLAGS: Final = socket.MSG_PEEK | socket.MSG_DONTWAIT
-_ACCEPT_BATCH_MAX: Final = 64
+_ACCEPT_BATCH_MAX: Final = 128
+"""Sockets to accept in a loop iteration, which takes about 5 ms.
+
+The kernel's backlog is FIFO, so health checks wait there unless accepting keeps up with a flood of new connections.
+"""
+
 _ACCEPT_BACKOFF_SECONDS: Final = 0.1
 PENDING_CONNECTIONS_DIVISOR: Final = 8
 """A listener's connection limit, divided by this number, is its reserve of sockets for pending connections.
@@ -36,8 +41,7 @@ of the connection limit: a busy client opens thousands before it sends its first
 not, because each can buffer over 100 KiB.
 """
 
-_PENDING_CONNECTIONS_MIN: Final = 2 * _ACCEPT_BATCH_MAX
-"""Lower bound of that reserve, so that no connection is evicted in the loop iteration after it was accepted."""
+_PENDING_CONNECTIONS_MIN: Final = 128
 
 _log = structlog.get_logger("http")
 
@@ -122,7 +126,7 @@ class Acceptor:
         server_sockets, self._sockets = self._sockets, ()
         for server_socket in server_sockets:
             self._context.loop.remove_reader(server_socket.fileno())
-            self._accept_batch(server_socket, BACKLOG)
+            self._accept(server_socket, BACKLOG)
             server_socket.close()
 
     def cancel_pending(self) -> None:
@@ -137,8 +141,11 @@ class Acceptor:
         if server_socket.fileno() >= 0:
             self._context.loop.add_reader(server_socket.fileno(), self._accept_batch, server_socket)
 
-    def _accept_batch(self, server_socket: socket.socket, count_max: int = _ACCEPT_BATCH_MAX) -> None:
-        """Accept queued connections, in a limited batch so that other work is not starved."""
+    def _accept_batch(self, server_socket: socket.socket) -> None:
+        """Accept at most half of the reserve, so that the next iteration's sockets evict none of this one's."""
+        self._accept(server_socket, min(_ACCEPT_BATCH_MAX, self._reserve // 2))
+
+    def _accept(self, server_socket: socket.socket, count_max: int) -> None:
         for _ in range(count_max):
             try:
                 client, address = server_socket.accept()
@@ -225,12 +232,16 @@ class Acceptor:
 
     # --- limits
 
+    @property
+    def _reserve(self) -> int:
+        return max(self._context.settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
+
     def _enforce_limits(self) -> None:
         """Evict from the largest stage, so that a flood at one stage leaves the clients at the others alone."""
         settings = self._context.settings
         if not settings.needs_handshake:
             return
-        reserve = max(settings.connections_max // PENDING_CONNECTIONS_DIVISOR, _PENDING_CONNECTIONS_MIN)
+        reserve = self._reserve
         stages: tuple[Sized, ...] = self._silent, self.handshakes, self._running
         if settings.tls is not None and len(self._running) > reserve:
             self._evict_from(self._running)

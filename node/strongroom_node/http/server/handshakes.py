@@ -38,6 +38,12 @@ IMPATIENT_TIMEOUTS_MIN: Final = 4
 
 HANDSHAKES_PER_ITERATION_MAX: Final = 4
 
+LIGHT_SOCKETS_MAX: Final = 15
+"""A program with no more waiting sockets is light, unless it is being shed. See `_start_light_programs`."""
+
+LIGHT_BURST_MAX: Final = 16
+"""Unused handshakes that the light programs' budget retains."""
+
 GROUPS_PER_ADDRESS_MAX: Final = 4
 """Further programs at an address share one group, so a client gains few turns by varying its ClientHello."""
 
@@ -67,11 +73,12 @@ class HandshakeQueue:
         self._monotonic = monotonic
         self._read_cpu_seconds = read_cpu_seconds
         self._last_start_cpu_seconds = 0.0
+        self._light_spent_until_cpu_seconds = 0.0
         self._queue: FairQueue[socket.socket] = FairQueue(detects_by_group=True)
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
         self._timeouts_by_group: Counter[str] = Counter()
-        self._shedding_deadlines: dict[tuple[str, ...], float] = {}
+        self._shedding_deadlines: dict[tuple[str, ...], float] = {}  # by source, and by `(group,)`
         self._is_batch_scheduled = False
 
     def __len__(self) -> int:
@@ -140,26 +147,57 @@ class HandshakeQueue:
         batch = min(max(due_count, was_idle), HANDSHAKES_PER_ITERATION_MAX)
         started_count = skipped_count = 0
         while self._waiting and started_count < batch and skipped_count < _SKIPS_PER_ITERATION:
-            client = self._queue.take()
-            if _is_connected(client):
+            if self._start_next(now):
                 started_count += 1
                 self._last_start_cpu_seconds = cpu_seconds
-                ticket, peer = self._waiting.pop(client)
-                if self._is_shedding(ticket.source, now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
-                    self._shedding_deadlines[ticket.source] = now + SHEDDING_SECONDS
-                self._start_handshake(client, peer, ticket.source[0])
             else:
                 skipped_count += 1
-                self._queue.record_disconnect(self._waiting[client][0], now)
-                self._reject(client, "disconnected")
+        self._start_light_programs(now, cpu_seconds)
         self._schedule_batch()
+
+    def _start_light_programs(self, now: float, cpu_seconds: float) -> None:
+        """Start further handshakes from a second budget, which accrues at the same rate as the first.
+
+        Beside a flood, their turns give health checks and occasional clients at most half of the first budget. On a
+        slow host, that is less than they need, and a check times out behind the other clients of its TLS library.
+        """
+        cost = BUSY_CPU_SECONDS_PER_HANDSHAKE
+        spent_until = max(self._light_spent_until_cpu_seconds, cpu_seconds - LIGHT_BURST_MAX * cost)
+        for _ in range(min(int((cpu_seconds - spent_until) / cost), HANDSHAKES_PER_ITERATION_MAX)):
+            if (group := self._find_light_group(now)) is None:
+                break
+            self._start_next(now, group)
+            spent_until += cost
+        self._light_spent_until_cpu_seconds = spent_until
+
+    def _find_light_group(self, now: float) -> str | None:
+        for group in self._queue.list_groups():
+            if self._queue.count_rejectable(group) <= LIGHT_SOCKETS_MAX and not self._is_shedding((group,), now):
+                return group
+        return None
+
+    def _start_next(self, now: float, group: str | None = None) -> bool:
+        """Take the next socket of one group, or of any. Return False if its client has left."""
+        client = self._queue.take(group)
+        ticket, peer = self._waiting.pop(client)
+        if not _is_connected(client):
+            self._queue.record_disconnect(ticket, now)
+            self._reject(client, "disconnected")
+            return False
+        if self._is_shedding(ticket.source, now) and now - ticket.queued_at >= WAIT_LIMIT_SECONDS_MIN:
+            self._extend_shedding(ticket.source, now)
+        self._start_handshake(client, peer, ticket.source[0])
+        return True
 
     def _expire(self, now: float) -> None:
         if tickets := self._queue.expire(now):
             self._shedding_deadlines = {key: end for key, end in self._shedding_deadlines.items() if now < end}
         for ticket in tickets:
-            self._shedding_deadlines[ticket.source] = now + SHEDDING_SECONDS
+            self._extend_shedding(ticket.source, now)
             self._reject(ticket.item, "timeout")
+
+    def _extend_shedding(self, source: tuple[str, ...], now: float) -> None:
+        self._shedding_deadlines[source] = self._shedding_deadlines[source[:1]] = now + SHEDDING_SECONDS
 
     def _is_shedding(self, source: tuple[str, ...], now: float) -> bool:
         return now < self._shedding_deadlines.get(source, now)

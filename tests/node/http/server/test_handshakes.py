@@ -80,7 +80,7 @@ async def test_probe_overtakes_a_flood(sockets, flood, probe, position):
 
 @pytest.mark.parametrize(("iteration_seconds", "count"), [(0, 10), (0.0017, 2), (1, 40)])
 async def test_handshakes_use_idle_time_and_a_share_of_busy_time(sockets, iteration_seconds, count):
-    for _ in range(50):
+    for _ in range(50 + handshakes.LIGHT_SOCKETS_MAX):
         sockets.add()
     for _ in range(10):
         sockets.cpu_seconds += iteration_seconds
@@ -383,3 +383,59 @@ async def test_shedding_lasts_only_while_the_overloaded_program_waits(sockets, l
         sockets.add("app", length)
     await sockets.drain()
     assert bool(sockets.rejections) == is_shedding
+
+
+async def run_busy_iterations(sockets, count):
+    for _ in range(count):
+        sockets.cpu_seconds += 1.01 * handshakes.BUSY_CPU_SECONDS_PER_HANDSHAKE
+        await asyncio.sleep(0)
+
+
+async def test_health_checks_beside_a_flood_are_not_limited_to_their_turns(sockets):
+    for _ in range(60):
+        sockets.add()
+    for _ in range(20):
+        check = sockets.add("balancer", 512)
+        await run_busy_iterations(sockets, 1)
+        assert check in sockets.started
+    sockets.queue.close()
+
+
+async def test_light_programs_do_not_starve_a_large_one(sockets):
+    batch = {sockets.add() for _ in range(60)}
+    for _ in range(15):
+        sockets.add("balancer", 512)
+    await run_busy_iterations(sockets, 8)
+    assert (len(batch.intersection(sockets.started)), len(sockets.started)) == (8, 16)
+    sockets.queue.close()
+
+
+async def test_light_programs_share_one_limited_budget(sockets):
+    sockets.cpu_seconds = 1000
+    for number in range(100):
+        sockets.add(f"app{number}", number)
+    await run_busy_iterations(sockets, 1)
+    assert len(sockets.started) == 2 * handshakes.HANDSHAKES_PER_ITERATION_MAX
+    await run_busy_iterations(sockets, 20)
+    assert len(sockets.started) == handshakes.HANDSHAKES_PER_ITERATION_MAX + handshakes.LIGHT_BURST_MAX + 2 * 20
+    sockets.queue.close()
+
+
+async def test_program_is_not_light_while_shedding_keeps_its_queue_short(sockets):
+    await start_shedding(sockets)
+    for _ in range(10):
+        sockets.add()
+    await run_busy_iterations(sockets, 3)
+    assert len(sockets.started) == 3
+    sockets.queue.close()
+
+
+@pytest.mark.parametrize(("connections_max", "batch"), [(8192, 128), (20, RESERVE // 2)])
+async def test_backlog_is_accepted_in_batches_of_at_most_half_the_reserve(tls, connections_max, batch):
+    async with edge(tls=tls[0], connections_max=connections_max, timeouts=PATIENT) as server:
+        acceptor = server.listener._acceptor
+        with ExitStack() as stack:
+            for _ in range(140):
+                stack.enter_context(socket.create_connection(("127.0.0.1", server.listener.port)))
+            acceptor._accept_batch(acceptor._sockets[0])
+            assert len(acceptor._silent) == batch
