@@ -84,9 +84,10 @@ class Channel:
             self._socket.close()
 
     def _has_room_for_socket(self) -> bool:
-        if self._socket.fileno() < 0:
-            return False
-        unread_bytes = int.from_bytes(fcntl.ioctl(self._socket, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        try:
+            unread_bytes = int.from_bytes(fcntl.ioctl(self._socket, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        except (OSError, ValueError):  # a sandbox without this ioctl, or a closed channel, on which sending fails
+            return True
         return unread_bytes < self._socket_backlog_bytes_max
 
     def _read(self) -> None:

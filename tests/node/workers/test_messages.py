@@ -102,3 +102,12 @@ async def test_flood_of_connections_leaves_room_for_other_messages() -> None:
         assert sender.send(b"connection", client)
         sender.close()
         assert not sender.send(b"connection", client)
+
+
+async def test_connections_are_sent_where_the_backlog_cannot_be_read(monkeypatch) -> None:
+    monkeypatch.setattr("termios.TIOCOUTQ", 0)
+    sender_socket, receiver_socket = create_socket_pair(socket.SOCK_SEQPACKET)
+    sender = Channel(sender_socket, lambda *_: None, lambda: None)
+    with receiver_socket, socket.socket() as client:
+        assert sender.send(b"connection", client)
+        sender.close()
