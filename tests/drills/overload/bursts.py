@@ -9,6 +9,8 @@ import math
 import re
 import resource
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import aiohttp
@@ -31,7 +33,6 @@ RECOVERY_SECONDS_MAX = 15
 TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
 PROBE_INTERVAL_SECONDS = 0.25
 BALANCER_FILES_PER_PROCESS = 2 * 10_000  # see docs/operations/load-balancers.md
-ELECTION_CAUSE = r".*raft: (?:no contact with a leader|stepped down|leadership transfer started|peer disconnected).*"
 
 SETUP = (
     ("sys/mounts/kv", {"type": "kv"}),
@@ -146,6 +147,19 @@ def run_patient_batch(load: OpenLoop) -> None:
     assert set(outcomes) == {"served"}, f"a batch of patient clients did not complete: {dict(outcomes)}"
 
 
+@contextmanager
+def log_raft_events(drill: Drill) -> Iterator[None]:
+    """Log what could explain an election during the block. The end of a node's log shows only its stalls."""
+    offsets = {node.name: len(node.log) for node in drill.cluster}
+    try:
+        yield
+    finally:
+        for node in drill.cluster:
+            for line in node.log[offsets[node.name] :].splitlines():
+                if "storage.raft: " in line or "stall reporter" in line:
+                    drill.log(f"{node.name}: {line}")
+
+
 async def overload_loop(drill: Drill) -> None:
     """Send bursts of 150 % of the capacity on top of a steady load. Service must return when each burst ends."""
     cluster = drill.cluster
@@ -160,15 +174,15 @@ async def overload_loop(drill: Drill) -> None:
     OpenLoop(program, port, token, "kv/a").measure_capacity()  # a cold cluster's capacity is too low to cause overload
     leaderships = count_leaderships(drill)
     unserved_count = 0
-    for number in drill.rounds():
-        burst = BURSTS[number % len(BURSTS)]
-        request = ("kv/w{}", "PUT", '{"value": "x"}') if burst.is_write else ("kv/a",)
-        load = OpenLoop(program, port, token, *request, addresses=burst.addresses)
-        unserved_count += await run_burst(drill, load, burst)
-    assert unserved_count, "there was no overload, so the drill has shown nothing"
-    await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
-    causes = [line for node in cluster for line in re.findall(ELECTION_CAUSE, node.log)]
-    assert count_leaderships(drill) == leaderships, f"the overload caused an election: {causes}"
+    with log_raft_events(drill):
+        for number in drill.rounds():
+            burst = BURSTS[number % len(BURSTS)]
+            request = ("kv/w{}", "PUT", '{"value": "x"}') if burst.is_write else ("kv/a",)
+            load = OpenLoop(program, port, token, *request, addresses=burst.addresses)
+            unserved_count += await run_burst(drill, load, burst)
+        assert unserved_count, "there was no overload, so the drill has shown nothing"
+        await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
+    assert count_leaderships(drill) == leaderships, "the overload caused an election"
     if balancer:
         outages = re.findall(r"Server nodes/.* is DOWN[^.]*", balancer.log.read_text())
         assert not outages, f"HAProxy took a node out of service: {outages}"
