@@ -439,3 +439,17 @@ async def test_backlog_is_accepted_in_batches_of_at_most_half_the_reserve(tls, c
                 stack.enter_context(socket.create_connection(("127.0.0.1", server.listener.port)))
             acceptor._accept_batch(acceptor._sockets[0])
             assert len(acceptor._silent) == batch
+
+
+async def test_fragmented_proxy_header_has_one_timer():
+    async with edge(proxy_protocol=ProxyProtocol("use_always"), timeouts=PATIENT) as server:
+        silent = server.listener._acceptor._silent
+        client = await server.connect()
+        await server.until(lambda: silent)
+        (arrival,) = silent
+        timer = arrival.timer
+        client.send(PROXY_HEADER[:10])
+        await server.until(lambda: arrival.peeked_length)
+        client.send(PROXY_HEADER[10:])
+        assert await client.is_alive()
+        assert timer.cancelled()
