@@ -158,8 +158,8 @@ class HandshakeQueue:
     def _start_light_programs(self, now: float, cpu_seconds: float) -> None:
         """Start further handshakes from a second budget, which accrues at the same rate as the first.
 
-        Beside a flood, their turns give health checks and occasional clients at most half of the first budget. On a
-        slow host, that is less than they need, and a check times out behind the other clients of its TLS library.
+        Beside a flood, its turns give a program at most half of the first budget. On a slow host, a health check
+        then times out behind the other clients of its TLS library.
         """
         cost = BUSY_CPU_SECONDS_PER_HANDSHAKE
         spent_until = max(self._light_spent_until_cpu_seconds, cpu_seconds - LIGHT_BURST_MAX * cost)
