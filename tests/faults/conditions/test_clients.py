@@ -19,6 +19,10 @@ from support.harness.clusters.database_cluster import running_storage
 from support.harness.clusters.workers import write_patched_command
 from support.harness.faults.corruption import overwrite
 
+from strongroom_client.settings import Settings
+from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.commands.health import fetch_problems
+
 pytestmark = pytest.mark.slow
 
 SERVED_SECONDS_MAX = 15.0
@@ -192,3 +196,24 @@ def test_operator_can_disable_an_audit_device_that_fails_on_all_nodes(cluster):
         cluster.root(first, "DELETE", "sys/audit/file")
         cluster.wait(lambda: {cluster.health(node) for node in cluster} == {200, 429}, "all nodes recover")
     enable_audit_file(cluster)
+
+
+@pytest.mark.parametrize("site", ["raft"], indirect=True)
+def test_operator_learns_through_the_balancer_why_a_leader_without_a_successor_fails(cluster):
+    leader, stopped = cluster.leader(), cluster.standbys()[0]
+    ca_pem = "".join(map(ssl.DER_cert_to_PEM_cert, cluster.create_tls_context().get_ca_certs(binary_form=True)))
+    client = SyncClient(Settings(f"https://127.0.0.1:{cluster.balancer.port}", ca_cert_pem=ca_pem), cluster.token)
+
+    def list_problems():
+        with client.keep_alive():
+            return [(entry["code"], entry["node"]) for entry in fetch_problems(client)]
+
+    cluster.kill(stopped)
+    try:
+        cluster.wait(lambda: ("node_unreachable", stopped.name) in list_problems(), "the leader has no successor")
+        with hang_disk(cluster, leader):
+            expected = [("disk_hung", "(active)"), ("not_checked", "")]
+            cluster.wait(lambda: list_problems() == expected, "the standby names the cause")
+        cluster.wait(lambda: not client.call("GET", "sys/problems/public").data()["problems"], "the entry has ended")
+    finally:
+        cluster.start(stopped)

@@ -5,13 +5,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.conditions import EFFECTS, HEALTHY, Condition, Severity
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.problems.declared import nodes, security
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.runtime.cluster.file import FileBackend
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
 
 TYPES_BY_CONDITION: Final = {
@@ -28,6 +29,8 @@ TYPES_BY_CONDITION: Final = {
     Condition.DISK_HUNG.value: nodes.DISK_HUNG,
     Condition.CLUSTER_CONFLICT.value: nodes.CLUSTER_CONFLICT,
 }
+
+_CONDITIONS_THAT_FAIL_WRITES: Final = {name for name, each in EFFECTS.items() if each.severity >= Severity.REJECTING}
 
 
 def report_conditions(conditions: Iterable[str], details: Mapping[str, str], node_id: str = "") -> list[Problem]:
@@ -141,4 +144,8 @@ def _list_public_problems(core: Core) -> list[Problem]:
         problems.append(nodes.QUORUM_LOST.report(voters=voters, reachable=reachable, quorum=voters // 2 + 1))
     elif (voters or not conditions.can_read) and Condition.QUARANTINED not in conditions:
         problems.append(nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable" if voters else ""))
+    elif isinstance(core.cluster, ClusterMember):
+        # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
+        reported = core.cluster.list_peer_conditions().get(core.cluster.log.leader or "", HEALTHY)
+        problems += report_conditions(reported & _CONDITIONS_THAT_FAIL_WRITES, {}, "(active)")
     return order_problems(problems)
