@@ -116,7 +116,7 @@ def handle_seal_backend_status(core: "Core", head: RequestHead, _query: str) -> 
 
 
 def handle_public_problems(core: "Core", head: RequestHead, _query: str) -> EncodedResponse:
-    """Handle `sys/problems/public`: explain this node's health and leader status."""
+    """Handle `sys/problems/public`: explain this node's health and leader status, and a sick active node."""
     if head.method != "GET":
         raise HTTPLayerError(405, verbs=["GET"])
     return build_json_response({"data": describe_public_problems(core)})

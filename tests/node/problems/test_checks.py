@@ -15,6 +15,7 @@ from support.harness.problems import read_problems, read_summaries
 from support.harness.raft_node import running_raft_node
 from support.samples.seal_sets import combine_seals
 
+from strongroom_cluster.health.conditions import NodeConditions
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.files.names import build_rotated_name
@@ -472,3 +473,14 @@ async def test_audit_directory_that_became_read_only_under_systemd_advises_a_res
     audited.core.audit_manager.deliveries[0].last_error = "[Errno 30] Read-only file system: 'audit.log'"
     (problem,) = check_audit_devices(audited.core, str)
     assert "restart if the directory was recreated" in problem.summary
+
+
+async def test_public_list_has_only_the_conditions_that_make_the_leader_fail_writes(tmp_path, monkeypatch):
+    async with running_raft_node(tmp_path) as node:
+        reported = {
+            node.cluster.log.leader: NodeConditions(["audit_failing", "clock_wrong", "cluster_conflict"]),
+            "standby": NodeConditions(["disk_hung"]),
+        }
+        monkeypatch.setattr(node.cluster, "list_peer_conditions", lambda: reported)
+        entries = describe_public_problems(node.core)["problems"]
+        assert [(entry["code"], entry["node"]) for entry in entries] == [("audit_failing", "(active)")]

@@ -30,7 +30,10 @@ TYPES_BY_CONDITION: Final = {
     Condition.CLUSTER_CONFLICT.value: nodes.CLUSTER_CONFLICT,
 }
 
-_CONDITIONS_THAT_FAIL_WRITES: Final = {name for name, each in EFFECTS.items() if each.severity >= Severity.REJECTING}
+_CONDITIONS_THAT_FAIL_WRITES: Final = {
+    name for name, each in EFFECTS.items() if each.severity >= Severity.REJECTING and each.can_read
+}
+"""Those that an active node can have. A node that cannot read is not active."""
 
 
 def report_conditions(conditions: Iterable[str], details: Mapping[str, str], node_id: str = "") -> list[Problem]:
@@ -122,7 +125,7 @@ def check_seals(core: Core) -> Iterator[Problem]:
 
 
 def describe_public_problems(core: Core) -> dict[str, Any]:
-    """Return what `sys/health` and `sys/leader` also reveal without a token: no name, path or error."""
+    """Return what `sys/health` and `sys/leader` reveal here and on the active node: no name, path or error."""
     return {"problems": [problem.describe() for problem in _list_public_problems(core)]}
 
 

@@ -50,6 +50,7 @@ PATHS = (
         on_secondary=OnSecondary.LOCAL,
         response_fields=_RESPONSE_FIELDS,
         reaches=Reach.OWN_OBJECTS,
-        help="List the problems of this node that its health and leader status reveal, also without a quorum.",
+        help="List the problems that the health and leader status of this node and the active one reveal, also"
+        " without a quorum.",
     ),
 )
