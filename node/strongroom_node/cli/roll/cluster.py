@@ -115,14 +115,16 @@ class ClusterClient:
             return any((each["code"], each["node"]) == (nodes.NODE_SEALED.code, node_id) for each in problems)
         return False
 
-    def read_uptime(self, member: Member, members: Members) -> Uptime | None:
-        """Return the age of a node's process, or None if no request reached the node.
+    def read_uptimes(self, member: Member, members: Members) -> list[Uptime]:
+        """Return the age of a node's process, or through a load balancer of each process reached on its host.
 
         Both times are from the node's own clock, and a step of that clock moves both.
         """
         own_client = self._find_node_client(member, members)
         client = own_client or self._clients[0]
-        for _ in range(1 if own_client else len(members)):  # a load balancer chooses a node for each connection
+        uptimes = []
+        # A load balancer chooses a node for each connection. With round robin, only a whole round reaches every node.
+        for _ in range(1 if own_client else len(members)):
             with suppress(ClientError, ValueError), client.keep_alive():
                 if own_client or _read_hostname(client) == member.hostname:
                     requested_at = time.monotonic()
@@ -131,8 +133,8 @@ class ClusterClient:
                         continue  # the node closed the connection, so the metrics may be another node's
                     if match := _START_TIME.search(response.body):
                         node_time = parsedate_to_datetime(response.get_header("Date")).timestamp()
-                        return Uptime(node_time - float(match[1]), requested_at)
-        return None
+                        uptimes.append(Uptime(node_time - float(match[1]), requested_at))
+        return uptimes
 
     def _find_node_client(self, member: Member, members: Members) -> SyncClient | None:
         """Probe the node's address again: it may have changed, or the node may have been down at first."""

@@ -123,8 +123,9 @@ class RollRunner:
                 address = shlex.quote(find_own_address(member, self._members) or "NODE_ADDRESS")
                 command = f"{self._context.program} operator unseal -address={address}"
                 self._print(f"{member.node_id} is sealed. Each key holder runs: {command}")
-        elif restart.needs_uptime(member) and (uptime := self._cluster.read_uptime(member, self._members)):
-            self.roll.record_uptime(restart, uptime.seconds, uptime.requested_at)
+        elif restart.needs_uptime(member):
+            for uptime in self._cluster.read_uptimes(member, self._members):
+                self.roll.record_uptime(restart, uptime.seconds, uptime.requested_at)
 
     def _print(self, text: str) -> None:
         self._progress.clear()
