@@ -90,7 +90,8 @@ def mark_slow(*values):
 def shared_cluster(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("replicas")
     if request.param in {"postgres", "mariadb"}:
-        context = running_database_cluster(folder, request.getfixturevalue(request.param).url, table="replicas")
+        table = f"replicas_{uuid4().hex}"  # a worker may return to this module, and the database lasts for its session
+        context = running_database_cluster(folder, request.getfixturevalue(request.param).url, table=table)
     else:
         binary = write_workers_only_command(folder) if request.param == "workers" else BINARY
         context = running_cluster(folder, binary=binary, environment=PATIENT)
