@@ -226,6 +226,7 @@ async def test_database_credentials_are_read_once_renewed_and_replaced_when_revo
             app.configure(app.template("a", contents), app.template("b", contents)), clock
         ) as agent:
             lease = await wait_for_new(agent, app, "a", step=0.01)
+            await wait_for_new(agent, app, "b", step=0.01)
             clock.advance(600)
             await agent.wait_for(lambda: app.write("sys/leases/lookup", lease_id=lease)["last_renewal"])
             assert len(app.root.call("LIST", f"sys/leases/lookup/{mount}/creds/app/").data()["keys"]) == 1
