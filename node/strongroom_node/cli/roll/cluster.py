@@ -45,6 +45,8 @@ class Uptime(NamedTuple):
 
     seconds: float
     requested_at: float
+    is_ambiguous: bool
+    """Whether the process may be that of another node with the same hostname."""
 
 
 def check_capabilities(client: SyncClient) -> None:
@@ -116,12 +118,13 @@ class ClusterClient:
         return False
 
     def read_uptimes(self, member: Member, members: Members) -> list[Uptime]:
-        """Return the age of a node's process, or through a load balancer of each process reached on its host.
+        """Return the uptime of a node. A load balancer may add those of other nodes with the same hostname.
 
-        Both times are from the node's own clock, and a step of that clock moves both.
+        The start time and the current time are from the node's own clock, and a step of that clock moves both.
         """
         own_client = self._find_node_client(member, members)
         client = own_client or self._clients[0]
+        is_ambiguous = not own_client and sum(each.hostname == member.hostname for each in members.values()) > 1
         uptimes = []
         # A load balancer chooses a node for each connection. With round robin, only a whole round reaches every node.
         for _ in range(1 if own_client else len(members)):
@@ -133,7 +136,7 @@ class ClusterClient:
                         continue  # the node closed the connection, so the metrics may be another node's
                     if match := _START_TIME.search(response.body):
                         node_time = parsedate_to_datetime(response.get_header("Date")).timestamp()
-                        uptimes.append(Uptime(node_time - float(match[1]), requested_at))
+                        uptimes.append(Uptime(node_time - float(match[1]), requested_at, is_ambiguous))
         return uptimes
 
     def _find_node_client(self, member: Member, members: Members) -> SyncClient | None:

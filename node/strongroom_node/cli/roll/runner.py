@@ -12,7 +12,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, format_seconds
 from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
 from strongroom_node.cli.roll.decision import EXIT_CONNECTION_LOST, Action, Restart, Roll, Step
-from strongroom_node.cli.roll.members import Members, RollFailed
+from strongroom_node.cli.roll.members import Member, Members, RollFailed
 from strongroom_node.cli.roll.plan import find_own_address
 
 POLL_INTERVAL_SECONDS: Final = 1.0
@@ -124,8 +124,17 @@ class RollRunner:
                 command = f"{self._context.program} operator unseal -address={address}"
                 self._print(f"{member.node_id} is sealed. Each key holder runs: {command}")
         elif restart.needs_uptime(member):
-            for uptime in self._cluster.read_uptimes(member, self._members):
-                self.roll.record_uptime(restart, uptime.seconds, uptime.requested_at)
+            self._check_uptime(restart, member)
+
+    def _check_uptime(self, restart: Restart, member: Member) -> None:
+        uptimes = self._cluster.read_uptimes(member, self._members)
+        for uptime in uptimes:
+            self.roll.record_uptime(restart, uptime.seconds, uptime.requested_at)
+        if restart.is_proven and any(uptime.is_ambiguous for uptime in uptimes):
+            self._print(
+                f"WARNING! A node on {member.hostname} has restarted, but several nodes behind the load balancer "
+                f"have that hostname. Check in the log of {member.node_id} that it was this node."
+            )
 
     def _print(self, text: str) -> None:
         self._progress.clear()

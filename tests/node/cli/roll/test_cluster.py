@@ -7,8 +7,10 @@ from support.samples.ha_status import describe_node
 
 from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.roll import runner
 from strongroom_node.cli.roll.cluster import ClusterClient
-from strongroom_node.cli.roll.members import parse_members
+from strongroom_node.cli.roll.decision import Action, Restart, Roll, Step
+from strongroom_node.cli.roll.members import RollFailed, parse_members
 
 
 @pytest.mark.parametrize(("responding_nodes", "has_uptime"), [("a", True), ("ba", True), ("b", False), ("ab", False)])
@@ -21,13 +23,34 @@ def test_uptime_is_discarded_if_the_connection_moves_to_another_node(vault, resp
     assert bool(cluster.read_uptimes(members["a"], members)) == has_uptime
 
 
-@pytest.mark.parametrize("restarted", "abc")
-def test_round_robin_reaches_the_new_process_among_nodes_on_one_host(vault, restarted):
-    nodes = [describe_node(name, api_address=vault.address, hostname="shared") for name in "abc"]
-    members = parse_members({"nodes": nodes})
-    vault.add_response("GET", "sys/host-info", {"data": {"host": {"hostname": "shared"}}})
-    for name in members:
-        start_time = time.time() - (0 if name == restarted else 86400)
+@pytest.mark.parametrize(
+    ("hostnames", "restarted", "is_proven", "has_warning"),
+    [
+        *[("xxx", name, True, True) for name in "abc"],
+        ("xxx", "", False, False),
+        ("xyz", "a", True, False),
+    ],
+)
+def test_one_poll_finds_the_new_process_at_any_turn_of_round_robin(
+    strongroom, vault, monkeypatch, hostnames, restarted, is_proven, has_warning
+):
+    def poll_once(roll, members, now):
+        if roll.restart:
+            raise RollFailed(f"proven: {roll.restart.is_proven}")
+        roll.restart = Restart(restarted or "a", members, now - 3600)
+        return Step(Action.WAIT)
+
+    nodes = []
+    for name, hostname in zip("abc", hostnames, strict=True):
+        fields = {"api_address": vault.address, "hostname": hostname, "instance_id": None}
+        nodes.append(describe_node(name, active_node=name == "a", **fields))
+        start_time = time.time() - (10 if name == restarted else 86400)
         vault.add_response("GET", "sys/metrics", f"process_start_time_seconds {start_time}\n".encode())
-    cluster = ClusterClient(SyncClient(Settings(address=vault.address)), members)
-    assert min(uptime.seconds for uptime in cluster.read_uptimes(members[restarted], members)) < 3600
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes})
+    vault.add_response("GET", "sys/seal-status", {"cluster_id": "first", "recovery_seal": True})
+    vault.add_response("GET", "sys/host-info", {"data": {"host": {"hostname": "x"}}})
+    monkeypatch.setattr(Roll, "decide", poll_once)
+    monkeypatch.setattr(runner, "POLL_INTERVAL_SECONDS", 0)
+    outcome = strongroom("operator", "roll", "-yes", "/bin/true", "{node}")
+    assert f"proven: {is_proven}" in outcome.err
+    assert ("have that hostname" in outcome.out) == has_warning
