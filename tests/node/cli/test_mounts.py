@@ -286,6 +286,17 @@ def test_debug_writes_a_directory_or_a_private_archive(strongroom, vault: FakeVa
     assert not packed.exists()
 
 
+@pytest.mark.parametrize(
+    ("are_active", "has_warning"), [([True], False), ([False], False), ([False] * 4 + [True], True)]
+)
+def test_debug_warns_if_its_address_leads_to_several_nodes(strongroom, vault, tmp_path, are_active, has_warning):
+    vault.add_response("GET", "sys/health", {"sealed": False})
+    for is_active in are_active:
+        vault.add_response("GET", "sys/leader", {"is_self": is_active})
+    outcome = strongroom("debug", "-duration=0", f"-output={tmp_path}/bundle", "-target=server-status")
+    assert (outcome.code, "several nodes" in outcome.err) == (0, has_warning)
+
+
 def test_incomplete_debug_bundle_gets_a_warning(strongroom, vault: FakeVault, tmp_path: Path) -> None:
     error_body = {"errors": ["1 error occurred:\n\t* permission denied\n\n"]}
     vault.add_response("GET", "sys/health", {"sealed": False})

@@ -5,6 +5,7 @@ import os
 import tarfile
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from threading import Thread
@@ -19,6 +20,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import Flag
 from strongroom_node.cli.formats.go_format import wrap_text
+from strongroom_node.cli.problem_lookup import limit_to_one_attempt
 from strongroom_node.cli.progress import ProgressLine
 
 POLLED_PATHS: Final = {
@@ -36,6 +38,12 @@ _HEALTH_STATUS_OVERRIDES: Final = dict.fromkeys(("standbycode", "sealedcode", "u
 _PROGRESS_INTERVAL_SECONDS: Final = 0.5
 _PROFILE_SECONDS_MAX: Final = 30.0
 _RESPONSE_FIELD: Final = "answer"  # the JSON field of a sample that holds the response body
+_ROLE_PROBE_COUNT: Final = 10  # more than one round of a load balancer
+_ROLE_PROBE_TIMEOUT_SECONDS: Final = 5.0
+_MIXED_NODES_WARNING: Final = (
+    "WARNING! This address leads to several nodes, so the bundle mixes their data. To inspect one node, pass its own "
+    "address with -address."
+)
 
 
 def _create_output_directory(directory: Path) -> None:
@@ -72,6 +80,8 @@ def _run_debug(context: Context) -> int:
     profile_thread = (
         _start_thread(_save_profiles, client, directory, duration, target_errors) if "pprof" in targets else None
     )
+    roles: set[str] = set()
+    role_thread = _start_thread(_probe_roles, client, roles)
     samples_by_target: dict[str, list[dict[str, Any]]] = {name: [] for name in targets if name in POLLED_PATHS}
     try:
         with ProgressLine(context.streams.stderr) as progress:
@@ -87,6 +97,9 @@ def _run_debug(context: Context) -> int:
     if is_compressed:
         _pack_bundle(directory, archive_path)
     _warn_missing_targets(context, {name: target_errors[name] for name in targets if name in target_errors})
+    role_thread.join(_ROLE_PROBE_TIMEOUT_SECONDS)
+    if len(roles) > 1:
+        context.streams.print_stderr(wrap_text(_MIXED_NODES_WARNING, 0))
     context.streams.print_line(f"Success! Bundle written to: {archive_path if is_compressed else directory}")
     return OK
 
@@ -151,6 +164,16 @@ def _start_thread(function: Callable[..., None], *arguments: object) -> Thread:
     return thread
 
 
+def _probe_roles(client: SyncClient, roles: set[str]) -> None:
+    """Collect the roles of the nodes that new connections reach. Two roles indicate a load balancer."""
+    if client.is_dry_run:
+        return
+    client = limit_to_one_attempt(client, _ROLE_PROBE_TIMEOUT_SECONDS)
+    for _ in range(_ROLE_PROBE_COUNT):
+        with suppress(ClientError), client.keep_alive():
+            roles.add("active" if client.call("GET", "sys/leader").data().get("is_self") else "standby")
+
+
 def _follow_log(client: SyncClient, file: Path, log_format: str, target_errors: dict[str, str]) -> None:
     query = {"log_level": "debug", "log_format": log_format}
     with file.open("wb", buffering=0) as log:
@@ -188,6 +211,7 @@ def _pack_bundle(directory: Path, archive_path: Path) -> None:
 DEBUG: Final = Command(
     "[options]",
     """Polls a server's status, captures its log, and writes the results to a bundle.
+Use the address of one node, and not that of a load balancer.
 
     $ vault debug -duration=10s -interval=2s""",
     _run_debug,
