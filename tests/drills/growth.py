@@ -16,7 +16,10 @@ from benchmarks.macro import generator
 WRITES = 1000  # per unit of `--times`
 CONNECTIONS = 64
 POLL_INTERVAL_SECONDS = 2.0
-ROUNDS = 5
+ROUNDS = 10
+WARMUP_ROUNDS = 7
+"""Autovacuum runs once a minute, so the tables may grow during the first rounds."""
+
 VALUE_BYTES = 500
 SHARE_MAX = 4.0
 GROWTH_MAX = 1.1
@@ -55,7 +58,7 @@ async def measure_tables(database: Postgres | MySQLServer) -> int:
 
 
 async def grow(drill: Drill) -> None:
-    """Create secrets, then overwrite each of them four times. The tables must stop growing."""
+    """Create secrets, then overwrite each of them nine times. The tables must stop growing."""
     cluster, count = drill.cluster, drill.times * WRITES // ROUNDS
     assert drill.database is not None, "this drill needs a database storage"
     leader = await drill.leader()
@@ -80,5 +83,6 @@ async def grow(drill: Drill) -> None:
         "tables MiB at most": max(peaks) >> 20,
         "share": f"{share:.1f}",
     }
-    if measure_store(leader) >= STORE_BYTES_MIN and (share >= SHARE_MAX or peaks[-1] > GROWTH_MAX * max(peaks[:-1])):
+    is_growing = max(peaks[WARMUP_ROUNDS:]) > GROWTH_MAX * max(peaks[:WARMUP_ROUNDS])
+    if measure_store(leader) >= STORE_BYTES_MIN and (share >= SHARE_MAX or is_growing):
         raise AssertionError(f"the tables take {share:.1f} times the store, or still grow: {peaks}")

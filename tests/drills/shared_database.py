@@ -109,7 +109,7 @@ DATABASE_DRILLS = {
     "restart-database": Plan(restart_database, 5, 1),
     "wipe-all": Plan(wipe_all, 5, 1),
     "promote-standby": Plan(promote_standby, 1, 0, prepare_standby),
-    "grow": Plan(grow, 1000, 0, rest=1000),
+    "grow": Plan(grow, 2000, 0, rest=2000),
 }
 _ON_DATABASES = set(DATABASE_DRILLS) | {
     "kill-leader", "kill-follower", "kill-all", "pause-leader", "step-down", "rolling-restart", "crowd", "compare-and-set", "snapshot-restore",
