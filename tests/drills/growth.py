@@ -18,10 +18,13 @@ CONNECTIONS = 64
 POLL_INTERVAL_SECONDS = 2.0
 ROUNDS = 10
 WARMUP_ROUNDS = 7
-"""Autovacuum runs once a minute, so the tables may grow during the first rounds."""
+"""The peak depends on how many writes arrive during a compaction, so several compactions must have run."""
 
 VALUE_BYTES = 500
-SHARE_MAX = 4.0
+LARGE_VALUE_BYTES = 5000
+"""With these values, even a slow machine compacts the log more often than autovacuum runs."""
+
+SHARE_MAX = 3.0  # as the manual states
 GROWTH_MAX = 1.1
 STORE_BYTES_MIN = 100 << 20
 """The ratios are checked from this size on. A smaller store is dominated by the retained part of the log."""
@@ -32,10 +35,10 @@ TABLES = (
 )
 
 
-def build_requests(cluster: Cluster, count: int) -> Iterator[bytes]:
+def build_requests(cluster: Cluster, count: int, value_bytes: int) -> Iterator[bytes]:
     """Yield a write request for each of `count` secrets."""
     for number in range(count):
-        body = json.dumps({"value": f"{number:0{VALUE_BYTES}d}"})
+        body = json.dumps({"value": f"{number:0{value_bytes}d}"})
         head = f"POST /v1/{MOUNT}/load/{number:07d} HTTP/1.1\r\nHost: n\r\nX-Vault-Token: {cluster.token}\r\n"
         yield f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode()
 
@@ -57,7 +60,7 @@ async def measure_tables(database: Postgres | MySQLServer) -> int:
         await connection.close()
 
 
-async def grow(drill: Drill) -> None:
+async def grow(drill: Drill, value_bytes: int = VALUE_BYTES) -> None:
     """Create secrets, then overwrite each of them nine times. The tables must stop growing."""
     cluster, count = drill.cluster, drill.times * WRITES // ROUNDS
     assert drill.database is not None, "this drill needs a database storage"
@@ -66,7 +69,7 @@ async def grow(drill: Drill) -> None:
     peaks = []
     for number in range(ROUNDS):
         send = asyncio.to_thread(
-            generator.send_all, leader.host, leader.port, build_requests(cluster, count), CONNECTIONS
+            generator.send_all, leader.host, leader.port, build_requests(cluster, count, value_bytes), CONNECTIONS
         )
         sending, peak = asyncio.ensure_future(send), 0
         while not sending.done():

@@ -2,9 +2,10 @@
 
 import asyncio
 import time
+from functools import partial
 
 import asyncpg
-from drills.growth import grow
+from drills.growth import LARGE_VALUE_BYTES, grow
 from drills.load import running_load
 from drills.stage import REST_SECONDS, Drill, Plan
 from support.servers.databases.mysql_server import MySQLServer
@@ -110,6 +111,7 @@ DATABASE_DRILLS = {
     "wipe-all": Plan(wipe_all, 5, 1),
     "promote-standby": Plan(promote_standby, 1, 0, prepare_standby),
     "grow": Plan(grow, 2000, 0, rest=2000),
+    "grow-fast": Plan(partial(grow, value_bytes=LARGE_VALUE_BYTES), 240, 0, rest=240),
 }
 _ON_DATABASES = set(DATABASE_DRILLS) | {
     "kill-leader", "kill-follower", "kill-all", "pause-leader", "step-down", "rolling-restart", "crowd", "compare-and-set", "snapshot-restore",

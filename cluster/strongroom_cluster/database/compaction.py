@@ -123,6 +123,15 @@ class LogCompactor:
         await self._snapshots.delete_obsolete(
             session, position.index, keep_entries, max(keep_bytes, self._log_bytes_min)
         )
+        await self._reclaim_space(session)
+
+    async def _reclaim_space(self, session: DatabaseSession) -> None:
+        """Reclaim the space of the deleted rows. A failure does not delay the next compaction."""
+        try:
+            await session.reclaim_space()
+        except ClusterError as error:
+            if not self._is_stopping:
+                _log.warning("database vacuum failed; the tables may grow until autovacuum runs", reason=str(error))
 
     async def _wait_unless_stopping(self, timeout_seconds: float) -> None:
         if not self._is_stopping:

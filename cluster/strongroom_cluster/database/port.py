@@ -179,6 +179,9 @@ class DatabaseSession(Protocol):
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of parts of uncommitted snapshots that are not in `active_uploads`. Return False if done."""
 
+    async def reclaim_space(self) -> None:
+        """Make the space of deleted entries and parts reusable. This may take minutes, and may close the session."""
+
 
 class DatabaseDialect(Protocol):
     """Opens one node's sessions with the servers of a database. Creating a dialect performs no network I/O."""

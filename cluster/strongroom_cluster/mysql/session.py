@@ -359,6 +359,9 @@ class MySQLSession:
             f" ORDER BY id, part LIMIT {_DELETE_PARTS_MAX}"
         )
 
+    async def reclaim_space(self) -> None:
+        """Do nothing, because InnoDB purges deleted rows continuously."""
+
     async def _delete(self, from_clause: str) -> bool:
         return bool(await self._execute(f"DELETE FROM {from_clause}", timeout_seconds=_MAINTENANCE_TIMEOUT_SECONDS))
 

@@ -78,6 +78,8 @@ class Statements:
     delete_entries: str
     delete_old_snapshots: str
     delete_orphaned_parts: str
+    prepare_vacuum: str
+    vacuum: str
 
 
 # Emits a WAL record, so that a read has to commit. With synchronous standbys, a deposed primary cannot commit.
@@ -201,6 +203,14 @@ _TEMPLATES: Final = Statements(
         " LIMIT $2) RETURNING 1)"
         " SELECT count(*) FROM deleted HAVING count(*) > 0"
     ),
+    # The server completes a VACUUM even if its client has exited. The session therefore stops representing the node,
+    # or else `find_duplicates` would reject the node's restart. `upgrade_format` ignores the new application name.
+    prepare_vacuum=(
+        "SELECT set_config('application_name', 'strongroom-vacuum', false), pg_advisory_unlock_all(),"
+        " set_config('lock_timeout', $1, false)"
+    ),
+    # Truncation needs an exclusive lock, which would block appends, and the next snapshot reuses the pages anyway.
+    vacuum="VACUUM (TRUNCATE false) {log}, {state}",
 )
 
 

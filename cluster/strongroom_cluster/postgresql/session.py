@@ -17,6 +17,10 @@ _CREATE_LOCK_KEY: Final = 0x5354524F4E47  # "STRONG": the advisory lock for crea
 # Rows deleted per statement, so that no statement runs long.
 _DELETE_ENTRIES_MAX: Final = 1000
 _DELETE_PARTS_MAX: Final = 64
+_VACUUM_TIMEOUT_SECONDS: Final = 300.0  # enough for tables of 10 GiB at 35 MiB/s
+# Autovacuum yields its lock after `deadlock_timeout`, one second by default. Without a limit, abandoned sessions would
+# accumulate behind any other holder.
+_VACUUM_LOCK_TIMEOUT: Final = "10s"
 _FIND_VAULT_TABLE: Final = (
     "SELECT nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"
     " JOIN pg_attribute ON attrelid = c.oid WHERE relname::text = $1::text AND nspname::text = ANY ($2::text[])"
@@ -211,6 +215,18 @@ class PostgresqlSession:
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of orphaned parts."""
         return bool(await self._query(self._sql.delete_orphaned_parts, term, _DELETE_PARTS_MAX, list(active_uploads)))
+
+    async def reclaim_space(self) -> None:
+        """Vacuum the log and the snapshot parts, and close the session.
+
+        Autovacuum is throttled and starts only once a minute, so heavy writes leave it several snapshots behind. If
+        the role may not vacuum a table, the server responds with a warning, which raises DatabaseUnreachable.
+        """
+        try:
+            await self._query(self._sql.prepare_vacuum, _VACUUM_LOCK_TIMEOUT)
+            await self._query(self._sql.vacuum, timeout_seconds=_VACUUM_TIMEOUT_SECONDS)
+        finally:
+            self.terminate()
 
 
 def _parse_leader_row(row: Any) -> LeaderRow:
