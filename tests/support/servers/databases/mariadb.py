@@ -41,6 +41,7 @@ def options(server: Package, home: Path) -> list[str | Path]:
         server.program,
         "--no-defaults",
         f"--datadir={home}/data",
+        f"--tmpdir={home}",  # a starting server deletes every temporary table in this directory
         f"--lc-messages-dir={share}",
         f"--character-sets-dir={share}/charsets",
         f"--plugin-dir={server.path('/usr/lib/mysql/plugin')}",

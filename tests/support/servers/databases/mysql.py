@@ -35,6 +35,7 @@ def _options(server: Package, home: Path) -> list[str | Path]:
         server.program,
         "--no-defaults",
         f"--datadir={home}/data",
+        f"--tmpdir={home}",  # a starting server deletes every temporary table in this directory
         "--skip-log-bin",
         "--performance-schema=OFF",
         "--innodb-redo-log-capacity=8M",
