@@ -8,7 +8,8 @@ import structlog
 
 from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
 from strongroom_cluster.database.local_copy import LocalCopy
-from strongroom_cluster.database.port import DatabaseSession
+from strongroom_cluster.database.log_size import find_compactable_index, measure_log_bytes
+from strongroom_cluster.database.port import DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
@@ -81,7 +82,8 @@ class LogCompactor:
                 _log.warning("log compaction failed", reason=str(error))  # the appender fails too, and stops the node
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
-                _log.warning("log compaction failed", reason=str(error))
+                if not self._is_stopping:
+                    _log.warning("log compaction failed", reason=str(error))
                 delay = _RETRY_DELAY_SECONDS
             await self._wait_unless_stopping(delay)
         self._snapshot_applied_bytes = None
@@ -93,16 +95,32 @@ class LogCompactor:
         self._wakeup.set()
         self._close_session()
 
-    async def _compact_if_due(self) -> None:
-        if self._session is None or not self._session.is_open:
+    async def _ensure_session(self) -> DatabaseSession:
+        """Return the compactor's session, reopened if necessary. Raises DatabaseUnreachable after `stop`."""
+        if not self._is_stopping and (self._session is None or not self._session.is_open):
             self._session = await self._database.open()
-        session = self._session
+        if self._is_stopping or self._session is None:
+            raise DatabaseUnreachable("this node no longer leads")
+        return self._session
+
+    async def _compact_if_due(self) -> None:
+        session = await self._ensure_session()
         if self._snapshot_applied_bytes is None:
-            latest_snapshot, applied_bytes = await session.find_latest_snapshot(), self._local_copy.applied_bytes
-            size = await session.measure_log_bytes(0 if latest_snapshot is None else latest_snapshot.log_index)
+            latest_snapshot = await session.find_latest_snapshot()
+            snapshot_index = 0 if latest_snapshot is None else latest_snapshot.log_index
+            applied_bytes = self._local_copy.applied_bytes
+            size = await measure_log_bytes(session, snapshot_index, self._local_copy.position.index)
             self._snapshot_applied_bytes = applied_bytes - size
-        if not is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min):
-            return
+        is_due = is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min)
+        # Make room before an upload: a former leader may have left parts, and a standby's feedback may have kept the
+        # last vacuum from freeing anything.
+        if self._snapshots.has_obsolete_parts or (is_due and not self._is_postponed):
+            await self._snapshots.delete_obsolete(session)
+            await self._reclaim_space(session)
+        if is_due:
+            await self._compact(await self._ensure_session())
+
+    async def _compact(self, session: DatabaseSession) -> None:
         if self._local_copy.quarantine.is_active or self._local_copy.quarantine.is_suspect():
             # The snapshot would replace the entries from which the copy can be repaired.
             if not self._is_postponed:
@@ -118,12 +136,19 @@ class LogCompactor:
             read_view.close()
         await self._snapshots.commit(session, snapshot)
         self._snapshot_applied_bytes = applied_bytes
-        keep_bytes = self.get_history_retention_bytes()
-        keep_entries = position.index if keep_bytes else self._trailing_entries
-        await self._snapshots.delete_obsolete(
-            session, position.index, keep_entries, max(keep_bytes, self._log_bytes_min)
-        )
+        await self._snapshots.delete_obsolete(session)
+        await self._delete_entries(session, position.index)
         await self._reclaim_space(session)
+
+    async def _delete_entries(self, session: DatabaseSession, snapshot_index: int) -> None:
+        """Delete the entries that the snapshot covers, except those retained for other nodes or for `LogHistory`."""
+        history_bytes = self.get_history_retention_bytes()
+        keep_bytes = max(history_bytes, self._log_bytes_min)
+        last_index = await find_compactable_index(session, self._local_copy.position.index, keep_bytes)
+        if not history_bytes:
+            last_index = max(last_index, snapshot_index - self._trailing_entries)
+        while await session.delete_entries(self._get_term(), min(snapshot_index, last_index)):
+            pass
 
     async def _reclaim_space(self, session: DatabaseSession) -> None:
         """Reclaim the space of the deleted rows. A failure does not delay the next compaction."""

@@ -14,6 +14,8 @@ CONNECT_TIMEOUT_SECONDS: Final = 2.0
 QUERY_TIMEOUT_SECONDS: Final = 3.0
 """The timeout of a statement, far above what it needs. It also bounds the wait for a lost synchronous replica."""
 CREATE_TABLES_TIMEOUT_SECONDS: Final = 30.0
+MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0
+"""The timeout of a statement of compaction, which processes many rows, but for which no request waits."""
 
 FETCH_ENTRIES_MAX: Final = 64
 FETCH_BYTES_MAX: Final = 16 << 20
@@ -149,8 +151,8 @@ class DatabaseSession(Protocol):
 
     # Snapshots and compaction
 
-    async def measure_log_bytes(self, after: int) -> int:
-        """Return the total size of the entries above an index."""
+    async def measure_entries(self, after: int, last: int) -> int:
+        """Return the total size of the entries above index `after`, up to index `last`."""
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot, which is durable, or None."""
@@ -163,9 +165,6 @@ class DatabaseSession(Protocol):
 
     async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
         """Commit a snapshot if all its parts exist, and return whether it was committed."""
-
-    async def find_compactable_index(self, size: int) -> int:
-        """Return the highest index that can be compacted while keeping the latest `size` bytes of the log, or 0."""
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of the entries up to `last`, and return whether there were any.

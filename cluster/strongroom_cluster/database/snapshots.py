@@ -1,5 +1,6 @@
 """Snapshots of the state, stored in the database in parts. They bootstrap new nodes and allow log compaction."""
 
+import asyncio
 from collections.abc import Callable, Iterator
 from struct import Struct
 from typing import Final
@@ -30,6 +31,9 @@ class DatabaseSnapshots:
         self._thread = IOThread("state")
         # IDs of snapshots being written, whose parts `delete_obsolete` must keep.
         self._active_uploads: set[int] = set()
+        self._deletion_lock = asyncio.Lock()  # an upload that started during `delete_obsolete` would lose its parts
+        self.has_obsolete_parts = False
+        """Whether an upload has ended since `delete_obsolete`. It has either replaced a snapshot or failed."""
 
     async def upload(
         self, session: DatabaseSession, records: Iterator[tuple[bytes, bytes]], index: int, term: int
@@ -40,7 +44,8 @@ class DatabaseSnapshots:
         """
         parts = _split_into_parts(stream_snapshot(records, index, term))
         snapshot = StoredSnapshot(int.from_bytes(random_bytes(8), "big") >> 1, index, term, 0)
-        self._active_uploads.add(snapshot.id)
+        async with self._deletion_lock:
+            self._active_uploads.add(snapshot.id)
         try:
             while (part := await self._thread.run(next, parts, None)) is not None:
                 await session.put_part(snapshot.id, snapshot.part_count, part)
@@ -53,6 +58,7 @@ class DatabaseSnapshots:
     def end_upload(self, snapshot: StoredSnapshot) -> None:
         """Allow `delete_obsolete` to delete a snapshot's parts unless the snapshot is committed."""
         self._active_uploads.discard(snapshot.id)
+        self.has_obsolete_parts = True
 
     async def commit(self, session: DatabaseSession, snapshot: StoredSnapshot) -> None:
         """Commit a snapshot if all its parts exist and this node still leads.
@@ -68,18 +74,22 @@ class DatabaseSnapshots:
             "snapshot written to the database", index=snapshot.log_index, bytes_max=snapshot.part_count * PART_BYTES
         )
 
-    async def delete_obsolete(self, session: DatabaseSession, index: int, keep_entries: int, keep_bytes: int) -> None:
-        """Delete the entries that the snapshot at index `index` covers, and all obsolete snapshots and parts.
+    async def delete_obsolete(self, session: DatabaseSession) -> None:
+        """Delete all snapshots but the latest, and the parts of failed uploads.
 
-        The latest entries are retained, up to `keep_entries` in number and `keep_bytes` in bytes.
+        Raises DatabaseUnreachable or DatabaseRejected.
         """
-        term = self._get_term()
-        last_index_to_delete = min(index, max(index - keep_entries, await session.find_compactable_index(keep_bytes)))
-        while await session.delete_entries(term, last_index_to_delete):
-            pass
-        await session.delete_old_snapshots(term)
-        while await session.delete_orphaned_parts(term, self._active_uploads):
-            pass
+        async with self._deletion_lock:
+            term = self._get_term()
+            active_uploads = frozenset(self._active_uploads)
+            # A commit that has timed out may still be running, and its parts look orphaned until it completes. It holds
+            # the lock on the leader row, so the renewal waits for it.
+            if not await session.renew(term):
+                raise DatabaseRejected("another node is the leader")
+            await session.delete_old_snapshots(term)
+            while await session.delete_orphaned_parts(term, active_uploads):
+                pass
+            self.has_obsolete_parts = active_uploads != self._active_uploads  # an upload may have ended meanwhile
 
     async def load(self, session: DatabaseSession, draft: StoreDraft, after_index: int) -> None:
         """Download the latest snapshot into an empty draft, and sync it.

@@ -15,6 +15,7 @@ from strongroom_cluster.database.port import (
     CREATE_TABLES_TIMEOUT_SECONDS,
     FETCH_BYTES_MAX,
     FETCH_ENTRIES_MAX,
+    MAINTENANCE_TIMEOUT_SECONDS,
     TERM_STEP_MAX,
     DatabaseRejected,
     DatabaseUnsupported,
@@ -38,7 +39,6 @@ An idle leader renews one second after its last append, so renewals are at most 
 # Rows deleted per statement. The binary log gets a copy of each row, and deleting snapshot parts blocks appends.
 _DELETE_ENTRIES_MAX: Final = 100
 _DELETE_PARTS_MAX: Final = 4
-_MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0  # for compaction, which scans the log but blocks no request
 
 _TERM_ATTEMPTS_MAX: Final = 3  # another node may choose the same random term
 
@@ -285,19 +285,13 @@ class MySQLSession:
 
     # Snapshots and compaction
 
-    async def measure_log_bytes(self, after: int) -> int:
-        """Return the total size of the entries above an index."""
-        return await self._aggregate(f"SELECT SUM(size) FROM {self._tables.log} WHERE log_index > {after}")
-
-    async def find_compactable_index(self, size: int) -> int:
-        """Return the last index that is not among the latest `size` bytes of the log."""
-        return await self._aggregate(
-            "SELECT MAX(log_index) FROM (SELECT log_index, SUM(size) OVER (ORDER BY log_index DESC) AS since"
-            f" FROM {self._tables.log}) AS l WHERE since > {size}"
+    async def measure_entries(self, after: int, last: int) -> int:
+        """Return the total size of a range of entries."""
+        rows = await self._query(
+            f"SELECT SUM(size) FROM {self._tables.log} WHERE log_index > {after} AND log_index <= {last}",
+            timeout_seconds=MAINTENANCE_TIMEOUT_SECONDS,
         )
-
-    async def _aggregate(self, query: str) -> int:
-        return int((await self._query(query, timeout_seconds=_MAINTENANCE_TIMEOUT_SECONDS))[0][0] or 0)
+        return int(rows[0][0] or 0)
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
@@ -363,7 +357,7 @@ class MySQLSession:
         """Do nothing, because InnoDB purges deleted rows continuously."""
 
     async def _delete(self, from_clause: str) -> bool:
-        return bool(await self._execute(f"DELETE FROM {from_clause}", timeout_seconds=_MAINTENANCE_TIMEOUT_SECONDS))
+        return bool(await self._execute(f"DELETE FROM {from_clause}", timeout_seconds=MAINTENANCE_TIMEOUT_SECONDS))
 
 
 def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:

@@ -69,17 +69,17 @@ class Statements:
     release: str
     advance_term: str
     find_entry: str
-    measure_log_bytes: str
+    measure_entries: str
     find_latest_snapshot: str
     put_part: str
     get_part: str
     commit_snapshot: str
-    find_compactable_index: str
     delete_entries: str
     delete_old_snapshots: str
     delete_orphaned_parts: str
     prepare_vacuum: str
-    vacuum: str
+    vacuum_log: str
+    vacuum_parts: str
 
 
 # Emits a WAL record, so that a read has to commit. With synchronous standbys, a deposed primary cannot commit.
@@ -173,7 +173,7 @@ _TEMPLATES: Final = Statements(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered_by_snapshot"
     ),
-    measure_log_bytes="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1",
+    measure_entries="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1 AND index <= $2",
     find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",
@@ -183,11 +183,6 @@ _TEMPLATES: Final = Statements(
         "WITH renewal AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
         " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM renewal"
         " WHERE (SELECT count(*) FROM {state} WHERE id = $2) = $5::int RETURNING id"
-    ),
-    find_compactable_index=(
-        "SELECT coalesce(max(index), 0) FROM"
-        " (SELECT index, sum(octet_length(data)) OVER (ORDER BY index DESC) AS tail_bytes FROM {log}) AS l"
-        " WHERE tail_bytes > $1"
     ),
     delete_entries=(
         "WITH deleted AS (DELETE FROM {log} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index IN"
@@ -207,10 +202,11 @@ _TEMPLATES: Final = Statements(
     # or else `find_duplicates` would reject the node's restart. `upgrade_format` ignores the new application name.
     prepare_vacuum=(
         "SELECT set_config('application_name', 'strongroom-vacuum', false), pg_advisory_unlock_all(),"
-        " set_config('lock_timeout', $1, false)"
+        " set_config('lock_timeout', $1, false), set_config('vacuum_cost_delay', '0', false)"
     ),
     # Truncation needs an exclusive lock, which would block appends, and the next snapshot reuses the pages anyway.
-    vacuum="VACUUM (TRUNCATE false) {log}, {state}",
+    vacuum_log="VACUUM (TRUNCATE false) {log}",
+    vacuum_parts="VACUUM (TRUNCATE false) {state}",
 )
 
 

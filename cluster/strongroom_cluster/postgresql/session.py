@@ -7,7 +7,14 @@ from typing import Any, Final
 import structlog
 
 from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
-from strongroom_cluster.database.port import BATCH_BYTES_MAX, DatabaseRejected, EntryStatus, LogEntry, StoredSnapshot
+from strongroom_cluster.database.port import (
+    BATCH_BYTES_MAX,
+    MAINTENANCE_TIMEOUT_SECONDS,
+    DatabaseRejected,
+    EntryStatus,
+    LogEntry,
+    StoredSnapshot,
+)
 from strongroom_cluster.postgresql.connection import PostgresqlConnection
 from strongroom_cluster.postgresql.schema import Statements, build_statements, quote_identifier
 
@@ -178,9 +185,9 @@ class PostgresqlSession:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
         return EntryStatus(*(await self._query(self._sql.find_entry, index))[0])
 
-    async def measure_log_bytes(self, after: int) -> int:
-        """Return the total size of the entries above an index."""
-        return int((await self._query(self._sql.measure_log_bytes, after))[0][0])
+    async def measure_entries(self, after: int, last: int) -> int:
+        """Return the total size of a range of entries."""
+        return int((await self._run_maintenance(self._sql.measure_entries, after, last))[0][0])
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
@@ -189,7 +196,7 @@ class PostgresqlSession:
 
     async def put_part(self, snapshot_id: int, number: int, data: bytes) -> None:
         """Store one part of a snapshot."""
-        await self._query(self._sql.put_part, snapshot_id, number, data)
+        await self._run_maintenance(self._sql.put_part, snapshot_id, number, data)
 
     async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
         """Return one part of a snapshot."""
@@ -200,13 +207,9 @@ class PostgresqlSession:
         """Commit a snapshot if all its parts exist."""
         return bool(await self._query(self._sql.commit_snapshot, term, *snapshot))
 
-    async def find_compactable_index(self, size: int) -> int:
-        """Return the last index that is not among the latest `size` bytes of the log."""
-        return int((await self._query(self._sql.find_compactable_index, size))[0][0])
-
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of entries."""
-        return bool(await self._query(self._sql.delete_entries, term, last, _DELETE_ENTRIES_MAX))
+        return bool(await self._run_maintenance(self._sql.delete_entries, term, last, _DELETE_ENTRIES_MAX))
 
     async def delete_old_snapshots(self, term: int) -> None:
         """Delete all snapshots except the latest."""
@@ -214,7 +217,11 @@ class PostgresqlSession:
 
     async def delete_orphaned_parts(self, term: int, active_uploads: Collection[int]) -> bool:
         """Delete one batch of orphaned parts."""
-        return bool(await self._query(self._sql.delete_orphaned_parts, term, _DELETE_PARTS_MAX, list(active_uploads)))
+        query = self._sql.delete_orphaned_parts
+        return bool(await self._run_maintenance(query, term, _DELETE_PARTS_MAX, list(active_uploads)))
+
+    async def _run_maintenance(self, query: str, *arguments: object) -> list[Any]:
+        return await self._query(query, *arguments, timeout_seconds=MAINTENANCE_TIMEOUT_SECONDS)
 
     async def reclaim_space(self) -> None:
         """Vacuum the log and the snapshot parts, and close the session.
@@ -222,11 +229,18 @@ class PostgresqlSession:
         Autovacuum is throttled and starts only once a minute, so heavy writes leave it several snapshots behind. If
         the role may not vacuum a table, the server responds with a warning, which raises DatabaseUnreachable.
         """
+        rejections: list[DatabaseRejected] = []
         try:
             await self._query(self._sql.prepare_vacuum, _VACUUM_LOCK_TIMEOUT)
-            await self._query(self._sql.vacuum, timeout_seconds=_VACUUM_TIMEOUT_SECONDS)
+            for statement in (self._sql.vacuum_parts, self._sql.vacuum_log):
+                try:
+                    await self._query(statement, timeout_seconds=_VACUUM_TIMEOUT_SECONDS)
+                except DatabaseRejected as error:  # a lock on one table must not keep the other from its vacuum
+                    rejections.append(error)
         finally:
             self.terminate()
+        if rejections:
+            raise rejections[0]
 
 
 def _parse_leader_row(row: Any) -> LeaderRow:

@@ -125,7 +125,7 @@ async def test_compaction_deletes_small_batches_without_locking_the_leader_row(h
     assert await session.append(term, 1, [b"entry"] * 150)
     with hold_locks(harness, database_server, "SELECT 1 FROM {lead} FOR UPDATE"):
         assert await session.delete_entries(term, 140)
-        assert await session.measure_log_bytes(0) == 50 * len(b"entry")
+        assert await session.measure_entries(0, 1000) == 50 * len(b"entry")
         assert await session.delete_entries(term, 140)
         assert not await session.delete_entries(term, 140)
     assert await harness.sql("SELECT min(index) FROM {log}") == [(141,)]

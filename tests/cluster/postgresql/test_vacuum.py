@@ -1,4 +1,4 @@
-"""The vacuum that follows a log compaction."""
+"""How log compaction frees space in PostgreSQL."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -7,57 +7,26 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 from cluster.database.conftest import DatabaseHarness, write
+from cluster.database.test_compaction import VALUE_BYTES, CompactionTrigger
 from cluster.database.test_format import isolated_harness, upgrade_format  # noqa: F401
 from structlog.testing import capture_logs
-from support.harness.polling import wait_until
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.databases.standby import run_statements
 from support.servers.released import PROJECT
 
-from strongroom_cluster.database import compaction, connector
+from strongroom_cluster.database import connector
+from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.postgresql import session as postgresql_session
 
 pytestmark = pytest.mark.integration
 
 SCRIPTS = PROJECT / "deploy" / "postgresql"
-VALUE_BYTES = 1 << 19
 WAITING_VACUUMS = (
     "SELECT FROM pg_stat_activity"
     " WHERE datname = current_database() AND starts_with(query, 'VACUUM') AND wait_event_type = 'Lock'"
 )
-
-
-class CompactionTrigger:
-    """Makes the leader compact its log once for each call."""
-
-    def __init__(self, harness: DatabaseHarness, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._harness = harness
-        self._is_due = False
-        self._is_idle = asyncio.Event()
-        harness.settings["trailing_entries"] = 0
-        monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
-        monkeypatch.setattr(compaction, "_RETRY_DELAY_SECONDS", 3600)
-        monkeypatch.setattr(compaction, "is_snapshot_due", self._take_request)
-
-    def _take_request(self, *_sizes) -> bool:
-        is_due = self._is_due
-        self._is_due = False
-        if not is_due:
-            self._is_idle.set()
-        return is_due
-
-    async def start(self) -> None:
-        """Overwrite the only value, and request a compaction."""
-        leader = await self._harness.leader()
-        await leader.log.propose(write("k", bytes(VALUE_BYTES)))
-        self._is_idle.clear()
-        self._is_due = True
-
-    async def run(self) -> None:
-        await self.start()
-        await wait_until(self._is_idle.is_set)
 
 
 @asynccontextmanager
@@ -77,14 +46,19 @@ async def running_unprivileged_node(folder, version, *, is_owner) -> AsyncIterat
 
 
 @asynccontextmanager
-async def blocking_vacuums(harness: DatabaseHarness) -> AsyncIterator[None]:
-    """Hold the lock that a manual VACUUM or a concurrent REINDEX of the log would hold."""
+async def holding_transaction(harness: DatabaseHarness, statements: str) -> AsyncIterator[None]:
     connection = await asyncpg.connect(harness.url)
     try:
-        await connection.execute(f'BEGIN; LOCK "{harness.table}_log" IN SHARE UPDATE EXCLUSIVE MODE')
+        await connection.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {statements}")
         yield
+        await connection.execute("COMMIT")
     finally:
         await connection.close()
+
+
+def blocking_vacuums(harness: DatabaseHarness, suffix: str = "log"):
+    """Hold the lock that a manual VACUUM or a concurrent REINDEX of a table would hold."""
+    return holding_transaction(harness, f'LOCK "{harness.table}_{suffix}" IN SHARE UPDATE EXCLUSIVE MODE')
 
 
 def list_vacuum_failures(logs) -> list[str]:
@@ -124,18 +98,52 @@ async def test_role_that_may_not_vacuum_gets_a_warning_and_still_compacts(tmp_pa
             await trigger.run()
             await trigger.run()
         assert not await harness.sql("SELECT FROM {log}")
-    assert ["strongroom_state" in reason for reason in list_vacuum_failures(logs)] == [True, True]
+    assert ["strongroom_state" in reason for reason in list_vacuum_failures(logs)] == [True] * 4
 
 
-async def test_vacuum_stops_waiting_for_a_lock(harness: DatabaseHarness, monkeypatch):
-    monkeypatch.setattr(postgresql_session, "_VACUUM_LOCK_TIMEOUT", "10ms")
+async def test_snapshot_reuses_the_space_that_a_transaction_held_during_the_last_vacuum(tmp_path, monkeypatch):
+    """A standby with `hot_standby_feedback` holds deleted rows for some seconds, as such a transaction does."""
+    async with running_unprivileged_node(tmp_path, None, is_owner=True) as harness:
+        trigger = CompactionTrigger(harness, monkeypatch)
+        await harness.start("a")
+        for _ in range(5):
+            async with holding_transaction(harness, "SELECT 1"):
+                await trigger.run()
+        ((snapshot_bytes,),) = await harness.sql("SELECT pg_total_relation_size('{state}')")
+    assert 2 * VALUE_BYTES < snapshot_bytes < 3 * VALUE_BYTES
+
+
+@pytest.mark.parametrize(("locked", "other"), [("log", "state"), ("state", "log")])
+async def test_vacuum_skips_only_a_locked_table(harness: DatabaseHarness, monkeypatch, locked, other):
+    monkeypatch.setattr(postgresql_session, "_VACUUM_LOCK_TIMEOUT", "200ms")
     trigger = CompactionTrigger(harness, monkeypatch)
     await harness.start("a")
-    async with blocking_vacuums(harness):
+    async with blocking_vacuums(harness, locked):
         with capture_logs() as logs:
             await trigger.run()
-    (reason,) = list_vacuum_failures(logs)
-    assert "lock timeout" in reason
+    assert ["lock timeout" in reason for reason in list_vacuum_failures(logs)] == [True, True]
+    async with asyncio.timeout(20):
+        while not (await harness.sql(f"SELECT pg_stat_get_vacuum_count('{{{other}}}'::regclass)"))[0][0]:
+            await asyncio.sleep(0.02)
+
+
+async def test_parts_are_not_deleted_while_their_commit_is_still_running(harness: DatabaseHarness):
+    store = await harness.start("a", campaigns=False)
+    session = await store._database.open()
+    term = await session.take_leadership(0, "a:1")
+    await session.put_part(1, 0, b"part")
+    snapshots = DatabaseSnapshots(store._database, lambda: term)
+    table = harness.table
+    commit = f'UPDATE "{table}_lead" SET renewed = now(); INSERT INTO "{table}_states" VALUES (1, 0, 0, 1)'
+    waiting = f"SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND strpos(query, '{table}') > 0"
+    async with holding_transaction(harness, commit):
+        deletion = asyncio.ensure_future(snapshots.delete_obsolete(session))
+        while not deletion.done() and not await harness.sql(waiting):
+            await asyncio.sleep(0.005)
+    await deletion
+    assert await session.get_part(1, 0) == b"part"
+    session.terminate()
+    snapshots.close()
 
 
 async def test_running_vacuum_blocks_no_write_restart_or_format_upgrade(isolated_harness, monkeypatch):  # noqa: F811
