@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 # `make release VERSION=...` writes these two lines.
-RELEASE = "0.6.0"
-RELEASE_SOURCE_SHA256 = "8223815bd12077fa1d299edef1f018f4f4c7ca0ee490e8bc30b62aee4eb35e8b"
+RELEASE = "0.7.0"
+RELEASE_SOURCE_SHA256 = "8dd37e35cd9946c725f7dbceed298612d4442b7548643b8a5eefbe27c54f01bd"
 
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
