@@ -15,6 +15,7 @@ RELEASE_COMMITS = {
     "0.4.0": "11689e0",
     "0.5.0": "1680784",
     "0.6.0": PREVIOUS,
+    "0.7.0": "707d4c0",
 }
 STORAGE_FORMATS = {FIRST: 1, RELEASE_COMMITS["0.5.0"]: 5, PREVIOUS: 6}
 """The storage formats of the releases that tests upgrade from, by commit."""
