@@ -209,7 +209,8 @@ async def test_restore_is_aborted_if_the_disk_fills_up(node, archive, monkeypatc
 
 
 async def test_corrupt_archive_changes_nothing(node, archive):
-    for corrupt in (b"x", archive[:-1], archive[:200], archive[:500] + b"x" + archive[501:]):
+    flipped = archive[:500] + bytes([archive[500] ^ 1]) + archive[501:]
+    for corrupt in (b"x", archive[:-1], archive[:200], flipped):
         assert isinstance(await node.expect_error("update", SNAPSHOT, upload=Body(corrupt)), BadRequest)
     assert list_staged_files(node) == []
     assert await node.get("k") == "later"
