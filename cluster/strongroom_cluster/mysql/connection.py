@@ -4,6 +4,7 @@ import asyncio
 import struct
 import time
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from pymysql.constants import CLIENT
@@ -19,6 +20,7 @@ from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off
 from strongroom_cluster.stalls.timer import StallTolerantTimer
+from strongroom_cluster.tls.dial import dial_first, resolve_host
 from strongroom_storage.mysql_driver import NO_TLS, UNSUPPORTED_PLUGIN, TLSEnforcingConnection
 
 TRANSFER_BYTES_PER_SECOND_MIN: Final = 2 << 20
@@ -178,9 +180,27 @@ async def connect(address: MySQLAddress) -> MySQLConnection:
 
 async def _log_in(address: MySQLAddress) -> MySQLConnection:
     server = f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+    try:
+        ips = await resolve_host(address.host)
+        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
+            driver = await dial_first(ips, address.port, partial(_open_driver, address))
+    except TimeoutError as error:
+        raise DatabaseUnreachable(f"{server} did not respond within {CONNECT_TIMEOUT_SECONDS:.0f} s") from error
+    except Error as error:
+        code, reason = _describe_error(error)
+        raise (DatabaseRejected if code in _LOGIN_ERRORS else DatabaseUnreachable)(f"{server}: {reason}") from error
+    except OSError as error:
+        raise DatabaseUnreachable(f"{server}: {str(error) or type(error).__name__}") from error
+    except _CONNECTION_ERRORS as error:
+        raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
+    return MySQLConnection(driver, server)
+
+
+async def _open_driver(address: MySQLAddress, ip: str, port: int) -> _Driver:
+    """Log in at one IP address. A socket's error is raised as OSError, so that the next address is tried."""
     driver = _Driver(
-        host=address.host,
-        port=address.port,
+        host=ip,
+        port=port,
         user=address.username,
         password=address.password.encode().decode("latin-1"),  # the driver sends these characters as bytes
         ssl=address.tls,
@@ -191,17 +211,14 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
     )
     driver.client_flag &= ~CLIENT.MULTI_STATEMENTS
     driver.needs_tls = address.tls is not None
+    driver.server_name = address.host
     try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
-            await driver.open()
-    except TimeoutError as error:
-        raise DatabaseUnreachable(f"{server} did not respond within {CONNECT_TIMEOUT_SECONDS:.0f} s") from error
+        await driver.open()
     except Error as error:
-        code, reason = _describe_error(error)
-        raise (DatabaseRejected if code in _LOGIN_ERRORS else DatabaseUnreachable)(f"{server}: {reason}") from error
-    except _CONNECTION_ERRORS as error:
-        raise DatabaseUnreachable(f"{server} closed the connection, or is not a MySQL server") from error
-    return MySQLConnection(driver, server)
+        if isinstance(error.__cause__, OSError):
+            raise error.__cause__ from None
+        raise
+    return driver
 
 
 def _proves_rollback(code: int) -> bool:

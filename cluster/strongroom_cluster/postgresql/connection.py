@@ -15,7 +15,9 @@ from strongroom_cluster.database.port import (
     DatabaseUnsupported,
 )
 from strongroom_cluster.postgresql.address import DatabaseAddress
+from strongroom_cluster.postgresql.resolved_loop import ResolvedLoop
 from strongroom_cluster.stalls.timer import StallTolerantTimer
+from strongroom_cluster.tls.dial import resolve_host
 
 # The settings that our guarantees depend on, overriding server and role defaults. Keepalives close the session of a
 # node that has vanished. A setting that the server does not know is skipped.
@@ -172,11 +174,13 @@ async def _log_in(
     server_address = f"{host}:{port}"
     started_at = time.monotonic()
     try:
+        loop = None if host.startswith("/") else ResolvedLoop(await resolve_host(host))
         async with asyncio.timeout(CONNECT_TIMEOUT_SECONDS):
             connection = await asyncpg.connect(
                 address.url,
                 host=host,
                 port=port,
+                loop=loop,
                 ssl=address.system_tls and address.system_tls.load_context(),
                 target_session_attrs="read-write",
                 server_settings={"application_name": application_name},

@@ -1,7 +1,8 @@
-"""Connect to a peer whose host name may resolve slowly.
+"""Connect to a peer or a database whose host name may resolve slowly.
 
 A dial times out after a second, but a lookup takes five while the first name server is down. A lookup therefore
-outlives its dial, and later dials use its result. An outdated address is safe, because certificates identify the peers.
+outlives its dial, and later dials use its result. An outdated address is safe, because certificates identify the peers,
+and a database must accept writes and have this node's entries.
 """
 
 import asyncio
@@ -68,7 +69,8 @@ class _HostResolver:
 _get_resolver: Final = lru_cache(_HOSTS_MAX)(_HostResolver)
 
 
-async def _resolve_host(host: str) -> list[str]:
+async def resolve_host(host: str) -> list[str]:
+    """Return a host's IP addresses. Only the first lookup of a name waits for a slow name server. Raises OSError."""
     with suppress(ValueError):
         ip_address(host)
         return [host]
@@ -78,12 +80,17 @@ async def _resolve_host(host: str) -> list[str]:
 async def dial_peer(address: str, connect: Callable[[str, int], Awaitable[_Connection]]) -> _Connection:
     """Call `connect` with each IP address of `address` (host:port), until one accepts. Raises OSError or ValueError."""
     host, _, port = address.rpartition(":")
-    *preferred_ips, last_ip = await _resolve_host(host.strip("[]"))
+    return await dial_first(await resolve_host(host.strip("[]")), int(port), connect)
+
+
+async def dial_first(ips: list[str], port: int, connect: Callable[[str, int], Awaitable[_Connection]]) -> _Connection:
+    """Call `connect` with each IP address, until one accepts. Raises OSError."""
+    *preferred_ips, last_ip = ips
     for ip in preferred_ips:
         try:
-            return await connect(ip, int(port))
+            return await connect(ip, port)
         except (ssl.SSLError, ConnectionResetError):  # the peer was reached
             raise
         except OSError:
             continue
-    return await connect(last_ip, int(port))
+    return await connect(last_ip, port)
