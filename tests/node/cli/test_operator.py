@@ -374,7 +374,9 @@ def test_raft_commands_list_remove_promote_demote_and_join_peers(strongroom, vau
 def test_list_peers_fails_without_raft_storage(strongroom, vault: FakeVault) -> None:
     outcome = strongroom("operator", "raft", "list-peers")
     assert (outcome.code, outcome.err) == (2, "No raft cluster configuration found\n")
-    assert strongroom("operator", "raft", "autopilot", "state").code == 0
+    without_raft = strongroom("operator", "raft", "autopilot", "state")
+    assert (without_raft.code, without_raft.out) == (0, "")
+    assert "operator members" in without_raft.err
 
 
 def test_autopilot_commands_print_the_state_and_set_the_config(strongroom, vault: FakeVault) -> None:

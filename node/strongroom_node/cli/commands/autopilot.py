@@ -47,6 +47,9 @@ def _read_data(context: Context, path: str) -> Body:
         return context.call("", "GET", path).data()
     except CommandFailed as error:
         if error.status == 404:
+            context.streams.print_stderr(
+                'Autopilot needs Raft storage. "operator members" lists the nodes of any storage.'
+            )
             return {}
         raise
 
