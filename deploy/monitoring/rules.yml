@@ -73,6 +73,19 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot check {{ $labels.subject }}", runbook: runbooks/StrongroomNotChecked.md}
+      - alert: StrongroomDatabaseDiverged
+        expr: vault_problems{code=~"database_diverged"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
+      - alert: StrongroomDatabaseFailing
+        expr: vault_problems{code=~"database_full|database_log_incomplete|database_login_rejected"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "the database fails on {{ $labels.instance }}: {{ $labels.code }}", runbook: runbooks/StrongroomDatabaseFailing.md}
+      - alert: StrongroomDatabaseRepaired
+        expr: vault_problems{code=~"database_log_repaired|database_entries_restored"} > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has repaired the database: {{ $labels.code }}", runbook: runbooks/StrongroomDatabaseRepaired.md}
       - alert: StrongroomCallerFlood
         expr: vault_problems{code=~"caller_flood"} > 0
         for: 10m

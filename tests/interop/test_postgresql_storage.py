@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from unittest.mock import patch
 
 import pytest
-from cluster.database.conftest import harness  # noqa: F401
+from cluster.database.conftest import account, harness  # noqa: F401
 from cluster.database.test_appends import *
+from cluster.database.test_dumps import *
 from cluster.database.test_format import *
+from cluster.database.test_logins import *
 from cluster.database.test_restore import *
 from cluster.database.test_snapshots import *
 from cluster.database.test_store import *

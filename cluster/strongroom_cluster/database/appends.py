@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from strongroom_cluster.database.decision import RENEW_INTERVAL_SECONDS
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import COMMAND_PREFIX, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
@@ -121,7 +122,8 @@ class AppendQueue:
             term = await self._append_with_retries(first_index, [proposal.entry for proposal in batch])
         except DatabaseRejected as error:
             queued, self._queued = self._queued, []  # they may depend on the rejected ones
-            _fail_proposals(batch + queued, (ProposalDiskFull if error.is_full else ProposalRejected)(str(error)))
+            error_type = ProposalDiskFull if error.incident is Incident.DISK_FULL else ProposalRejected
+            _fail_proposals(batch + queued, error_type(str(error)))
         except ProposalTimedOut as error:
             _fail_proposals(batch, error)
         else:

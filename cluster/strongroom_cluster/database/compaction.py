@@ -1,4 +1,8 @@
-"""Log compaction on the leader: write a snapshot when the log has grown, then delete the entries that it covers."""
+"""Log compaction on the leader: write a snapshot when the log has grown, then delete the entries that it covers.
+
+A snapshot is also due if rows are missing, and after a rekey: a dump can be cut back to any index that it still has,
+where the retired keys would open it.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -6,10 +10,11 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.local_copy import LocalCopy
 from strongroom_cluster.database.log_size import find_compactable_index, measure_log_bytes
-from strongroom_cluster.database.port import DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
@@ -59,6 +64,10 @@ class LogCompactor:
         self._trailing_entries = trailing_entries
         self._session: DatabaseSession | None = None
         self._snapshot_applied_bytes: int | None = None  # the local copy's `applied_bytes` at the latest snapshot
+        self._inspected_term = 0
+        self._snapshot_index = 0
+        self._purged_index = 0  # the tables have no history from before this index
+        self._missing_row_count = 0
         self._wakeup = asyncio.Event()
         self._is_stopping = False
         self._is_postponed = False
@@ -78,15 +87,18 @@ class LogCompactor:
             delay = _POLL_INTERVAL_SECONDS
             try:
                 await self._compact_if_due()
-            except LocalCopyDiverged as error:
-                _log.warning("log compaction failed", reason=str(error))  # the appender fails too, and stops the node
+            except LogUnreadable as error:
+                _log.warning("log compaction failed", reason=str(error))  # the follower fails too, and stops the node
                 return
             except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
                 if not self._is_stopping:
                     _log.warning("log compaction failed", reason=str(error))
+                if isinstance(error, DatabaseRejected):
+                    self._database.incidents.record(error.incident, str(error))
                 delay = _RETRY_DELAY_SECONDS
             await self._wait_unless_stopping(delay)
         self._snapshot_applied_bytes = None
+        self._database.incidents.clear(Incident.LOG_INCOMPLETE)  # the next leader checks again
         self._close_session()
 
     def stop(self) -> None:
@@ -105,13 +117,16 @@ class LogCompactor:
 
     async def _compact_if_due(self) -> None:
         session = await self._ensure_session()
-        if self._snapshot_applied_bytes is None:
-            latest_snapshot = await session.find_latest_snapshot()
-            snapshot_index = 0 if latest_snapshot is None else latest_snapshot.log_index
-            applied_bytes = self._local_copy.applied_bytes
-            size = await measure_log_bytes(session, snapshot_index, self._local_copy.position.index)
-            self._snapshot_applied_bytes = applied_bytes - size
+        if self._snapshot_applied_bytes is None or self._inspected_term != self._get_term():
+            await self._inspect_log(session)
+        if self._missing_row_count:
+            self._database.incidents.record(Incident.LOG_INCOMPLETE, f"{self._missing_row_count} rows")
+        rekey_index = self._local_copy.find_rekey_index()
+        # This follows the snapshot by one poll, so that the standbys and the log's readers have passed the rekey.
+        if self._purged_index < rekey_index <= self._snapshot_index and not self._missing_row_count:
+            await self._purge_history(session, rekey_index)
         is_due = is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min)
+        is_due = is_due or self._missing_row_count > 0 or rekey_index > self._snapshot_index
         # Make room before an upload: a former leader may have left parts, and a standby's feedback may have kept the
         # last vacuum from freeing anything.
         if self._snapshots.has_obsolete_parts or (is_due and not self._is_postponed):
@@ -119,6 +134,28 @@ class LogCompactor:
             await self._reclaim_space(session)
         if is_due:
             await self._compact(await self._ensure_session())
+
+    async def _inspect_log(self, session: DatabaseSession) -> None:
+        """Measure and check the log, once in each term. A failover of the database may have undone a compaction."""
+        term = self._get_term()
+        latest_snapshot = await session.find_latest_snapshot()
+        self._snapshot_index = 0 if latest_snapshot is None else latest_snapshot.log_index
+        self._purged_index = 0
+        applied_bytes = self._local_copy.applied_bytes
+        applied_index = self._local_copy.position.index
+        size = await measure_log_bytes(session, self._snapshot_index, applied_index)
+        self._missing_row_count = await session.count_missing_rows(applied_index)
+        if self._missing_row_count:
+            _log.error("rows of the database's log are missing; writing a snapshot", count=self._missing_row_count)
+        self._snapshot_applied_bytes = applied_bytes - size
+        self._inspected_term = term
+
+    async def _purge_history(self, session: DatabaseSession, index: int) -> None:
+        """Delete every entry and snapshot from before an index, even those retained for `LogHistory`."""
+        await self._snapshots.delete_obsolete(session)
+        while await session.delete_entries(self._get_term(), index - 1):
+            pass
+        self._purged_index = index
 
     async def _compact(self, session: DatabaseSession) -> None:
         if self._local_copy.quarantine.is_active or self._local_copy.quarantine.is_suspect():
@@ -136,6 +173,11 @@ class LogCompactor:
             read_view.close()
         await self._snapshots.commit(session, snapshot)
         self._snapshot_applied_bytes = applied_bytes
+        self._snapshot_index = position.index
+        if self._missing_row_count:
+            self._database.incidents.clear(Incident.LOG_INCOMPLETE)
+            self._database.incidents.record(Incident.LOG_REPAIRED, f"{self._missing_row_count} rows")
+            self._missing_row_count = 0
         await self._snapshots.delete_obsolete(session)
         await self._delete_entries(session, position.index)
         await self._reclaim_space(session)

@@ -4,15 +4,17 @@ The *local copy* is this node's store. The entries applied to it must be a prefi
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Collection
-from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
-from strongroom_cluster.database.decision import LocalCopyPosition, describe_divergence
+from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, describe_divergence
+from strongroom_cluster.database.incidents import Incident, IncidentLog
 from strongroom_cluster.database.port import (
     DatabaseDialect,
+    DatabaseDiverged,
     DatabaseRejected,
     DatabaseSession,
     DatabaseUnreachable,
@@ -28,63 +30,97 @@ RETRY_DELAY_SECONDS: Final = 0.05
 BACKOFF_SECONDS_MIN: Final = 0.015
 BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
+# These failures cost the server a whole login each. Others are retried at once, so that a failover is short.
+_BACKOFF_SECONDS_MAX_BY_INCIDENT: Final = {Incident.LOGIN_REJECTED: BACKOFF_SECONDS_MAX, Incident.BLOCKED: 1.0}
 
 DUPLICATE_NODE_WAIT_SECONDS: Final = 15.0
-"""How long to wait for another session with this node's ID to close. After a crash, keepalives close it sooner."""
+"""How long to wait for another session with this node's ID to close. It exceeds `IDLE_TIMEOUT_SECONDS`."""
 
 
-class LocalCopyDiverged(ClusterError):
-    """The entries that this node has applied are not a prefix of the database's log. The message states the remedy."""
+class LogUnreadable(ClusterError):
+    """The log lacks rows that this node needs, or has a newer format. The node must stop."""
+
+
+class _FailedLogin(NamedTuple):
+    error: DatabaseUnreachable | DatabaseRejected
+    delay_seconds: float
+    retry_at: float
 
 
 class DatabaseConnector:
     """Opens sessions for the node `node_id`, and checks each against the position of the node's local copy."""
 
-    def __init__(
-        self, dialect: DatabaseDialect, get_position: Callable[[], LocalCopyPosition], directory: Path, node_id: str
-    ) -> None:
+    def __init__(self, dialect: DatabaseDialect, get_position: Callable[[], LocalCopyPosition], node_id: str) -> None:
         self.format = OLDEST_FORMAT
         """The latest storage format that all nodes support, as last read from the database. It never decreases."""
         self.history_id = ""
         """The random ID that the log got when its tables were created, which distinguishes it from any other log."""
+        self.incidents = IncidentLog()
         self.not_isolated = asyncio.Event()
         """Cleared while a failover drill isolates this node. Leader and follower queries wait until it is set."""
         self.not_isolated.set()
         self._dialect = dialect
         self._get_position = get_position
-        self._directory = directory
         self._node_id = node_id
         self._preferred_server = 0  # the server that responded last is tried first
-        self.is_position_verified = True
-        """Whether the database still had the local copy's last entry when the latest session was opened."""
+        self._failed_logins: dict[int, _FailedLogin] = {}  # by server
         self._logged_risks: set[str] = set()
+
+    @property
+    def applied_index(self) -> int:
+        """Return the index of the local copy's last entry."""
+        return self._get_position().index
 
     async def open(self) -> DatabaseSession:
         """Open a session, and verify that it can commit and that the local copy has not diverged from the log.
 
-        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        return await self._connect(self._verify_session)
+        session = await self.open_unverified()
+        try:
+            await self.read_matching_extent(session)
+        except BaseException:
+            session.terminate()
+            raise
+        return session
 
-    async def _connect(self, check: Callable[[DatabaseSession], Awaitable[None]] | None = None) -> DatabaseSession:
-        """Open a session with the first server that accepts writes and passes `check`."""
+    async def open_unverified(self) -> DatabaseSession:
+        """Open a session that can commit, whatever its log holds. Raises DatabaseUnreachable or DatabaseRejected."""
+        session = await self._connect(self._log_in_and_register)
+        self.incidents.clear(Incident.LOGIN_REJECTED)
+        for risk in session.durability_risks:
+            if risk not in self._logged_risks:
+                self._logged_risks.add(risk)
+                _log.warning(risk)
+        return session
+
+    async def read_matching_extent(self, session: DatabaseSession) -> LogExtent:
+        """Read the log's extent. Raises DatabaseDiverged unless the log continues the local copy."""
+        position = self._get_position()
+        extent = await session.read_extent(position.index)
+        if reason := describe_divergence(position, extent):
+            raise DatabaseDiverged(reason)
+        self.record_format(extent.row.format)
+        self.history_id = extent.history_id
+        return extent
+
+    def prefer_next_server(self) -> None:
+        """Try another server first for the next session."""
+        self._preferred_server = (self._preferred_server + 1) % self._dialect.server_count
+
+    async def _connect(self, log_in: Callable[[int], Awaitable[DatabaseSession]]) -> DatabaseSession:
+        """Open a session with the first server for which `log_in` succeeds."""
         count = self._dialect.server_count
-        failures: list[ClusterError] = []
+        failures: list[DatabaseUnreachable | DatabaseRejected] = []
         start = self._preferred_server
         for number in range(count):
-            server_index = (start + number) % count
+            server = (start + number) % count
             try:
-                session = await self._dialect.connect(server_index, self._node_id)
-                try:
-                    if check is not None:
-                        await check(session)
-                except BaseException:
-                    session.terminate()
-                    raise
+                session = await log_in(server)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
             else:
-                self._preferred_server = server_index
+                self._preferred_server = server
                 return session
         self._preferred_server = (start + 1) % count
         error_types = (
@@ -92,14 +128,49 @@ class DatabaseConnector:
             for error_type in (DatabaseUnsupported, DatabaseRejected)
             if all(isinstance(e, error_type) for e in failures)
         )
-        raise next(error_types, DatabaseUnreachable)("; ".join(str(error) for error in failures)) from failures[-1]
+        reason = "; ".join(str(error) for error in failures)
+        cause = min(failures, key=lambda error: error.incident is Incident.UNREACHABLE)  # every replica is that
+        self.incidents.record(cause.incident, reason)
+        raise next(error_types, DatabaseUnreachable)(reason, cause.incident) from cause
+
+    async def _log_in(self, server: int) -> DatabaseSession:
+        return await self._dialect.connect(server, self._node_id)
+
+    async def _log_in_and_register(self, server: int) -> DatabaseSession:
+        """Open a session for the log. During a backoff, repeat the last error, so that no request waits for it."""
+        delay_seconds = RETRY_DELAY_SECONDS
+        if failed := self._failed_logins.get(server):
+            if time.monotonic() < failed.retry_at:
+                raise failed.error.with_traceback(None)
+            delay_seconds = failed.delay_seconds * _BACKOFF_FACTOR
+            self._record_failed_login(server, failed.error, delay_seconds)  # other tasks skip this attempt
+        try:
+            session = await self._log_in(server)
+        except (DatabaseUnreachable, DatabaseRejected) as error:
+            self._record_failed_login(server, error, delay_seconds)
+            raise
+        self._failed_logins.pop(server, None)
+        try:
+            await session.register(LATEST_FORMAT)
+        except BaseException:
+            session.terminate()
+            raise
+        return session
+
+    def _record_failed_login(
+        self, server: int, error: DatabaseUnreachable | DatabaseRejected, delay_seconds: float
+    ) -> None:
+        if delay_seconds := min(delay_seconds, _BACKOFF_SECONDS_MAX_BY_INCIDENT.get(error.incident, 0.0)):
+            self._failed_logins[server] = _FailedLogin(error, delay_seconds, time.monotonic() + delay_seconds)
+        else:
+            self._failed_logins.pop(server, None)
 
     async def _connect_with_retries(self, retries_max: int) -> DatabaseSession:
         """Connect, retrying while the database starts or creates our role. A `retries_max` of 0 means no limit."""
         retries, delay = 0, BACKOFF_SECONDS_MIN
         while True:
             try:
-                return await self._connect()
+                return await self._connect(self._log_in)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 retries += 1
                 if isinstance(error, DatabaseUnsupported) or 0 < retries_max < retries:
@@ -108,21 +179,19 @@ class DatabaseConnector:
             await asyncio.sleep(delay)
             delay = min(delay * _BACKOFF_FACTOR, BACKOFF_SECONDS_MAX)
 
-    async def create_tables(self, retries_max: int, initial_format: int, *, must_exist: bool) -> None:
-        """Find the tables, or create them unless they `must_exist`. Raises DatabaseUnreachable or DatabaseRejected."""
+    async def create_tables(self, retries_max: int, initial_format: int, *, error_if_missing: str) -> None:
+        """Create missing tables, unless that is an error. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._connect_with_retries(retries_max)
         try:
-            if must_exist and not await session.has_tables():
-                raise DatabaseRejected(
-                    "no Strongroom tables found: check the database name and `table`. Vault's table is not supported"
-                )
+            if error_if_missing and not await session.has_tables():
+                raise DatabaseRejected(error_if_missing)
             await session.create_tables(initial_format)
         finally:
             session.terminate()
 
     async def reject_vault_data(self, tables: Collection[str]) -> None:
         """Raise DatabaseRejected if one of the tables has Vault's data. Raises DatabaseUnreachable."""
-        session = await self._connect()
+        session = await self._connect(self._log_in)
         try:
             for table in tables:
                 if await session.has_vault_data(table):
@@ -137,7 +206,7 @@ class DatabaseConnector:
     async def upgrade_format(self, term: int, node_ids: Collection[str], number: int) -> None:
         """Upgrade to storage format `number` if all `node_ids` are connected and all nodes support that format.
 
-        `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        `term` is this leader's term. Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
         session = await self.open()
         try:
@@ -148,9 +217,9 @@ class DatabaseConnector:
             session.terminate()
 
     def record_format(self, format_version: int) -> None:
-        """Record the database's storage format version. Raises LocalCopyDiverged if this release cannot read it."""
+        """Record the database's storage format version. Raises LogUnreadable if this release cannot read it."""
         if format_version > LATEST_FORMAT:
-            raise LocalCopyDiverged(
+            raise LogUnreadable(
                 f"the database has format {format_version}; this version supports {LATEST_FORMAT}: use a newer version"
             )
         self.format = max(self.format, format_version)
@@ -158,11 +227,11 @@ class DatabaseConnector:
     async def claim_node_id(self, address: str) -> None:
         """Verify that no other node is connected with this node's ID. `address` is this node's cluster address.
 
-        Raises DatabaseRejected, which names both nodes, DatabaseUnreachable or LocalCopyDiverged.
+        Raises DatabaseRejected, which names both nodes, or DatabaseUnreachable.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + DUPLICATE_NODE_WAIT_SECONDS
-        session = await self.open()
+        session = await self.open_unverified()
         try:
             while (host := await session.claim_node_id()) is not None:
                 if loop.time() >= deadline:
@@ -174,17 +243,3 @@ class DatabaseConnector:
                 await asyncio.sleep(RETRY_DELAY_SECONDS)
         finally:
             session.terminate()
-
-    async def _verify_session(self, session: DatabaseSession) -> None:
-        """Compare the database with this node's copy. Raises LocalCopyDiverged."""
-        copy_position = self._get_position()
-        log_state = await session.register(copy_position.index, LATEST_FORMAT)
-        self.record_format(log_state.format)
-        if reason := describe_divergence(copy_position, log_state, str(self._directory)):
-            raise LocalCopyDiverged(reason)
-        self.history_id = log_state.history_id
-        self.is_position_verified = not copy_position.index or log_state.term is not None
-        for risk in session.durability_risks:
-            if risk not in self._logged_risks:
-                self._logged_risks.add(risk)
-                _log.warning(risk)

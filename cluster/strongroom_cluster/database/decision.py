@@ -1,4 +1,4 @@
-"""Decide whether leadership is available, and whether a local copy matches the database's log. No I/O."""
+"""Decide whether leadership is available. No I/O."""
 
 from dataclasses import dataclass, replace
 from typing import Final
@@ -35,6 +35,13 @@ class LeaderRow:
     is_connected: bool  # the holder's session exists
     last_index: int
     format: int = OLDEST_FORMAT  # the latest format that all nodes can read
+    renewed_at: float = 0.0  # in Unix seconds, by the database's clock
+    table_id: int = 0  # the same on a replica, but not in a restored log table; 0 if the database has no such ID
+
+    @property
+    def has_leader(self) -> bool:
+        """Return whether the holder is connected to this server, and renews its lease."""
+        return bool(self.holder) and self.is_connected and abs(self.seconds_since_renewal) <= LEASE_SECONDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,45 +70,3 @@ def is_leadership_free(leader_row: LeaderRow, disconnected_seconds: float) -> bo
     """
     is_lease_expired = abs(leader_row.seconds_since_renewal) > LEASE_SECONDS
     return not leader_row.holder or is_lease_expired or disconnected_seconds >= RECONNECT_GRACE_SECONDS
-
-
-@dataclass(frozen=True, slots=True)
-class LocalCopyPosition:
-    """The position of a local copy: the index and term of its last entry, and the history ID of its log."""
-
-    index: int
-    term: int
-    history_id: str  # identifies the database that was copied; empty if the copy was never connected to one
-
-
-@dataclass(frozen=True, slots=True)
-class LogExtent:
-    """The extent of the database's log: its history ID, its last index, and its term for the copy's last entry."""
-
-    history_id: str
-    last_index: int
-    term: int | None  # None if that entry is no longer in the log
-    format: int = OLDEST_FORMAT
-
-
-def describe_divergence(position: LocalCopyPosition, extent: LogExtent, directory: str) -> str:
-    """Explain how a copy diverges from the database and how to fix it, or return an empty string if it matches.
-
-    A diverged copy must not serve requests.
-    """
-    if position.history_id and position.history_id != extent.history_id:
-        reason = "this node's local copy was created from a different database"
-    elif position.index > extent.last_index:
-        reason = (
-            f"this node has applied entry {position.index}, but the last index in the database is"
-            f" {extent.last_index}: the database was restored"
-            " from a backup, or lost acknowledged entries in a database failover"
-        )
-    elif position.index and extent.term not in {None, position.term}:
-        reason = (
-            f"entry {position.index} in the database (last index {extent.last_index}) differs from that in this"
-            " node's copy: the database was restored from a backup, or lost entries in a database failover"
-        )
-    else:
-        return ""
-    return f"{reason}. If the database is correct, stop the node, empty {directory} and start it again"

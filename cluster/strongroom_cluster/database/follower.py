@@ -1,43 +1,53 @@
 """Fetch new entries and read indexes, with one database query at a time that all waiting readers share."""
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from math import inf
 from typing import Final
-
-import structlog
 
 from strongroom_cluster.database.connector import DatabaseConnector
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.local_copy import LocalCopy
-from strongroom_cluster.database.port import DatabaseSession
+from strongroom_cluster.database.port import DatabaseDiverged, DatabaseRejected, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
-
-_log = structlog.get_logger("strongroom.database")
+from strongroom_cluster.database.verifier import Check, LogVerifier
 
 POLL_INTERVAL_SECONDS: Final = 0.1
 """How often a standby polls when no read is waiting."""
+
+DIVERGED_SESSION_SECONDS: Final = 5.0
+"""How long to stay on a server whose log has diverged. Another host, or a proxy's next target, may have the entries."""
+
+MEMBER_QUERY_TIMEOUT_SECONDS: Final = 0.8
+"""Below the time for which a peer waits for its connection to be accepted."""
 
 
 class DatabaseFollower:
     """Follows the log.
 
-    One task owns the follower, but any task may call `request_read_index`. `on_applied` is called after entries are
-    applied. `load_snapshot` replaces the local copy with the latest snapshot.
+    One task owns the follower, but any task may call `request_read_index` and `is_node_connected`. `on_applied` is
+    called after entries are applied. `load_snapshot` replaces the local copy with the latest snapshot.
     """
 
     def __init__(
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
+        verifier: LogVerifier,
         on_applied: Callable[[], None],
         load_snapshot: Callable[[DatabaseSession], Awaitable[None]],
     ) -> None:
         self._database = database
         self._copy = copy
+        self._verifier = verifier
         self._on_applied = on_applied
         self._load_snapshot = load_snapshot
-        self._session: DatabaseSession | None = None
-        self._is_copy_log_prefix = True  # the local copy is known to be a prefix of the log
+        self.session: DatabaseSession | None = None
+        """The session that the latest leader row came from."""
+        self._diverged_since = inf
+        self._member_queries: set[asyncio.Task[bool | None]] = set()
         self._readers: list[asyncio.Future[int | None]] = []
         self._fetch_requested = asyncio.Event()
 
@@ -62,49 +72,91 @@ class DatabaseFollower:
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
         """Read the leader row. With `verify_primary`, also verify that the server is still the primary.
 
-        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        session = await self._get_or_open_session()
-        leader_row = await session.read_leader_row(verify_primary=verify_primary)
-        self._database.record_format(leader_row.format)
-        return leader_row
+        while True:
+            session = await self._get_verified_session()
+            applied_index = self._copy.machine.applied_index
+            leader_row = await session.read_leader_row(verify_primary=verify_primary)
+            if self._verifier.accept(leader_row, applied_index):
+                return leader_row
 
     async def apply_new_entries(self) -> LeaderRow:
         """Apply all entries committed before the call.
 
-        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        target_index = 0
+        target_index = inf
         while True:
-            session = await self._get_or_open_session()
-            leader_row, entries = await session.fetch_entries(self._copy.machine.applied_index)
-            self._database.record_format(leader_row.format)
-            target_index = target_index or leader_row.last_index
+            session = await self._get_verified_session()
+            applied_index = self._copy.machine.applied_index
+            report_count = self._verifier.report_count
+            leader_row, entries = await session.fetch_entries(applied_index)
+            if not self._verifier.accept(leader_row, applied_index):
+                continue
+            if entries and self._verifier.report_count != report_count:
+                continue  # they may be from a former primary, and a peer was just told that this node lacks them
+            target_index = min(target_index, leader_row.last_index)
             previous_index = self._copy.machine.applied_index  # a restored state may have been loaded meanwhile
-            for entry in entries if self._is_copy_log_prefix else ():
+            for entry in () if previous_index == self._verifier.unverified_index else entries:
                 if entry.log_index != self._copy.machine.applied_index + 1:
                     break
                 self._copy.apply(*entry)
             if self._copy.machine.applied_index == previous_index < target_index:
                 await self._load_snapshot(session)  # the next entry was compacted, or the local copy may have diverged
-                self._is_copy_log_prefix = True
             if self._copy.machine.applied_index > previous_index:
                 self._on_applied()
             if self._copy.machine.applied_index >= target_index:  # a moving target might never be reached
                 return leader_row
 
-    async def _get_or_open_session(self) -> DatabaseSession:
+    async def _get_verified_session(self) -> DatabaseSession:
         await self._database.not_isolated.wait()  # blocks while a failover drill simulates a partition
-        if self._session is None or not self._session.is_open:
-            self._session = await self._database.open()
-            self._is_copy_log_prefix = self._database.is_position_verified
-            self._copy.record_history_id(self._database.history_id)
-        return self._session
+        session = self.session
+        if session is None or not session.is_open:
+            session = await self.open_session()
+        try:
+            await self._verifier.verify_if_due(session)
+        except DatabaseDiverged:
+            self._diverged_since = min(self._diverged_since, time.monotonic())
+            if time.monotonic() > self._diverged_since + DIVERGED_SESSION_SECONDS:
+                session.terminate()
+                self._database.prefer_next_server()
+            raise
+        self._diverged_since = inf
+        return session
+
+    async def open_session(self) -> DatabaseSession:
+        """Continue on a new session, without closing the last one. Raises DatabaseUnreachable or DatabaseRejected."""
+        session = await self._database.open_unverified()
+        try:
+            await session.claim_node_id()  # another holder can only be this node's former session, or a starting copy
+        except BaseException:
+            session.terminate()
+            raise
+        self.session = session
+        self._diverged_since = inf
+        self._verifier.require(Check.PEERS)
+        return session
+
+    async def is_node_connected(self, node_id: str) -> bool | None:
+        """Return whether a node uses this database, or None if the database does not respond in time."""
+        # The query has its own task, because canceling it would close the session.
+        query = asyncio.create_task(self._query_node_lock(node_id))
+        self._member_queries.add(query)
+        query.add_done_callback(self._member_queries.discard)
+        await asyncio.wait([query], timeout=MEMBER_QUERY_TIMEOUT_SECONDS)
+        return query.result() if query.done() else None
+
+    async def _query_node_lock(self, node_id: str) -> bool | None:
+        if self.session is not None and self.session.is_open:
+            with suppress(DatabaseUnreachable, DatabaseRejected):
+                return await self.session.is_node_connected(node_id)
+        return None
 
     def close(self) -> None:
-        """Close the session and resolve all waiting readers with None."""
-        if self._session is not None:
-            self._session.terminate()
+        """Close the session, which ends its queries, and resolve all waiting readers with None."""
+        if self.session is not None:
+            self.session.terminate()
         readers, self._readers = self._readers, []
         resolve_readers(readers, None)
 

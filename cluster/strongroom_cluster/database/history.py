@@ -16,7 +16,7 @@ class DatabaseReader:
         self._lock = asyncio.Lock()
 
     async def __call__(self, first: int, last: int, bytes_max: int) -> list[CommittedEntry]:
-        """Read consecutive entries. Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged."""
+        """Read consecutive entries. Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable."""
         async with self._lock:
             if self._session is None or not self._session.is_open:
                 self._session = await self._database.open()

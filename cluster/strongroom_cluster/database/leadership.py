@@ -8,6 +8,7 @@ import structlog
 
 from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
 from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
     DatabaseRejected,
@@ -16,12 +17,15 @@ from strongroom_cluster.database.port import (
     EntryStatus,
     StoredSnapshot,
 )
+from strongroom_cluster.database.verifier import Check, LogVerifier
 from strongroom_cluster.errors import ProposalTimedOut
 
 _log = structlog.get_logger("strongroom.database")
 
 RECONNECT_TIMEOUT_SECONDS: Final = 5.0
 """How long to try to reconnect to the database before the outcome of an append counts as unknown."""
+
+_FENCED_REASON: Final = "another node has taken over, or the database has lost entries"
 
 
 class LeaderLease:
@@ -32,13 +36,15 @@ class LeaderLease:
     committed, and any other never will be.
     """
 
-    def __init__(self, database: DatabaseConnector, node_id: str, address: str) -> None:
+    def __init__(self, database: DatabaseConnector, verifier: LogVerifier, node_id: str, address: str) -> None:
         self.term = 0  # 0 if this node is not the leader
         self.first_term = 0  # the first term of this node's uninterrupted leadership
         self._database = database
+        self._verifier = verifier
         self._node_id = node_id
         self._address = address
         self._session: DatabaseSession | None = None
+        self._is_appending = False
 
     @property
     def batch_bytes_max(self) -> int:
@@ -50,10 +56,23 @@ class LeaderLease:
         """Return whether the term's session is open."""
         return self._session is not None and self._session.is_open
 
-    async def acquire(self, leader_row: LeaderRow) -> bool:
-        """Start a term unless the leader row has changed. Raises DatabaseUnreachable or DatabaseRejected."""
-        session = await self._open()
-        self.term = self.first_term = await session.take_leadership(leader_row.term, self._address)
+    @property
+    def open_term(self) -> int:
+        """Return the term in which this node could acknowledge a write without reconnecting, or 0."""
+        return self.term if self.is_connected or self._is_appending else 0
+
+    async def acquire(self, session: DatabaseSession, leader_row: LeaderRow) -> bool:
+        """Start a term on the verified session that has read the leader row, unless that row has changed.
+
+        Raises DatabaseUnreachable or DatabaseRejected.
+        """
+        term = leader_row.term
+        if term < self._verifier.highest_term:  # the database has lost a term
+            term = self._verifier.highest_term + 1
+            if not await session.repair_leader_row(leader_row, term, leader_row.format):
+                return False
+        self.term = self.first_term = await session.take_leadership(term, self._address)
+        self._session = session if self.term else None
         return bool(self.term)
 
     async def append(self, first_index: int, entries: Sequence[bytes]) -> int:
@@ -70,16 +89,28 @@ class LeaderLease:
         if not term:
             return 0
         try:
-            is_committed = await session.append(term, first_index, entries)
+            is_committed = await self._send_append(session, first_index, entries)
         except DatabaseUnreachable as error:
             _log.warning(
                 "append got no response from the database; resolving its outcome", index=first_index, reason=str(error)
             )
             return await self._resolve_append(first_index, term)
         if not is_committed:
-            self._lose_leadership("another node has taken over")
+            self._lose_leadership(_FENCED_REASON)
             return 0
         return term
+
+    async def _send_append(self, session: DatabaseSession, first_index: int, entries: Sequence[bytes]) -> bool:
+        self._is_appending = True
+        try:
+            is_committed = await session.append(self.term, first_index, entries)
+        except DatabaseRejected as error:
+            self._database.incidents.record(error.incident, str(error))
+            raise
+        finally:
+            self._is_appending = False
+        self._database.incidents.clear(Incident.DISK_FULL)
+        return is_committed
 
     async def restore(self, index: int, snapshot_id: int, parts: int) -> bool:
         """Commit a stored snapshot as entry `index`. Return False if another node is the leader.
@@ -89,7 +120,7 @@ class LeaderLease:
         try:
             session = await self._open()
             term = self.term
-            return await session.commit_snapshot(term, StoredSnapshot(snapshot_id, index, term, parts))
+            return await session.commit_snapshot(term, StoredSnapshot(snapshot_id, index, term, parts), index - 1)
         except DatabaseUnreachable as error:
             self._lose_leadership("the outcome of the restore is unknown")
             raise ProposalTimedOut("the database did not confirm whether it stored the snapshot") from error
@@ -98,8 +129,8 @@ class LeaderLease:
         """Renew the lease. Leadership may be lost during the call."""
         try:
             session = await self._open()
-            if self.term and not await session.renew(self.term):
-                self._lose_leadership("another node has taken over")
+            if self.term and not await session.renew(self.term, self._database.applied_index):
+                self._lose_leadership(_FENCED_REASON)
         except ProposalTimedOut:
             pass  # leadership is lost
         except DatabaseUnreachable as error:
@@ -107,8 +138,8 @@ class LeaderLease:
         except DatabaseRejected as error:
             _log.warning("leader lease renewal failed", reason=str(error))
 
-    async def release(self) -> None:
-        """Step down, so that another node can take over immediately."""
+    async def release(self, shared_session: DatabaseSession | None = None) -> None:
+        """Step down, so that another node can take over immediately. Close the session, unless it is the shared one."""
         term, self.term, self.first_term = self.term, 0, 0
         session, self._session = self._session, None
         if session is None:
@@ -118,7 +149,8 @@ class LeaderLease:
                 await session.release(term)
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 _log.warning("leader lease release failed; other nodes wait until it expires", reason=str(error))
-        session.terminate()
+        if session is not shared_session:
+            session.terminate()
 
     async def _open(self) -> DatabaseSession:
         """Return the current term's session, reconnecting if needed. Raises ProposalTimedOut if that fails."""
@@ -126,25 +158,26 @@ class LeaderLease:
         session = self._session
         if session is not None and session.is_open:
             return session
-        if self.term:
-            return (await self._reconnect_and_fence())[0]
-        self._session = await self._database.open()
-        return self._session
+        if not self.term:
+            raise ProposalTimedOut("this node no longer leads")
+        return (await self._reconnect_and_fence())[0]
 
     async def _resolve_append(self, index: int, term: int) -> int:
         """Determine the outcome of an append that got no response. Raises ProposalTimedOut."""
-        _, entry = await self._reconnect_and_fence(index)
+        _, entry, current_term = await self._reconnect_and_fence(index)
+        if entry.term is None and current_term <= term:  # a node that has the entry may still append it again
+            raise ProposalTimedOut("the outcome is unknown: the database has lost entries")
         if entry.term is None and entry.is_covered_by_snapshot:
             raise ProposalTimedOut("the outcome is unknown: a later leader has compacted that part of the log")
         is_committed = entry.term == term
         _log.info("outcome of an interrupted append resolved", index=index, is_committed=is_committed)
         return term if is_committed else 0
 
-    async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus]:
+    async def _reconnect_and_fence(self, index: int = 0) -> tuple[DatabaseSession, EntryStatus, int]:
         """Reconnect, and increase the term unless another node has taken over.
 
-        Return the new session and the status of entry `index`, which is read after the old session is fenced. Raises
-        ProposalTimedOut.
+        Return the new session, the status of entry `index` after the old session was fenced, and the leader row's
+        term. Raises ProposalTimedOut.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + RECONNECT_TIMEOUT_SECONDS
@@ -152,18 +185,28 @@ class LeaderLease:
             try:
                 if self._session is not None:
                     self._session.terminate()
-                self._session = session = await self._database.open()
-                if self.term:
-                    if term := await session.advance_term(self.term):
-                        self.term = term
-                    else:
-                        self._lose_leadership("another node has taken over")
-                return session, await session.find_entry(index)
+                self._session, current_term = await self._open_next_term()
+                return self._session, await self._session.find_entry(index), current_term
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 if loop.time() >= deadline:
                     self._lose_leadership(f"the database is unreachable: {error}")
                     raise ProposalTimedOut("the database is unreachable") from error
             await asyncio.sleep(RETRY_DELAY_SECONDS)
+
+    async def _open_next_term(self) -> tuple[DatabaseSession, int]:
+        """Open a session, and continue the leadership in it if possible. Return it with the leader row's term."""
+        session = await self._database.open_unverified()
+        try:
+            row = (await self._verifier.compare(session, Check.PEERS)).row
+            is_holder = row.holder == self._node_id and self.term >= self._verifier.highest_term
+            if is_holder and (term := await session.advance_term(self.term)):
+                self.term = term
+                return session, term
+            self._lose_leadership(_FENCED_REASON)
+            return session, (await session.read_leader_row(verify_primary=False)).term
+        except BaseException:
+            session.terminate()
+            raise
 
     def _lose_leadership(self, reason: str) -> None:
         if self.term:

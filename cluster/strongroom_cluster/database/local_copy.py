@@ -1,11 +1,16 @@
-"""A node's local copy of the state: a cache that can be rebuilt from the database at any time."""
+"""A node's local copy of the state: a cache of the database, and the only source of entries that it has lost."""
 
 import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.decision import LocalCopyPosition
+from strongroom_cluster.database.divergence import LocalCopyPosition
+from strongroom_cluster.database.port import LogEntry
+from strongroom_cluster.database.retained import RetainedEntries
 from strongroom_cluster.errors import CommandInvalid
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.integrity.compaction import compact_live_store
@@ -16,12 +21,15 @@ from strongroom_cluster.replicas.quarantine import Quarantine
 from strongroom_cluster.snapshots.live_store import LiveStore
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_verify import matches_digest, read_digest_index, verify_file
-from strongroom_storage.entry import RESERVED_PREFIX
+from strongroom_storage.entry import BOOTSTRAP_PREFIXES, INDEX, KEYRING_KEY, RESERVED_PREFIX
 from strongroom_storage.errors import StoreCorrupt
 
 _log = structlog.get_logger("strongroom.database")
 
 HISTORY_KEY: Final = RESERVED_PREFIX + b"history"
+AHEAD_FILE: Final = "ahead-of-database"
+"""Marks a copy with entries that the database lacks. After a compaction, it would otherwise look merely outdated."""
+
 NOOP_ENTRY: Final = bytes([KIND_NOOP])
 """The no-op entry that starts a term."""
 
@@ -68,16 +76,50 @@ def _verify_or_discard(directory: StoreDirectory) -> bool:
 class LocalCopy(LiveStore):
     """Applies entries to the local copy."""
 
-    def __init__(self, backend: LMDBBackend, quarantine: Quarantine | None = None) -> None:
+    def __init__(
+        self, backend: LMDBBackend, quarantine: Quarantine | None = None, ahead_file: Path | None = None
+    ) -> None:
         super().__init__(backend, StateMachine(backend))
         self.quarantine = quarantine or Quarantine()
         self.applied_bytes = 0  # since startup
+        self.retained = RetainedEntries(self.machine.applied_index, self.machine.applied_term)
+        self.on_replaced.append(self.discard_retained_entries)
+        self._ahead_file = ahead_file
+        self._was_ahead = ahead_file is not None and ahead_file.exists()
 
     @property
     def position(self) -> LocalCopyPosition:
         """Return the position of the last applied entry."""
         history_id = self.backend.get(HISTORY_KEY) or b""
-        return LocalCopyPosition(self.machine.applied_index, self.machine.applied_term, history_id.decode())
+        return LocalCopyPosition(
+            self.machine.applied_index, self.machine.applied_term, history_id.decode(), self._was_ahead
+        )
+
+    def find_rekey_index(self) -> int:
+        """Return the index of the last change to a record of the seal or of the key shares, or 0.
+
+        Each new root key changes one of them. The keyring does not count, because it also stores usage counters.
+        """
+        index = 0
+        for prefix in set(BOOTSTRAP_PREFIXES) - {KEYRING_KEY}:
+            read_batch = self.backend.scan_records(prefix)
+            while (batch := read_batch(1)) and batch[0][0].startswith(prefix):
+                index = max(index, int.from_bytes(batch[0][1][: INDEX.size]))
+        return min(index, self.machine.applied_index)
+
+    def discard_retained_entries(self) -> None:
+        """Give up appending the entries so far again."""
+        self.retained.clear(self.machine.applied_index, self.machine.applied_term)
+
+    def record_comparison(self, *, is_ahead: bool) -> None:
+        """Record whether the database lacks entries of this copy, also for the next start."""
+        if is_ahead != self._was_ahead and self._ahead_file is not None:
+            with suppress(OSError):  # a full disk must not hide the divergence itself
+                if is_ahead:
+                    self._ahead_file.touch(0o600)
+                else:
+                    self._ahead_file.unlink()
+        self._was_ahead = is_ahead
 
     def record_history_id(self, history_id: str) -> None:
         """Record the history ID, the random ID of the database's log, unless the copy already has one."""
@@ -94,3 +136,4 @@ class LocalCopy(LiveStore):
             self.machine.apply_noop(index, term)
         else:
             raise CommandInvalid(f"entry {index} has the unsupported type {kind.hex()}")
+        self.retained.add(LogEntry(index, term, entry), time.monotonic())

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -12,19 +13,28 @@ from strongroom_cluster.database.appends import AppendQueue
 from strongroom_cluster.database.compaction import LogCompactor
 from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
 from strongroom_cluster.database.decision import (
-    LEASE_SECONDS,
+    RENEW_INTERVAL_SECONDS,
     LeaderRow,
     StallNotice,
     extend_lease_for_stall,
     is_leadership_free,
 )
 from strongroom_cluster.database.follower import DatabaseFollower, resolve_readers
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
-from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
+from strongroom_cluster.database.port import (
+    DatabaseDiverged,
+    DatabaseRejected,
+    DatabaseSession,
+    DatabaseUnreachable,
+    StoredSnapshot,
+)
+from strongroom_cluster.database.verifier import Check, LogVerifier
 from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.health.conditions import Condition, ConditionMonitor
 from strongroom_cluster.membership import Members
+from strongroom_cluster.network.identity import LogPosition
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -38,6 +48,12 @@ STEP_DOWN_WAIT_SECONDS: Final = 2.0
 
 DISK_FULL_RETRY_SECONDS: Final = 1.0
 """The retry delay after the local copy ran out of disk space."""
+
+REJECTED_CAMPAIGN_DELAY_SECONDS: Final = 1.0
+"""The delay after the database has rejected a term's first entry. During each attempt, this node appears to lead."""
+
+STARTUP_REPAIR_SECONDS: Final = 3.0
+"""How long a starting node that is ahead of the database waits for a running one to append the missing entries."""
 
 _APPLY_TIMEOUT_SECONDS: Final = 1.0
 _OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error message differs
@@ -62,6 +78,7 @@ class DatabaseLog(NotifyingLog):
         self,
         database: DatabaseConnector,
         copy: LocalCopy,
+        verifier: LogVerifier,
         leader_lease: LeaderLease,
         node_id: str,
         on_failure: Callable[[BaseException], None],
@@ -74,6 +91,9 @@ class DatabaseLog(NotifyingLog):
         self.conditions = ConditionMonitor()
         self.conditions.add_detector(Condition.DISK_FULL, lambda: self.is_blocked_by_full_disk)
         self.conditions.add_detector(Condition.QUARANTINED, lambda: copy.quarantine.is_active)
+        self.conditions.add_detector(Condition.DATABASE_DIVERGED, lambda: bool(verifier.divergence))
+        self.outage_cause: Incident | None = None
+        """Why this node could last not read or take over, until it sees a leader again."""
         self.leader: str | None = None
         """The leader's ID, as known to this node."""
         self.leader_address = ""
@@ -94,11 +114,12 @@ class DatabaseLog(NotifyingLog):
         """The number of reads rejected because the database did not respond."""
         self._database = database
         self._copy = copy
+        self.verifier = verifier
         self._leader_lease = leader_lease
         self._node_id = node_id
         self._on_failure = on_failure
         self._compactor = compactor
-        self._follower = DatabaseFollower(database, copy, self._on_applied, load_snapshot)
+        self._follower = DatabaseFollower(database, copy, verifier, self._on_applied, load_snapshot)
         self._appends = AppendQueue(
             leader_lease, copy, self._on_applied, self.wait_until_applied, partial(load_snapshot, None)
         )
@@ -184,7 +205,7 @@ class DatabaseLog(NotifyingLog):
         """Upgrade the cluster's format to `number`, if this node is active.
 
         Nothing changes unless all `node_ids` are connected and every connected node supports the new format.
-        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
         if self.is_active:
             await self._database.upgrade_format(self._leader_lease.term, node_ids, number)
@@ -231,16 +252,34 @@ class DatabaseLog(NotifyingLog):
         if peer == self._lease_holder:
             self._stall_notice = StallNotice(peer, term, time.monotonic())
 
+    # The SharedLog interface
+
+    async def is_node_connected(self, node_id: str) -> bool | None:
+        """Return whether a node uses this database, or None if the database does not respond."""
+        return await self._follower.is_node_connected(node_id)
+
+    def exchange_positions(self, peer_position: LogPosition | None) -> LogPosition:
+        """Record a member's position, and return this node's."""
+        return self.verifier.exchange_positions(peer_position, self._leader_lease.open_term)
+
     # Lifecycle
 
     async def start(self) -> None:
         """Catch up with the database and start following.
 
-        Raises DatabaseUnreachable, DatabaseRejected or LocalCopyDiverged.
+        Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        if self._follower_task is None:
-            self._record_leader_row(await self._follower.apply_new_entries())
-            self._follower_task = asyncio.get_running_loop().create_task(self._run(), name="database log")
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + STARTUP_REPAIR_SECONDS
+        while self._follower_task is None:
+            try:
+                self._record_leader_row(await self._follower.apply_new_entries())
+            except DatabaseDiverged:
+                if loop.time() >= deadline:
+                    raise
+                await asyncio.sleep(RETRY_DELAY_SECONDS)
+            else:
+                self._follower_task = loop.create_task(self._run(), name="database log")
 
     def add_campaign_condition(self, condition: Callable[[], bool]) -> None:
         """Compete for leadership only while a condition holds. It does not affect a leadership that is already held."""
@@ -285,15 +324,19 @@ class DatabaseLog(NotifyingLog):
     # Following
 
     async def _run(self) -> None:
+        poll_due_at = 0.0
         while not self._is_closing:
             readers = await self._follower.wait()
-            if self._leader_lease.first_term and not readers:
-                continue  # the leader has nothing to fetch
+            if not readers and self._leader_lease.open_term and time.monotonic() < poll_due_at:
+                continue  # the leader has nothing to fetch, and only keeps its session verified and in use
+            poll_due_at = time.monotonic() + RENEW_INTERVAL_SECONDS
             try:
                 await self._run_iteration(readers)
                 self.is_blocked_by_full_disk = False
                 self._log_recovery()
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
+                self.verifier.require(Check.PEERS)  # the tables may be missing because of a restore
+                self.outage_cause = Incident.UNREACHABLE if isinstance(error, ProposalTimedOut) else error.incident
                 self._log_outage(str(error))
                 resolve_readers(readers, None)
                 await asyncio.sleep(RETRY_DELAY_SECONDS)
@@ -317,7 +360,9 @@ class DatabaseLog(NotifyingLog):
             _log.warning("database unavailable", reason=reason)
 
     def _log_recovery(self) -> None:
-        if self._outage_reasons:
+        if self.leader is not None:
+            self.outage_cause = None
+        if self._outage_reasons and asyncio.get_running_loop().time() >= self._no_campaign_until:
             self._outage_reasons.clear()
             _log.info("database available again")
 
@@ -363,13 +408,12 @@ class DatabaseLog(NotifyingLog):
 
     async def _take_leadership(self, observed_row: LeaderRow) -> None:
         """Start a term, unless another node wins the race."""
-        if not await self._leader_lease.acquire(observed_row):
+        session = self._follower.session
+        if session is None or not await self._leader_lease.acquire(session, observed_row):
             return
         try:
-            while (leader_row := await self._follower.apply_new_entries()).term != self._leader_lease.term:
-                if leader_row.term > self._leader_lease.term:
-                    return
-                self._follower.close()  # the follower is connected to a server other than the one that granted the term
+            if (await self._follower.apply_new_entries()).term != self._leader_lease.term:
+                return
             index = self.applied_index + 1
             term = await self._leader_lease.append(index, [NOOP_ENTRY])
             if not term:
@@ -384,12 +428,24 @@ class DatabaseLog(NotifyingLog):
                 return
             self._appends.clear_stop()
             self._leader_task = asyncio.get_running_loop().create_task(self._serve_as_leader(), name="database leader")
+        except DatabaseRejected:
+            self._no_campaign_until = asyncio.get_running_loop().time() + REJECTED_CAMPAIGN_DELAY_SECONDS
+            raise
         finally:
             if self._leader_task is None:
-                await self._leader_lease.release()
+                await self._leader_lease.release(self._follower.session)
         _log.info("leadership acquired", node=self._node_id, term=term, index=index)
         self._notifier.set_state(LeadershipState.ACTIVE)
         self._set_leader(self._node_id)
+        await self._separate_sessions(session)
+
+    async def _separate_sessions(self, shared_session: DatabaseSession) -> None:
+        """Give reads their own session. If logins fail, as after a change of the password, they share the lease's."""
+        if self._follower.session is shared_session:
+            with suppress(DatabaseUnreachable, DatabaseRejected):
+                await self._follower.open_session()
+                if not self._leader_lease.term:  # it was released meanwhile, and left the session open
+                    shared_session.terminate()
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
@@ -403,16 +459,18 @@ class DatabaseLog(NotifyingLog):
         self._notifier.set_state(LeadershipState.STANDBY)
         self._set_leader(None)
         self._compactor.stop()
-        await self._leader_lease.release()
+        if not self._leader_lease.term and self._leader_lease.is_connected:
+            # If the tables were restored, this poll warns the standbys before they find the leadership free.
+            await asyncio.wait([self._follower.request_read_index()], timeout=RENEW_INTERVAL_SECONDS)
+        await self._leader_lease.release(self._follower.session)
         await asyncio.wait([compaction_task])
         self._leader_task = None
 
     def _record_leader_row(self, leader_row: LeaderRow) -> None:
         self.leader_address = leader_row.address
         self._lease_holder = leader_row.holder
-        has_leader = leader_row.is_connected and abs(leader_row.seconds_since_renewal) <= LEASE_SECONDS
-        self.term_if_leader_tags_writes = leader_row.term if has_leader else 0
-        self._set_leader(leader_row.holder if has_leader and leader_row.holder else None)
+        self.term_if_leader_tags_writes = leader_row.term if leader_row.has_leader else 0
+        self._set_leader(leader_row.holder if leader_row.has_leader else None)
 
     def _set_leader(self, leader: str | None) -> None:
         self.leader = leader

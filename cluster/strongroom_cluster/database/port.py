@@ -2,12 +2,16 @@
 
 Every operation raises DatabaseUnreachable or DatabaseRejected. One that takes a `term` is fenced: it has no effect
 unless the leader row still has that term. No operation leaves a transaction open, so a paused node blocks no other.
+
+Sessions and the term can survive a restore of the tables, so the leader's writes also name the end of the log.
 """
 
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple, Protocol
 
-from strongroom_cluster.database.decision import LeaderRow, LogExtent
+from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.divergence import LogExtent
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.errors import ClusterError
 
 CONNECT_TIMEOUT_SECONDS: Final = 2.0
@@ -16,6 +20,10 @@ QUERY_TIMEOUT_SECONDS: Final = 3.0
 CREATE_TABLES_TIMEOUT_SECONDS: Final = 30.0
 MAINTENANCE_TIMEOUT_SECONDS: Final = 30.0
 """The timeout of a statement of compaction, which processes many rows, but for which no request waits."""
+ABANDONED_SECONDS: Final = 2
+"""A node opens no session while a statement of this age still runs on a connection that it has closed."""
+IDLE_TIMEOUT_SECONDS: Final = 10
+"""The server frees a silent node's ID after this long. TCP keepalives cannot, because a proxy responds to them."""
 
 FETCH_ENTRIES_MAX: Final = 64
 FETCH_BYTES_MAX: Final = 16 << 20
@@ -32,13 +40,24 @@ later terms differ, so a node detects that its local copy belongs to the other l
 class DatabaseUnreachable(ClusterError):
     """The connection was lost or timed out. The statement may have been committed."""
 
+    def __init__(self, reason: str, incident: Incident = Incident.UNREACHABLE) -> None:
+        super().__init__(reason)
+        self.incident = incident
+
 
 class DatabaseRejected(ClusterError):
-    """The database rejected the request, and nothing was changed. `is_full` means that it is out of disk space."""
+    """The database rejected the request, and nothing was changed."""
 
-    def __init__(self, reason: str, *, is_full: bool = False) -> None:
+    def __init__(self, reason: str, incident: Incident = Incident.STATEMENT_REJECTED) -> None:
         super().__init__(reason)
-        self.is_full = is_full
+        self.incident = incident
+
+
+class DatabaseDiverged(DatabaseRejected):
+    """The log lacks entries that this node or a peer has applied, so this node must not use it."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason, Incident.DIVERGED)
 
 
 class DatabaseUnsupported(DatabaseRejected):
@@ -74,7 +93,7 @@ class StoredSnapshot(NamedTuple):
 
 
 class DatabaseSession(Protocol):
-    """A connection to a writable server, used by one task at a time. It is closed after DatabaseUnreachable."""
+    """A connection to a writable server, which runs one statement at a time. It is closed after DatabaseUnreachable."""
 
     @property
     def is_open(self) -> bool:
@@ -102,18 +121,18 @@ class DatabaseSession(Protocol):
     async def create_tables(self, initial_format: int) -> None:
         """Find the tables, or create them. Several nodes may do so at the same time."""
 
-    async def register(self, index: int, node_format: int) -> LogExtent:
-        """Prepare the session for the operations below, and return the log's history ID and last index.
-
-        The result includes the term of entry `index`. `node_format` is the latest data format version that this node
-        can read.
-        """
+    async def register(self, node_format: int) -> None:
+        """Prepare the session for the operations below. `node_format` is the latest format that this node can read."""
 
     async def claim_node_id(self) -> str | None:
         """Claim this node's ID, unless another process is connected with it.
 
-        Return that process's host, "" if its host is unknown, or None if there is no such process.
+        Return that process's host, "" if its host is unknown, or None if there is no such process. The server may
+        close this session if it is then idle for `IDLE_TIMEOUT_SECONDS`.
         """
+
+    async def is_node_connected(self, node_id: str) -> bool:
+        """Return whether a process has claimed a node ID in this database."""
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
         """Raise the format version to `number` if all `node_ids` are connected and all connected nodes support it."""
@@ -126,6 +145,20 @@ class DatabaseSession(Protocol):
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row from a verified primary, and the next durable entries above index `after`."""
 
+    # Detecting and repairing a loss
+
+    async def read_extent(self, index: int) -> LogExtent:
+        """Read the leader row, the end of the log and the term of entry `index`, all at one moment."""
+
+    async def is_log_table_recreated(self) -> bool:
+        """Return whether the log's table is newer than its rows, where `LeaderRow.table_id` cannot show a restore."""
+
+    async def repair_leader_row(self, row: LeaderRow, term: int, storage_format: int) -> bool:
+        """Raise the term and the format, unless the term or the last index differs from that in `row`.
+
+        A changed term has no holder.
+        """
+
     # Leading
 
     async def take_leadership(self, term: int, address: str) -> int:
@@ -137,14 +170,17 @@ class DatabaseSession(Protocol):
     async def advance_term(self, term: int) -> int:
         """Continue this node's leadership in a new term that belongs to this session. Return that term, or 0."""
 
-    async def renew(self, term: int) -> bool:
-        """Renew the lease, and return whether the term is still current."""
+    async def renew(self, term: int, applied_index: int) -> bool:
+        """Renew the lease. Return False if the term is over, or the log ends before `applied_index`."""
 
     async def release(self, term: int) -> None:
         """Release the leader's lease, so that another node can become the leader."""
 
     async def append(self, term: int, first: int, entries: Sequence[bytes]) -> bool:
-        """Commit all entries from index `first` on, or none, and renew the lease as needed. Return False if fenced."""
+        """Commit all entries from index `first` on, or none, and renew the lease as needed.
+
+        Return False if the term is over, or the log does not end just before `first`.
+        """
 
     async def find_entry(self, index: int) -> EntryStatus:
         """Return the term of the entry at an index, and whether a snapshot covers that index."""
@@ -153,6 +189,9 @@ class DatabaseSession(Protocol):
 
     async def measure_entries(self, after: int, last: int) -> int:
         """Return the total size of the entries above index `after`, up to index `last`."""
+
+    async def count_missing_rows(self, last: int) -> int:
+        """Count the parts of the latest snapshot, and the later entries up to index `last`, that the tables lack."""
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot, which is durable, or None."""
@@ -163,13 +202,13 @@ class DatabaseSession(Protocol):
     async def get_part(self, snapshot_id: int, number: int) -> bytes | None:
         """Return one part of a snapshot, or None if it was deleted."""
 
-    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
-        """Commit a snapshot if all its parts exist, and return whether it was committed."""
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot, applied_index: int) -> bool:
+        """Commit a snapshot if all its parts exist and the log reaches `applied_index`. Return whether it was."""
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of the entries up to `last`, and return whether there were any.
 
-        A committed snapshot covers these entries, so an implementation need not check `term`.
+        Nothing is deleted unless a committed snapshot covers `last`, so an implementation need not check `term`.
         """
 
     async def delete_old_snapshots(self, term: int) -> None:

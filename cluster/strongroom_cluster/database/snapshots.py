@@ -7,7 +7,7 @@ from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
 from strongroom_cluster.database.local_copy import HISTORY_KEY
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, StoredSnapshot
 from strongroom_cluster.snapshots.draft import StoreDraft
@@ -19,6 +19,10 @@ from strongroom_storage.io_thread import IOThread
 _log = structlog.get_logger("strongroom.database")
 
 PART_BYTES: Final = 1 << 20
+_REPAIR_ADVICE: Final = (
+    "keep the other nodes' directories. A node that has the data repairs the database when it becomes active. If"
+    " there is none, restore a backup"
+)
 _APPLIED_POSITION: Final = Struct(">QQ")
 
 
@@ -66,7 +70,7 @@ class DatabaseSnapshots:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
-            if not await session.commit_snapshot(self._get_term(), snapshot):
+            if not await session.commit_snapshot(self._get_term(), snapshot, self._database.applied_index):
                 raise DatabaseRejected("another node is the leader, or parts of the snapshot are missing")
         finally:
             self.end_upload(snapshot)
@@ -84,7 +88,7 @@ class DatabaseSnapshots:
             active_uploads = frozenset(self._active_uploads)
             # A commit that has timed out may still be running, and its parts look orphaned until it completes. It holds
             # the lock on the leader row, so the renewal waits for it.
-            if not await session.renew(term):
+            if not await session.renew(term, self._database.applied_index):
                 raise DatabaseRejected("another node is the leader")
             await session.delete_old_snapshots(term)
             while await session.delete_orphaned_parts(term, active_uploads):
@@ -94,18 +98,20 @@ class DatabaseSnapshots:
     async def load(self, session: DatabaseSession, draft: StoreDraft, after_index: int) -> None:
         """Download the latest snapshot into an empty draft, and sync it.
 
-        Raises DatabaseUnreachable, DatabaseRejected, StoreFull, or LocalCopyDiverged if there is no complete snapshot
+        Raises DatabaseUnreachable, DatabaseRejected, StoreFull, or LogUnreadable if there is no complete snapshot
         after index `after_index`.
         """
         failed_snapshot = None
         while True:
             snapshot = await session.find_latest_snapshot()
             if snapshot is not None and snapshot == failed_snapshot:
-                raise LocalCopyDiverged(
-                    f"the database lacks parts of the snapshot at index {snapshot.log_index}: restore a backup"
+                raise LogUnreadable(
+                    f"the database lacks parts of the snapshot at index {snapshot.log_index}: {_REPAIR_ADVICE}"
                 )
             if snapshot is None or snapshot.log_index <= after_index:
-                raise LocalCopyDiverged(f"the database lacks entry {after_index + 1}, and has no later snapshot")
+                raise LogUnreadable(
+                    f"the database lacks entry {after_index + 1}, and has no later snapshot: {_REPAIR_ADVICE}"
+                )
             if await self._fetch(session, snapshot, draft):
                 _log.info("snapshot loaded from the database", index=snapshot.log_index)
                 return

@@ -8,16 +8,18 @@ from functools import partial
 from pathlib import Path
 
 from strongroom_cluster.database.compaction import LOG_BYTES_MIN, TRAILING_ENTRIES, LogCompactor
-from strongroom_cluster.database.connector import DatabaseConnector, LocalCopyDiverged
+from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
+from strongroom_cluster.database.divergence import describe_remedies
 from strongroom_cluster.database.handover import DatabaseHandover
 from strongroom_cluster.database.history import DatabaseReader
 from strongroom_cluster.database.leadership import LeaderLease
-from strongroom_cluster.database.local_copy import LocalCopy, open_backend
+from strongroom_cluster.database.local_copy import AHEAD_FILE, LocalCopy, open_backend
 from strongroom_cluster.database.log import DatabaseLog
-from strongroom_cluster.database.port import DatabaseDialect, DatabaseSession
+from strongroom_cluster.database.port import DatabaseDialect, DatabaseDiverged, DatabaseSession
 from strongroom_cluster.database.rebuild import rebuild_state
 from strongroom_cluster.database.restore import DatabaseRestorer
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
+from strongroom_cluster.database.verifier import Check, LogVerifier
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT
@@ -25,6 +27,7 @@ from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHand
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.history import LogHistory
+from strongroom_cluster.network.identity import LogPosition
 from strongroom_cluster.network.identity_guard import IdentityGuard
 from strongroom_cluster.network.peer_connections import PeerConnections
 from strongroom_cluster.port import LeadershipState
@@ -102,7 +105,10 @@ class DatabaseStore:
         )
         self.stored_addresses: Mapping[str, str] = {}
         """The cluster address in each node's record, reachable or not. The node layer sets them."""
-        guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses)
+        guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses, shared_log=log)
+        log.verifier.query_peers = self._query_peer_positions
+        self.incidents = database.incidents
+        # The guard admits only nodes that use this database, so every connected peer is a member.
         self.peer_connections = PeerConnections(
             settings.host, settings.port, None, handle_forwarded, lambda _node: True, log, guard
         )
@@ -141,6 +147,15 @@ class DatabaseStore:
             self.peer_connections.connect_to_leader(
                 "" if leader == self.settings.node_id else leader, self.log.leader_address
             )
+
+    async def _query_peer_positions(self) -> list[LogPosition]:
+        """Exchange positions with the reachable nodes. A sealed node lacks a certificate, but serves nothing."""
+        if not self.peer_connections.is_open:
+            return []
+        query = partial(self.peer_connections.identity_guard.query, position=self.log.exchange_positions(None))
+        peers = {name: address for name, address in self.stored_addresses.items() if name != self.settings.node_id}
+        reports = await asyncio.gather(*map(query, peers, peers.values()))
+        return [report.position for report in reports if report is not None and report.position is not None]
 
     @property
     def shared_backend(self) -> LMDBBackend:
@@ -187,18 +202,26 @@ class DatabaseStore:
         """Create the tables if they are missing, and catch up with the database. Raises StorageError."""
         try:
             await self._database.create_tables(
-                self.settings.connect_retries_max, self.format_limit, must_exist=self.settings.tables_must_exist
+                self.settings.connect_retries_max, self.format_limit, error_if_missing=self._describe_missing_tables()
             )
             await self._database.claim_node_id(self.settings.address)
             await self.log.start()
             if self.settings.vault_tables and self.is_empty:
                 await self._database.reject_vault_data(self.settings.vault_tables)
-        except LocalCopyDiverged as error:
+        except (DatabaseDiverged, LogUnreadable) as error:
             raise StoreCorrupt(str(error)) from error
         except ClusterError as error:
             raise StorageError(f"the database cannot be used: {error}") from error
         self._files.start_trimming_memory_map()
         self._handover_task = asyncio.create_task(self.handover.run(), name="database handover")
+
+    def _describe_missing_tables(self) -> str:
+        """Return why this node must not create the tables, or "". New tables would make a restore fail halfway."""
+        reason = "no Strongroom tables found: check the database name and `table`"
+        if self._copy.position.history_id:
+            remedies = describe_remedies(str(self.directory))
+            return f"{reason}, or restore all tables from one backup. A node with data creates none. {remedies}"
+        return f"{reason}. Vault's table is not supported" if self.settings.tables_must_exist else ""
 
     def connect(self, credentials: NodeCredentials) -> None:
         """Open the cluster port, or renew its certificate if it is open. Raises OSError if the address is in use."""
@@ -206,6 +229,7 @@ class DatabaseStore:
             self.peer_connections.apply_credentials(credentials)
         else:
             self.peer_connections.open(credentials)
+            self.log.verifier.require(Check.PEERS)
             self._connect_to_leader(self.log.leader)
 
     def set_isolated(self, *, is_isolated: bool) -> None:
@@ -271,9 +295,10 @@ def open_database_store(
     except BaseException:
         directory.unlock()
         raise
-    copy = LocalCopy(backend, Quarantine(directory.path))
-    database = DatabaseConnector(settings.dialect, lambda: copy.position, directory.path, settings.node_id)
-    leader_lease = LeaderLease(database, settings.node_id, settings.address)
+    copy = LocalCopy(backend, Quarantine(directory.path), directory.path / AHEAD_FILE)
+    database = DatabaseConnector(settings.dialect, lambda: copy.position, settings.node_id)
+    verifier = LogVerifier(database, copy, str(directory.path))
+    leader_lease = LeaderLease(database, verifier, settings.node_id, settings.address)
     snapshots = DatabaseSnapshots(database, lambda: leader_lease.term)
     compactor = LogCompactor(
         database, copy, snapshots, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
@@ -301,7 +326,7 @@ def open_database_store(
                 draft.store.close()
                 copy.replace(draft.file, is_restored=session is None).unlink(missing_ok=True)
 
-    log = DatabaseLog(database, copy, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
+    log = DatabaseLog(database, copy, verifier, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
     store = DatabaseStore(
         settings, StoreFiles(directory, copy), copy, database, log, handle_forwarded, clock, snapshots
     )

@@ -1,17 +1,21 @@
-"""Migrate the entire state into an empty database, or out of a database that has no leader."""
+"""Migrate the entire state into an empty database, or out of a database that has no leader or a node's local copy."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
 from strongroom_cluster.database.decision import LEASE_SECONDS
-from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, open_database_store
+from strongroom_cluster.database.store import STAGED_DIRECTORY, DatabaseSettings, DatabaseStore, open_database_store
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN
+from strongroom_cluster.recovery import StoreDirectory
+from strongroom_cluster.replicas.quarantine import MARKER_FILE
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
+from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
+from strongroom_storage.backends.lmdb_verify import verify_file
 
 LEADERSHIP_TIMEOUT_SECONDS: Final = LEASE_SECONDS + 2
 """How long to wait for leadership. It outlasts the lease of a node that crashed without stepping down."""
@@ -57,6 +61,31 @@ async def open_database_state(settings: DatabaseSettings) -> AsyncIterator[Expor
     async with hold_leadership(replace(settings, tables_must_exist=True)) as store:
         with open_state(store.backend, store.log.members.format) as state:
             yield state
+
+
+def is_local_copy(path: Path) -> bool:
+    """Return whether a directory is a node's copy of a database. File storage has a journal, and stages nothing."""
+    return (
+        (path / STAGED_DIRECTORY).is_dir() and (path / "store" / DATA_FILE).exists() and not (path / "journal").exists()
+    )
+
+
+@contextmanager
+def open_local_copy_state(path: Path) -> Iterator[ExportedState]:
+    """Yield the state in a stopped node's copy. It may be the last one, so nothing is repaired. Raises StorageError."""
+    with ExitStack() as closing:
+        directory = StoreDirectory(path)
+        closing.callback(directory.unlock)
+        if (path / MARKER_FILE).exists():
+            raise TransferRejected(
+                "this node's store is corrupt and quarantined: use another node's directory; if there is none, delete"
+                f" {path / MARKER_FILE} to accept its records"
+            )
+        directory.read_marker()
+        verify_file(directory.live / DATA_FILE, needs_digest=directory.has_digests)
+        backend = LMDBBackend(directory.live, has_digest=True)
+        closing.callback(backend.close)
+        yield closing.enter_context(open_state(backend, directory.format))
 
 
 @asynccontextmanager

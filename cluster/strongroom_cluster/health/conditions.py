@@ -26,6 +26,7 @@ class Condition(StrEnum):
     DISK_FULL = "disk_full"
     DISK_HUNG = "disk_hung"
     CLUSTER_CONFLICT = "cluster_conflict"
+    DATABASE_DIVERGED = "database_diverged"
 
 
 class Severity(IntEnum):
@@ -65,6 +66,7 @@ EFFECTS: Final[dict[str, Effects]] = {
     Condition.DISK_FULL:             Effects(Severity.UNABLE,    can_serve=True,  can_read=True,  can_commit=False),
     Condition.DISK_HUNG:             Effects(Severity.UNABLE,    can_serve=False, can_read=True,  can_commit=False),
     Condition.CLUSTER_CONFLICT:      Effects(Severity.UNABLE,    can_serve=False, can_read=False, can_commit=False),
+    Condition.DATABASE_DIVERGED:     Effects(Severity.UNABLE,    can_serve=False, can_read=False, can_commit=False),
 }  # fmt: skip
 
 _UNKNOWN_EFFECTS: Final = Effects(Severity.REJECTING, can_serve=False, can_read=True, can_commit=True)

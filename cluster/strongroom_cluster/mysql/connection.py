@@ -10,6 +10,7 @@ from typing import Any, Final
 from pymysql.constants import CLIENT
 from pymysql.err import Error
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     CONNECT_TIMEOUT_SECONDS,
     QUERY_TIMEOUT_SECONDS,
@@ -34,7 +35,7 @@ PROFILE_CACHE_TTL_SECONDS: Final = 5.0
 # first SQL comment, and only MySQL the second.
 _SET_SESSION_VARIABLES: Final = (
     "SET NAMES utf8mb4, SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', sql_safe_updates = 0,"
-    " autocommit = 1, completion_type = 'NO_CHAIN',"
+    " autocommit = 1, completion_type = 'NO_CHAIN', time_zone = '+00:00',"
     " sql_big_selects = 1, sql_select_limit = 1000000, innodb_lock_wait_timeout = 10, lock_wait_timeout = 30,"
     " wait_timeout = 3600 /*M! , max_statement_time = 0 */ /*!80000 , max_execution_time = 0 */"
 )
@@ -59,7 +60,7 @@ class StatementFailed(DatabaseRejected):
     """The server rolled a statement back with the error number `code`."""
 
     def __init__(self, code: int, reason: str) -> None:
-        super().__init__(reason, is_full=code in _DISK_FULL_ERRORS)
+        super().__init__(reason, Incident.DISK_FULL if code in _DISK_FULL_ERRORS else Incident.STATEMENT_REJECTED)
         self.code = code
 
 
@@ -88,14 +89,16 @@ class _Driver(TLSEnforcingConnection):
 
 
 class MySQLConnection:
-    """One connection in autocommit mode, used by one task at a time. It is closed after DatabaseUnreachable."""
+    """One connection in autocommit mode, which runs one statement at a time. It is closed after DatabaseUnreachable."""
 
     profile: ServerProfile
     """The server's properties, such as whether it is read-only, as derived from its system variables."""
 
     def __init__(self, driver: _Driver, server: str) -> None:
         self.server = server
+        self.thread_id = int(driver.thread_id())  # the server's ID for this connection
         self._driver = driver
+        self._lock = asyncio.Lock()
         self._is_idle = True
         self._profile_read_at = 0.0
 
@@ -118,6 +121,10 @@ class MySQLConnection:
 
         A statement that times out is not killed, and may still commit; only its connection is closed.
         """
+        async with self._lock:
+            return await self._send(statement, timeout_seconds)
+
+    async def _send(self, statement: str | bytes, timeout_seconds: float) -> int:
         self._is_idle = False
         timer = StallTolerantTimer(timeout_seconds, self.terminate)
         try:
@@ -188,7 +195,9 @@ async def _log_in(address: MySQLAddress) -> MySQLConnection:
         raise DatabaseUnreachable(f"{server} did not respond within {CONNECT_TIMEOUT_SECONDS:.0f} s") from error
     except Error as error:
         code, reason = _describe_error(error)
-        raise (DatabaseRejected if code in _LOGIN_ERRORS else DatabaseUnreachable)(f"{server}: {reason}") from error
+        if code in _LOGIN_ERRORS:
+            raise DatabaseRejected(f"{server}: {reason}", Incident.LOGIN_REJECTED) from error
+        raise DatabaseUnreachable(f"{server}: {reason}") from error
     except OSError as error:
         raise DatabaseUnreachable(f"{server}: {str(error) or type(error).__name__}") from error
     except _CONNECTION_ERRORS as error:

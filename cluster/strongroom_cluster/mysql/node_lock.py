@@ -3,21 +3,19 @@
 # ruff: noqa: S608 -- names and values are quoted
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
 import structlog
 
-from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
-from strongroom_cluster.mysql.address import MySQLAddress
-from strongroom_cluster.mysql.connection import MySQLConnection, connect
+from strongroom_cluster.database.port import IDLE_TIMEOUT_SECONDS, DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.mysql.connection import MySQLConnection
 from strongroom_cluster.mysql.schema import LockNames, Tables
 
 _log = structlog.get_logger("strongroom.mysql")
 
 PING_INTERVAL_SECONDS: Final = 1.0
-IDLE_TIMEOUT_SECONDS: Final = 10
-"""The server frees an unreachable node's lock after this idle time. It must be below `DUPLICATE_NODE_WAIT_SECONDS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,8 +43,8 @@ class NodeLock:
     keepalives, so the lock needs a connection that is never idle for long.
     """
 
-    def __init__(self, address: MySQLAddress, tables: Tables) -> None:
-        self._address = address
+    def __init__(self, connect: Callable[[], Awaitable[MySQLConnection]], tables: Tables) -> None:
+        self._connect = connect
         self._tables = tables
         self._connection: MySQLConnection | None = None
         self._is_held = False
@@ -67,7 +65,7 @@ class NodeLock:
         connection = self._connection
         if connection is None or not connection.is_open:
             self._disconnect()
-            connection = self._connection = await connect(self._address)
+            connection = self._connection = await self._connect()
             await connection.execute(f"SET SESSION wait_timeout = {IDLE_TIMEOUT_SECONDS}")
         lock_name = registration.locks.build_node_lock_name(registration.node_id_hash)
         if self._is_held:

@@ -65,6 +65,10 @@ class Tables:
         self.nodes = self._qualify("nodes")
         self.snapshots = self._qualify("states")
         self.snapshot_parts = self._qualify("state")
+        self.last_index_sql = (
+            f"GREATEST(COALESCE((SELECT MAX(log_index) FROM {self.log}), 0),"
+            f" COALESCE((SELECT MAX(log_index) FROM {self.snapshots}), 0))"
+        )
 
     def _qualify(self, suffix: str) -> str:
         return self.qualify(f"{self._prefix}_{suffix}")
@@ -96,6 +100,24 @@ class Tables:
         return (
             "SELECT table_name, engine FROM information_schema.tables"
             f" WHERE table_schema = {quote_text(self._database)} AND table_name IN ({names}) AND engine <> 'InnoDB'"
+        )
+
+    def build_term_sql(self, index: int | str) -> str:
+        """Build the expression for the term at an index, which is a number or an expression."""
+        return (
+            f"COALESCE((SELECT term FROM {self.log} WHERE log_index = {index}),"
+            f" (SELECT MAX(term) FROM {self.snapshots} WHERE log_index = {index}))"
+        )
+
+    def build_recreation_query(self) -> str:
+        """Build a query that returns a row if the log's table was created after the last renewal of the lease.
+
+        The time of creation has whole seconds, so the same second counts too.
+        """
+        return (
+            f"SELECT 1 FROM information_schema.tables WHERE table_schema = {quote_text(self._database)}"
+            f" AND table_name = {quote_text(f'{self._prefix}_log')}"
+            f" AND create_time + INTERVAL 1 SECOND > (SELECT renewed FROM {self.leader})"
         )
 
     def derive_lock_names(self, history_id: str) -> "LockNames":

@@ -9,7 +9,8 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow
+from strongroom_cluster.database.divergence import LogExtent
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
     CREATE_TABLES_TIMEOUT_SECONDS,
@@ -60,10 +61,6 @@ class MySQLSession:
         self._node_lock = node_lock
         self._node_id = node_id
         self._renewed_at = 0.0
-        self._last_index_sql = (
-            f"GREATEST(COALESCE((SELECT MAX(log_index) FROM {tables.log}), 0),"
-            f" COALESCE((SELECT MAX(log_index) FROM {tables.snapshots}), 0))"
-        )
 
     @property
     def is_open(self) -> bool:
@@ -115,23 +112,15 @@ class MySQLSession:
             name, engine = rows[0]
             raise DatabaseUnsupported(f"table {name} has ENGINE = {engine}, and only InnoDB can fence a former leader")
 
-    async def register(self, index: int, node_format: int) -> LogExtent:
-        """Derive the lock names, verify that the session can commit, and return the state of the log.
-
-        The result holds the log's random ID (`history_id`), its last index, the term of entry `index`, and the
-        cluster's format version.
-        """
+    async def register(self, node_format: int) -> None:
+        """Derive the lock names from the log's random ID, and verify that the session can commit."""
         tables = self._tables
-        history_id, last_index, term, cluster_format = await self._read_from_leader_row(
-            f"history, {self._last_index_sql}, COALESCE((SELECT term FROM {tables.log} WHERE log_index = {index}),"
-            f" (SELECT MAX(term) FROM {tables.snapshots} WHERE log_index = {index})), format"
-        )
+        (history_id,) = await self._read_from_leader_row("history")
         self._registration = NodeRegistration(
             quote_node_id_hash(self._node_id), node_format, tables.derive_lock_names(history_id)
         )
         if self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
-        return LogExtent(history_id, last_index, term, cluster_format)
 
     async def claim_node_id(self) -> str | None:
         """Take the node's lock, or return the host of the process that has it."""
@@ -141,6 +130,11 @@ class MySQLSession:
             f"SELECT host FROM {self._tables.nodes} WHERE node = {self._registration.node_id_hash}"
         )
         return rows[0][0] if rows else ""
+
+    async def is_node_connected(self, node_id: str) -> bool:
+        """Return whether any process holds the lock for a node ID."""
+        lock_name = self._registration.locks.build_node_lock_name(quote_node_id_hash(node_id))
+        return (await self._query(f"SELECT IS_USED_LOCK({lock_name})"))[0][0] is not None
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
         """Raise the cluster's format version to `number` if every running node supports it.
@@ -160,28 +154,26 @@ class MySQLSession:
 
     async def read_leader_row(self, *, verify_primary: bool) -> LeaderRow:
         """Read the leader row."""
-        await self._connection.refresh_profile()
-        (
-            term,
-            holder,
-            address,
-            lease_age,
-            lock_owner,
-            last_index,
-            cluster_format,
-            read_only,
-        ) = await self._read_from_leader_row(
-            f"term, holder, address, {_LEASE_AGE},"
-            f" IS_USED_LOCK({self._registration.locks.build_term_lock_name('term')}),"
-            f" {self._last_index_sql}, format, CONCAT(@@global.read_only)"  # else MariaDB's JSON has an unquoted OFF
-        )
-        self._connection.require_writable(read_only)
+        leader_row, _ = await self._read_leader_row_with()
         if verify_primary and self._connection.profile.is_synchronous:
             await self._commit_dummy_write()
-        is_connected = bool(holder) and lock_owner is not None
-        return LeaderRow(
-            term, holder, address, lease_age / _MICROSECONDS_PER_SECOND, is_connected, last_index, cluster_format
+        return leader_row
+
+    async def _read_leader_row_with(self, *expressions: str) -> tuple[LeaderRow, list[Any]]:
+        """Read the leader row and the values of further expressions, in one statement."""
+        await self._connection.refresh_profile()
+        columns = (
+            f"term, holder, address, {_LEASE_AGE},"
+            f" IS_USED_LOCK({self._registration.locks.build_term_lock_name('term')}),"
+            f" {self._tables.last_index_sql}, format, UNIX_TIMESTAMP(renewed),"
+            " CONCAT(@@global.read_only)"  # else MariaDB's JSON has an unquoted OFF
         )
+        values = await self._read_from_leader_row(", ".join((columns, *expressions)))
+        term, holder, address, lease_age, lock_owner, last_index, storage_format, renewed_at, read_only, *rest = values
+        self._connection.require_writable(read_only)
+        is_connected = bool(holder) and lock_owner is not None
+        age_seconds = lease_age / _MICROSECONDS_PER_SECOND
+        return LeaderRow(term, holder, address, age_seconds, is_connected, last_index, storage_format, renewed_at), rest
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row, and in a second statement the entries if there are new ones."""
@@ -194,9 +186,12 @@ class MySQLSession:
         rows = await self._query(
             f"SELECT log_index, term, data FROM {log} AS e WHERE log_index {span} AND (SELECT COALESCE(SUM(size), 0)"
             f" FROM {log} AS b WHERE b.log_index {span} AND b.log_index < e.log_index) < {FETCH_BYTES_MAX}"
+            f" AND EXISTS (SELECT 1 FROM {self._tables.leader} WHERE id = 1 AND term = {leader_row.term})"
             " ORDER BY log_index",
             timeout_seconds=compute_timeout(FETCH_BYTES_MAX),
         )
+        if not rows:  # they were compacted, or the log has changed between the two statements
+            leader_row = await self.read_leader_row(verify_primary=True)
         return leader_row, [LogEntry(*row) for row in rows]
 
     async def _commit_dummy_write(self) -> None:
@@ -213,6 +208,28 @@ class MySQLSession:
         if not rows:
             raise DatabaseRejected(f"the row of {self._tables.leader} is missing: restore all tables from one backup")
         return json.loads(rows[0][0])
+
+    # Detecting and repairing a loss
+
+    async def read_extent(self, index: int) -> LogExtent:
+        """Read the leader row, the end of the log and the term of entry `index`."""
+        tables = self._tables
+        row, (history_id, last_term, term) = await self._read_leader_row_with(
+            "history", tables.build_term_sql(tables.last_index_sql), tables.build_term_sql(index)
+        )
+        return LogExtent(row, history_id, last_term or 0, term)
+
+    async def is_log_table_recreated(self) -> bool:
+        """Compare the table's time of creation with the leader row. No ID of a table is the same on a replica."""
+        return bool(await self._query(self._tables.build_recreation_query()))
+
+    async def repair_leader_row(self, row: LeaderRow, term: int, storage_format: int) -> bool:
+        """Raise the term and the format, unless the term or the last index has changed."""
+        assignments = f"format = GREATEST(format, {storage_format})"
+        if term != row.term:
+            assignments += f", term = {term}, holder = ''"
+        condition = f" AND {self._tables.last_index_sql} = {row.last_index}"
+        return await self._update_leader_row(row.term, assignments, condition)
 
     # Leading
 
@@ -249,10 +266,11 @@ class MySQLSession:
                 return next_term
         raise DatabaseRejected("GET_LOCK does not grant the lock for a new term")
 
-    async def renew(self, term: int) -> bool:
+    async def renew(self, term: int, applied_index: int) -> bool:
         """Renew the lease."""
         self._renewed_at = time.monotonic()
-        return await self._update_leader_row(term, "renewed = UTC_TIMESTAMP(6)")
+        condition = f" AND {self._tables.last_index_sql} >= {applied_index}"
+        return await self._update_leader_row(term, "renewed = UTC_TIMESTAMP(6)", condition)
 
     async def release(self, term: int) -> None:
         """Release the leader's lease."""
@@ -271,7 +289,7 @@ class MySQLSession:
             raise DatabaseRejected(
                 f"the write needs {len(statement)} bytes, and the database's max_allowed_packet is {limit}"
             )
-        if time.monotonic() > self._renewed_at + RENEW_INTERVAL_SECONDS and not await self.renew(term):
+        if time.monotonic() > self._renewed_at + RENEW_INTERVAL_SECONDS and not await self.renew(term, first - 1):
             return False
         return bool(await self._execute(statement, timeout_seconds=compute_timeout(len(statement))))
 
@@ -292,6 +310,16 @@ class MySQLSession:
             timeout_seconds=MAINTENANCE_TIMEOUT_SECONDS,
         )
         return int(rows[0][0] or 0)
+
+    async def count_missing_rows(self, last: int) -> int:
+        """Count the missing parts and entries."""
+        snapshot = await self.find_latest_snapshot() or StoredSnapshot(-1, 0, 0, 0)
+        rows = await self._query(
+            f"SELECT (SELECT COUNT(*) FROM {self._tables.snapshot_parts} WHERE id = {snapshot.id}) + COUNT(*)"
+            f" FROM {self._tables.log} WHERE log_index > {snapshot.log_index} AND log_index <= {last}",
+            timeout_seconds=MAINTENANCE_TIMEOUT_SECONDS,
+        )
+        return snapshot.part_count + max(last - snapshot.log_index, 0) - int(rows[0][0])
 
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
@@ -316,14 +344,14 @@ class MySQLSession:
         )
         return rows[0][0] if rows else None
 
-    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot, applied_index: int) -> bool:
         """Commit a snapshot if all its parts exist. Like an append, this locks the leader row."""
         tables = self._tables
         return bool(
             await self._execute(
                 f"INSERT INTO {tables.snapshots} SELECT {snapshot.id}, {snapshot.log_index}, {snapshot.term},"
                 f" {snapshot.part_count}"
-                f" FROM {tables.leader} WHERE id = 1 AND term = {term}"
+                f" FROM {tables.leader} WHERE id = 1 AND term = {term} AND {tables.last_index_sql} >= {applied_index}"
                 f" AND (SELECT COUNT(*) FROM {tables.snapshot_parts} WHERE id = {snapshot.id})"
                 f" = {snapshot.part_count} FOR UPDATE"
             )
@@ -332,7 +360,9 @@ class MySQLSession:
     async def delete_entries(self, term: int, last: int) -> bool:  # noqa: ARG002
         """Delete one batch of entries. The term is not checked, because reading the leader row would block appends."""
         return await self._delete(
-            f"{self._tables.log} WHERE log_index <= {last} ORDER BY log_index LIMIT {_DELETE_ENTRIES_MAX}"
+            f"{self._tables.log} WHERE log_index <= {last}"
+            f" AND EXISTS (SELECT 1 FROM {self._tables.snapshots} AS s WHERE s.log_index >= {last})"
+            f" ORDER BY log_index LIMIT {_DELETE_ENTRIES_MAX}"
         )
 
     async def delete_old_snapshots(self, term: int) -> None:  # noqa: ARG002
@@ -361,7 +391,7 @@ class MySQLSession:
 
 
 def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]) -> bytes:
-    """Build the statement that inserts entries only if `term` is current.
+    """Build the statement that inserts entries only if `term` is current, and they continue the log.
 
     FOR UPDATE locks the leader row until the commit. Without it a new leader would not wait for this statement, and the
     entries of the old term could appear after the new leader has read the end of the log.
@@ -371,8 +401,8 @@ def build_append(tables: Tables, term: int, first: int, entries: Sequence[bytes]
         for index, data in enumerate(entries, first)
     ]
     head = f"INSERT INTO {tables.log} (term, log_index, size, data) SELECT term, ".encode()
-    fence = f" WHERE id = 1 AND term = {term} FOR UPDATE".encode()
-    if len(rows) == 1:  # the usual case, which needs no temporary table
+    fence = f" WHERE id = 1 AND term = {term} AND {tables.last_index_sql} = {first - 1} FOR UPDATE".encode()
+    if len(rows) == 1:  # the usual case, which needs no derived table
         return b"".join([head, rows[0], b" FROM ", tables.leader.encode(), fence])
     selects = b" UNION ALL SELECT ".join(rows)
     return b"".join([head, b"i, s, d FROM ", tables.leader.encode(), b" JOIN (SELECT ", selects, b") AS e", fence])

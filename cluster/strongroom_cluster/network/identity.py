@@ -46,6 +46,16 @@ REASONS: Final = {
 }
 
 
+class LogPosition(msgspec.Struct, frozen=True):
+    """The last entry that a node has applied from a database's log, which the database may since have lost."""
+
+    history_id: str
+    index: int
+    term: int
+    highest_term: int = 0  # that the node has seen in the leader row
+    leading_term: int = 0  # in which the node may still acknowledge a write, or 0
+
+
 class IdentityQuery(msgspec.Struct, frozen=True):
     """A query for which of these certificates the receiver owns. `last_index` requests a verdict on the sender.
 
@@ -55,6 +65,7 @@ class IdentityQuery(msgspec.Struct, frozen=True):
     nonce: str = ""
     fingerprints: tuple[str, ...] = ()
     last_index: int | None = None
+    position: LogPosition | None = None  # requests the receiver's position in return
 
 
 class ClusterView(msgspec.Struct, frozen=True):
@@ -73,6 +84,7 @@ class IdentityReport(msgspec.Struct, frozen=True):
     is_dialing: bool = False
     verdict: Verdict = Verdict.UNCONTESTED
     view: ClusterView | None = None  # None for a release without this protocol
+    position: LogPosition | None = None
 
 
 class PeerState(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 import structlog
@@ -20,6 +20,7 @@ from strongroom_cluster.network.identity import (
     ClusterView,
     IdentityQuery,
     IdentityReport,
+    LogPosition,
     PeerState,
     Verdict,
     judge_process,
@@ -27,6 +28,7 @@ from strongroom_cluster.network.identity import (
 from strongroom_cluster.tls.certificates import CertificateInvalid, claims_node_id, identify_peer
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.dial import dial_peer
+from strongroom_cluster.tls.rejections import RejectionLog
 from strongroom_storage.crypto.entropy import random_bytes
 
 _log = structlog.get_logger("strongroom.transport")
@@ -53,10 +55,21 @@ def compute_fingerprint(tls: ssl.SSLObject) -> str:
     return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
 
 
+class SharedLog(Protocol):
+    """A log in a database. A cluster on a copy of that database has the same CA, so certificates cannot exclude it."""
+
+    async def is_node_connected(self, node_id: str) -> bool | None:
+        """Return whether a node with this ID uses this node's database, or None if the database does not respond."""
+
+    def exchange_positions(self, peer_position: LogPosition | None) -> LogPosition:
+        """Record a member's position, and return this node's."""
+
+
 class IdentityGuard:
     """Decides whether a connection comes from a member or its copy, and responds to the queries of other nodes.
 
     `get_addresses` returns the stored addresses by node ID. With Raft, `get_view` and `get_peer_state` supply the rest.
+    With a database, `shared_log` does.
     """
 
     def __init__(
@@ -66,6 +79,7 @@ class IdentityGuard:
         *,
         get_view: Callable[[], ClusterView] = ClusterView,
         get_peer_state: Callable[[str], PeerState] = lambda _peer: PeerState(),
+        shared_log: SharedLog | None = None,
         timeout_seconds: float = QUERY_TIMEOUT_SECONDS,
     ) -> None:
         self.duplicate_count = 0
@@ -75,6 +89,8 @@ class IdentityGuard:
         self._get_addresses = get_addresses
         self._get_view = get_view
         self._get_peer_state = get_peer_state
+        self._shared_log = shared_log
+        self._rejection_log = RejectionLog()
         self._context: ssl.SSLContext | None = None
         self._fingerprint = ""
         self._own_fingerprints: set[str] = set()  # one for each unseal and change of the CAs
@@ -119,7 +135,7 @@ class IdentityGuard:
         except CertificateInvalid:
             return True  # each protocol rejects and logs this
         fingerprint = compute_fingerprint(tls)
-        if peer not in self._get_addresses():
+        if peer not in self._get_addresses() and self._shared_log is None:
             return True  # each protocol has its own rule for non-members
         if not is_raft_link and self._accepted.get(peer) == fingerprint:
             self._track_connection(transport, peer, fingerprint)
@@ -130,6 +146,10 @@ class IdentityGuard:
         self, transport: asyncio.Transport, peer: str, fingerprint: str, *, is_raft_link: bool
     ) -> bool:
         remote_address = transport.get_extra_info("peername")
+        if self._shared_log is not None and not (is_connected := await self._shared_log.is_node_connected(peer)):
+            reason = "the database does not respond" if is_connected is None else "the peer does not use this database"
+            self._rejection_log.report_rejection(reason, peer)
+            return False
         verdict = await self._judge(peer, fingerprint, is_raft_link=is_raft_link)
         if transport.is_closing():
             return False
@@ -149,6 +169,8 @@ class IdentityGuard:
     ) -> Verdict:
         if peer == self._node_id:  # after a swap of addresses, a node may dial itself
             return Verdict.CONFIRMED if fingerprint in self._own_fingerprints else Verdict.DUPLICATE
+        if peer not in self._get_addresses():
+            return Verdict.UNCONTESTED
         key = (peer, fingerprint, is_raft_link)
         if key not in self._reports:
             self._reports[key] = self._start_task(self._query_member(key))
@@ -202,13 +224,14 @@ class IdentityGuard:
         *,
         fingerprints: tuple[str, ...] = (),
         last_index: int | None = None,
+        position: LogPosition | None = None,
         timeout_seconds: float | None = None,
     ) -> IdentityReport | None:
         """Query the node at `address`. Return None unless a node with the ID `peer` responds in time."""
         if peer == self._node_id:
             fingerprints = (self._fingerprint,)
-        query = IdentityQuery(random_bytes(_NONCE_BYTES).hex(), fingerprints, last_index)
-        needs_second_query = last_index is not None and peer != self._node_id
+        query = IdentityQuery(random_bytes(_NONCE_BYTES).hex(), fingerprints, last_index, position)
+        needs_second_query = (last_index is not None or position is not None) and peer != self._node_id
         self._own_nonces.add(query.nonce)
         try:
             async with asyncio.timeout(timeout_seconds or self.timeout_seconds * (2 if needs_second_query else 1)):
@@ -293,7 +316,26 @@ class IdentityGuard:
             verdict = await self._judge(peer, fingerprint, last_index=query.last_index)
         fingerprints = frozenset(self._own_fingerprints.intersection(query.fingerprints))
         is_dialing = self._get_peer_state(peer).is_dialed
-        return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view())
+        position = await self._exchange_positions(peer, fingerprint, query.position)
+        return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view(), position)
+
+    async def _exchange_positions(
+        self, peer: str, fingerprint: str, position: LogPosition | None
+    ) -> LogPosition | None:
+        """Return this node's position, unless the peer is known to belong to another cluster.
+
+        A position that is ahead stops its receiver, so this node records only that of a proven member.
+        """
+        if position is None or self._shared_log is None:
+            return None
+        if self._accepted.get(peer) == fingerprint:
+            return self._shared_log.exchange_positions(position)
+        is_connected, verdict = await asyncio.gather(
+            self._shared_log.is_node_connected(peer), self._judge(peer, fingerprint)
+        )
+        if is_connected is False or verdict.is_copy:
+            return None
+        return self._shared_log.exchange_positions(position if is_connected and verdict is Verdict.CONFIRMED else None)
 
 
 async def _connect(address: str, context: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import asyncpg
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     CONNECT_TIMEOUT_SECONDS,
     CREATE_TABLES_TIMEOUT_SECONDS,
@@ -36,7 +37,7 @@ _SETTINGS: Final = {
 # The first query of a session runs under the role's search path, so all its names are schema-qualified.
 _DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
-    " pg_catalog.current_setting('synchronous_standby_names')"
+    " pg_catalog.current_setting('synchronous_standby_names'), pg_catalog.pg_backend_pid()"
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
 _SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
@@ -53,15 +54,17 @@ _CONNECTION_ERRORS: Final = (asyncpg.InterfaceError, asyncpg.InternalClientError
 
 
 class PostgresqlConnection:
-    """One connection, used by one task at a time. It is closed after `DatabaseUnreachable`."""
+    """One connection, which runs one query at a time. It is closed after `DatabaseUnreachable`."""
 
     def __init__(self, connection: "asyncpg.Connection[Any]", server: str) -> None:
         self.server = server
         self.schemas: list[str] = []
         """The search path that the role or the URL gave the session, before `connect` overrode it."""
         self.fsync = self.standby_names = ""  # the server's settings at login
+        self.backend_pid = 0
         self._connection = connection
         self._warning = ""
+        self._lock = asyncio.Lock()
         connection.add_log_listener(self._record_warning)
 
     @property
@@ -82,6 +85,10 @@ class PostgresqlConnection:
         A query is never canceled, because the server would then report a commit that its standby may not have. The
         connection is terminated instead. For the same reason, a response with a warning raises DatabaseUnreachable.
         """
+        async with self._lock:
+            return await self._fetch(query, arguments, timeout_seconds)
+
+    async def _fetch(self, query: str, arguments: tuple[object, ...], timeout_seconds: float) -> "list[asyncpg.Record]":
         timer = StallTolerantTimer(timeout_seconds, self.terminate)
         try:
             rows: list[asyncpg.Record] = await self._connection.fetch(query, *arguments)
@@ -90,7 +97,8 @@ class PostgresqlConnection:
             if is_unusable or getattr(error, "severity_en", "ERROR") != "ERROR":
                 self.terminate()
                 raise DatabaseUnreachable(f"{self.server}: {error}") from error
-            raise DatabaseRejected(str(error), is_full=error.sqlstate == _DISK_FULL) from error
+            incident = Incident.DISK_FULL if error.sqlstate == _DISK_FULL else Incident.STATEMENT_REJECTED
+            raise DatabaseRejected(str(error), incident) from error
         except _CONNECTION_ERRORS as error:
             self.terminate()
             raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
@@ -132,7 +140,8 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], application
     """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
     session = await _log_in(address, server, application_name, max_cached_statement_lifetime=0)
     try:
-        session.schemas, session.fsync, session.standby_names = (await session.query(_DESCRIBE_SERVER))[0]
+        (row,) = await session.query(_DESCRIBE_SERVER)
+        session.schemas, session.fsync, session.standby_names, session.backend_pid = row
         await session.query(_PIN_SEARCH_PATH)
         await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
@@ -187,7 +196,7 @@ async def _log_in(
                 **driver_options,
             )
     except (asyncpg.InvalidAuthorizationSpecificationError, asyncpg.InvalidCatalogNameError) as error:
-        raise DatabaseRejected(f"{server_address}: {error}") from error
+        raise DatabaseRejected(f"{server_address}: {error}", Incident.LOGIN_REJECTED) from error
     except TimeoutError as error:
         raise DatabaseUnreachable(
             f"{server_address} did not respond within {time.monotonic() - started_at:.0f} s"

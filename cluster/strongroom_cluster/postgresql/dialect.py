@@ -1,12 +1,23 @@
 """A node's access to PostgreSQL."""
 
-from strongroom_cluster.database.port import DatabaseSession
+from typing import Final
+
+from strongroom_cluster.database.incidents import Incident
+from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.postgresql.address import DatabaseAddress
-from strongroom_cluster.postgresql.connection import connect, require_session_mode
+from strongroom_cluster.postgresql.connection import PostgresqlConnection, connect, require_session_mode
 from strongroom_cluster.postgresql.durability import list_durability_risks
 from strongroom_cluster.postgresql.schema import build_statements
 from strongroom_cluster.postgresql.session import PostgresqlSession, SessionContext
 from strongroom_storage.crypto.entropy import random_bytes
+
+# By the application name, this also finds the backends of the node's earlier processes. One that waits for its client
+# is behind a broken link, which says nothing about the server.
+_FIND_ABANDONED_BACKENDS: Final = (
+    "SELECT wait_event FROM pg_stat_get_activity(NULL) WHERE application_name = current_setting('application_name')"
+    " AND datid = (SELECT datid FROM pg_stat_get_activity(pg_backend_pid())) AND pid <> ALL ($1::int[])"
+    " AND state = 'active' AND wait_event_type <> 'Client' AND query_start < now() - $2::int * interval '1 second'"
+)
 
 
 class PostgresqlDialect:
@@ -21,6 +32,7 @@ class PostgresqlDialect:
         process_id = int.from_bytes(random_bytes(4), "big") >> 1
         self._context = SessionContext(table, may_create_tables, process_id, build_statements(table))
         self._session_mode_servers: set[int] = set()  # indexes of the servers that passed `require_session_mode`
+        self._connections: list[PostgresqlConnection] = []
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:
         """Open a session; see `DatabaseDialect`."""
@@ -29,8 +41,26 @@ class PostgresqlDialect:
             await require_session_mode(self._address, host_port, application_name)
             self._session_mode_servers.add(server)
         connection = await connect(self._address, host_port, application_name)
+        try:
+            await self._require_no_abandoned_backend(connection)
+        except BaseException:
+            connection.terminate()
+            raise
         durability_risks = list_durability_risks(connection.fsync, connection.standby_names, self.server_count)
         return PostgresqlSession(connection, self._context, node_id, durability_risks)
+
+    async def _require_no_abandoned_backend(self, connection: PostgresqlConnection) -> None:
+        """Raise DatabaseUnreachable while a statement that has timed out is still waiting on the server.
+
+        Its backend does not notice the closed socket, so each retry would take another of the server's connections.
+        """
+        self._connections = [other for other in self._connections if other.is_open] + [connection]
+        open_pids = [other.backend_pid for other in self._connections]
+        if rows := await connection.query(_FIND_ABANDONED_BACKENDS, open_pids, ABANDONED_SECONDS):
+            raise DatabaseUnreachable(
+                f"{connection.server} has not completed an earlier statement, which waits for {rows[0][0]}",
+                Incident.BLOCKED,
+            )
 
     async def close(self) -> None:
         """Do nothing, because each lock belongs to a session and is released when that session closes."""

@@ -13,7 +13,13 @@ built-in one. Tables are therefore named with their schema.
 from dataclasses import dataclass, fields
 from typing import Final
 
-from strongroom_cluster.database.port import FETCH_BYTES_MAX, FETCH_ENTRIES_MAX, TERM_STEP_MAX, TablePrefixInvalid
+from strongroom_cluster.database.port import (
+    FETCH_BYTES_MAX,
+    FETCH_ENTRIES_MAX,
+    IDLE_TIMEOUT_SECONDS,
+    TERM_STEP_MAX,
+    TablePrefixInvalid,
+)
 from strongroom_cluster.formats import LATEST_FORMAT
 
 NAME_BYTES_MAX: Final = 56
@@ -56,7 +62,10 @@ class Statements:
     create: str
     find_schema: str
     register: str
-    find_duplicates: str
+    lock_node_id: str
+    find_node_locks: str
+    read_extent: str
+    repair_leader_row: str
     verify_primary: str
     read_leader: str
     read_leader_and_verify: str
@@ -70,6 +79,7 @@ class Statements:
     advance_term: str
     find_entry: str
     measure_entries: str
+    count_missing_rows: str
     find_latest_snapshot: str
     put_part: str
     get_part: str
@@ -91,10 +101,14 @@ _IS_LEADER_CONNECTED: Final = (
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
 )
 _LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
+_TERM_AT: Final = (
+    "coalesce((SELECT term FROM {{log}} WHERE index = {0}), (SELECT max(term) FROM {{states}} WHERE index = {0}))"
+)
 _LEADER_ROW: Final = (
     "l.term, l.holder, l.address, extract(epoch FROM clock_timestamp() - l.renewed)::float8 AS seconds_since_renewal, "
     + _IS_LEADER_CONNECTED.format(row="l")
     + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
+    + " date_part('epoch', l.renewed) AS renewed_at, pg_relation_filenode({log_name}::regclass) AS table_id,"
     + " current_setting('synchronous_standby_names') AS standbys"
 )
 _ENTRIES: Final = (
@@ -108,9 +122,9 @@ _ASSIGN_TO_THIS_SESSION: Final = (
     " started = (SELECT s.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS s)"
 )
 _TERM_IS_CURRENT: Final = "SELECT FROM {lead} WHERE term = $1"
-# Each session holds a shared advisory lock with two keys: one for the cluster and node ID, and one for the process.
+# The follower's session holds a shared advisory lock with two keys: the cluster and node ID, and the process.
 _NODE_KEY: Final = "hashtext(l.history || {})"
-# Each session also holds the format lock, a shared advisory lock with one 64-bit key. The upper half of the key is this
+# Each session holds the format lock, a shared advisory lock with one 64-bit key. The upper half of the key is this
 # constant ("STRO"), and the lower half is the latest storage format version that the session's node supports. The
 # first release with this storage takes no such lock, and reads format 2.
 _FORMAT_LOCK_CLASS_ID: Final = 0x5354524F
@@ -118,6 +132,7 @@ _SELECT_LOCKS: Final = (
     "SELECT pid, classid::bigint, objid::bigint, objsubid FROM pg_locks WHERE locktype = 'advisory'"
     " AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 )
+_RENEW: Final = "UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1"
 _NEXT_TERM: Final = f"term + 1 + floor(random() * {TERM_STEP_MAX})::bigint"
 
 
@@ -128,15 +143,25 @@ _TEMPLATES: Final = Statements(
         " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
     ),
     register=(
-        "SELECT l.history::text, l.format, "
-        + _LAST_INDEX
-        + " AS last_index, coalesce((SELECT term FROM {log} WHERE index = $1),"
-        " (SELECT max(term) FROM {states} WHERE index = $1)) AS term,"
-        " current_setting('synchronous_standby_names') AS standbys,"
-        f" pg_advisory_lock_shared({_FORMAT_LOCK_CLASS_ID << 32} + $4::int) AS format_lock,"
-        f" pg_advisory_lock_shared({_NODE_KEY.format('$2::text')}, $3::int) AS node_lock FROM {{lead}} AS l"
+        "SELECT current_setting('synchronous_standby_names') AS standbys,"
+        f" pg_advisory_lock_shared({_FORMAT_LOCK_CLASS_ID << 32} + $1::int) AS format_lock FROM {{lead}}"
     ),
-    find_duplicates=(
+    # PostgreSQL 13 lacks the setting.
+    lock_node_id=(
+        f"SELECT pg_advisory_lock_shared({_NODE_KEY.format('$2::text')}, $1::int),"
+        " CASE WHEN current_setting('idle_session_timeout', true) IS NOT NULL"
+        f" THEN set_config('idle_session_timeout', '{IDLE_TIMEOUT_SECONDS}s', false) END FROM {{lead}} AS l"
+    ),
+    read_extent=(
+        f"SELECT {_LEADER_ROW}, l.history::text, {_TERM_AT.format(_LAST_INDEX)} AS last_term,"
+        f" {_TERM_AT.format('$1')} AS entry_term FROM {{lead}} AS l"
+    ),
+    repair_leader_row=(
+        "UPDATE {lead} SET holder = CASE WHEN term = $3 THEN holder ELSE '' END,"
+        " backend = CASE WHEN term = $3 THEN backend ELSE 0 END, term = $3, format = greatest(format, $4)"
+        f" WHERE term = $1 AND {_LAST_INDEX} = $2 RETURNING term"
+    ),
+    find_node_locks=(
         "SELECT host((SELECT client_addr FROM pg_stat_get_activity(k.pid))) AS host"
         f" FROM {{lead}} AS l, ({_SELECT_LOCKS}) AS k"
         f" WHERE k.objsubid = 2 AND k.objid <> $1::bigint AND k.classid = {_NODE_KEY.format('$2::text')} & 4294967295"
@@ -163,10 +188,10 @@ _TEMPLATES: Final = Statements(
         " OR abs(extract(epoch FROM clock_timestamp() - renewed)) > $4) RETURNING term"
     ),
     append=(
-        "WITH renewal AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
+        f"WITH renewal AS ({_RENEW} AND {_LAST_INDEX} + 1 = ($2::bigint[])[1] RETURNING 1)"
         " INSERT INTO {log} SELECT i, $1, d FROM unnest($2::bigint[], $3::bytea[]) AS e(i, d), renewal RETURNING index"
     ),
-    renew="UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING term",
+    renew=f"{_RENEW} AND {_LAST_INDEX} >= $2 RETURNING term",
     release="UPDATE {lead} SET holder = '', address = '', backend = 0 WHERE term = $1 RETURNING term",
     advance_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
     find_entry=(
@@ -174,19 +199,25 @@ _TEMPLATES: Final = Statements(
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered_by_snapshot"
     ),
     measure_entries="SELECT coalesce(sum(octet_length(data)), 0)::bigint FROM {log} WHERE index > $1 AND index <= $2",
+    count_missing_rows=(
+        "SELECT s.parts - (SELECT count(*) FROM {state} WHERE id = s.id) + greatest($1 - s.index, 0)"
+        " - (SELECT count(*) FROM {log} WHERE index > s.index AND index <= $1) FROM (SELECT id, index, term, parts"
+        " FROM {states} UNION ALL SELECT -1, 0, 0, 0 ORDER BY index DESC, term DESC LIMIT 1) AS s"
+    ),
     find_latest_snapshot="SELECT id, index, term, parts FROM {states} ORDER BY index DESC, term DESC LIMIT 1",
     put_part="INSERT INTO {state} VALUES ($1, $2, $3)",
     get_part="SELECT data FROM {state} WHERE id = $1 AND part = $2",
     # This updates the leader row, as an append does. The next leader therefore waits for it, and never deletes the
     # parts of a snapshot that is about to be committed.
     commit_snapshot=(
-        "WITH renewal AS (UPDATE {lead} SET renewed = clock_timestamp() WHERE term = $1 RETURNING 1)"
+        f"WITH renewal AS ({_RENEW} AND {_LAST_INDEX} >= $6 RETURNING 1)"
         " INSERT INTO {states} SELECT $2, $3, $4, $5::int FROM renewal"
         " WHERE (SELECT count(*) FROM {state} WHERE id = $2) = $5::int RETURNING id"
     ),
     delete_entries=(
         "WITH deleted AS (DELETE FROM {log} WHERE EXISTS (" + _TERM_IS_CURRENT + ") AND index IN"
-        " (SELECT index FROM {log} WHERE index <= $2 ORDER BY index LIMIT $3) RETURNING 1)"
+        " (SELECT index FROM {log} WHERE index <= $2 ORDER BY index LIMIT $3)"
+        " AND EXISTS (SELECT FROM {states} WHERE index >= $2) RETURNING 1)"
         " SELECT count(*) FROM deleted HAVING count(*) > 0"
     ),
     delete_old_snapshots=(
@@ -199,7 +230,7 @@ _TEMPLATES: Final = Statements(
         " SELECT count(*) FROM deleted HAVING count(*) > 0"
     ),
     # The server completes a VACUUM even if its client has exited. The session therefore stops representing the node,
-    # or else `find_duplicates` would reject the node's restart. `upgrade_format` ignores the new application name.
+    # or else it would count as an abandoned statement. `upgrade_format` also ignores the new application name.
     prepare_vacuum=(
         "SELECT set_config('application_name', 'strongroom-vacuum', false), pg_advisory_unlock_all(),"
         " set_config('lock_timeout', $1, false), set_config('vacuum_cost_delay', '0', false)"
@@ -218,7 +249,7 @@ def build_statements(prefix: str, schema: str = "", initial_format: int = LATEST
     names = {name: qualifier + quote_identifier(f"{prefix}_{name}") for name in ("lead", "log", "states", "state")}
     statements = {
         field.name: getattr(_TEMPLATES, field.name).format(
-            name=quote_literal(f"{prefix}_lead"), format=initial_format, **names
+            name=quote_literal(f"{prefix}_lead"), log_name=quote_literal(names["log"]), format=initial_format, **names
         )
         for field in fields(Statements)
     }

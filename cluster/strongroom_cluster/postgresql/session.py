@@ -6,7 +6,8 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow, LogExtent
+from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow
+from strongroom_cluster.database.divergence import LogExtent
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
     MAINTENANCE_TIMEOUT_SECONDS,
@@ -21,6 +22,7 @@ from strongroom_cluster.postgresql.schema import Statements, build_statements, q
 _log = structlog.get_logger("strongroom.postgresql")
 
 _CREATE_LOCK_KEY: Final = 0x5354524F4E47  # "STRONG": the advisory lock for creating the tables
+_NO_PROCESS_ID: Final = -1
 # Rows deleted per statement, so that no statement runs long.
 _DELETE_ENTRIES_MAX: Final = 1000
 _DELETE_PARTS_MAX: Final = 64
@@ -98,22 +100,30 @@ class PostgresqlSession:
             rows = await self._query(find_schema, schemas)
         self._sql = context.statements = build_statements(context.table, rows[0][0])
 
-    async def register(self, index: int, node_format: int) -> LogExtent:
-        """Publish this node's ID and storage format as advisory locks, and verify that the session can commit."""
-        rows = await self._query(self._sql.register, index, self._node_id, self._context.process_id, node_format)
-        if not rows:
-            raise DatabaseRejected(
-                f"the row of {self._context.table}_lead is missing: restore all tables from one backup"
-            )
-        row = rows[0]
+    async def register(self, node_format: int) -> None:
+        """Publish this node's storage format as an advisory lock, and verify that the session can commit."""
+        row = self._require_one_row(await self._query(self._sql.register, node_format))
         if row["standbys"]:  # the server's synchronous_standby_names setting
             await self._run_verifying_query(self._sql.verify_primary)
-        return LogExtent(row["history"], row["last_index"], row["term"], row["format"])
+
+    def _require_one_row(self, rows: list[Any]) -> Any:
+        """Return the leader row. A restore removes it for a while, and a dump loaded over the tables adds another."""
+        if len(rows) != 1:
+            problem = "exists more than once" if rows else "is missing"
+            raise DatabaseRejected(
+                f"the row of {self._context.table}_lead {problem}: restore all tables from one backup"
+            )
+        return rows[0]
 
     async def claim_node_id(self) -> str | None:
-        """Return the host of another process that holds an advisory lock for this node's ID, or None."""
-        duplicates = await self._query(self._sql.find_duplicates, self._context.process_id, self._node_id)
+        """Take the advisory lock for this node's ID. Return the host of another process that has one, or None."""
+        self._require_one_row(await self._query(self._sql.lock_node_id, self._context.process_id, self._node_id))
+        duplicates = await self._query(self._sql.find_node_locks, self._context.process_id, self._node_id)
         return (duplicates[0]["host"] or "") if duplicates else None
+
+    async def is_node_connected(self, node_id: str) -> bool:
+        """Return whether any process holds the advisory lock for a node ID."""
+        return bool(await self._query(self._sql.find_node_locks, _NO_PROCESS_ID, node_id))
 
     async def upgrade_format(self, term: int, number: int, node_ids: Collection[str]) -> bool:
         """Upgrade the storage format to version `number` if the advisory locks show that all nodes support it."""
@@ -125,7 +135,7 @@ class PostgresqlSession:
         rows = await (
             self._read(sql.read_leader, sql.read_leader_and_verify) if verify_primary else self._query(sql.read_leader)
         )
-        return _parse_leader_row(rows[0])
+        return _parse_leader_row(self._require_one_row(rows))
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row and the next entries in one statement."""
@@ -138,10 +148,10 @@ class PostgresqlSession:
 
         `verifying_query` also commits a WAL record, which proves that the server is still the primary.
         """
-        rows = [] if self._context.has_synchronous_standbys else await self._query(query, *arguments)
-        if not rows or rows[0]["standbys"]:
+        rows = None if self._context.has_synchronous_standbys else await self._query(query, *arguments)
+        if rows is None or (rows and rows[0]["standbys"]):
             rows = await self._run_verifying_query(verifying_query, *arguments)
-        self._context.has_synchronous_standbys = bool(rows[0]["standbys"])
+        self._context.has_synchronous_standbys = bool(self._require_one_row(rows[:1])["standbys"])
         return rows
 
     async def _run_verifying_query(self, query: str, *arguments: object) -> list[Any]:
@@ -159,6 +169,19 @@ class PostgresqlSession:
                 )
             raise
 
+    async def read_extent(self, index: int) -> LogExtent:
+        """Read the leader row, the end of the log and the term of entry `index`."""
+        row = self._require_one_row(await self._query(self._sql.read_extent, index))
+        return LogExtent(_parse_leader_row(row), row["history"], row["last_term"] or 0, row["entry_term"])
+
+    async def is_log_table_recreated(self) -> bool:
+        """Return False, because the leader row has the number of the table's file."""
+        return False
+
+    async def repair_leader_row(self, row: LeaderRow, term: int, storage_format: int) -> bool:
+        """Raise the term and the format, unless the term or the last index has changed."""
+        return bool(await self._query(self._sql.repair_leader_row, row.term, row.last_index, term, storage_format))
+
     async def take_leadership(self, term: int, address: str) -> int:
         """Start a new term if no other node holds the leader's lease."""
         rows = await self._query(self._sql.take_leadership, term, self._node_id, address, LEASE_SECONDS)
@@ -169,9 +192,9 @@ class PostgresqlSession:
         rows = await self._query(self._sql.advance_term, term)
         return int(rows[0]["term"]) if rows else 0
 
-    async def renew(self, term: int) -> bool:
+    async def renew(self, term: int, applied_index: int) -> bool:
         """Renew the lease."""
-        return bool(await self._query(self._sql.renew, term))
+        return bool(await self._query(self._sql.renew, term, applied_index))
 
     async def release(self, term: int) -> None:
         """Release the leader's lease."""
@@ -189,6 +212,10 @@ class PostgresqlSession:
         """Return the total size of a range of entries."""
         return int((await self._run_maintenance(self._sql.measure_entries, after, last))[0][0])
 
+    async def count_missing_rows(self, last: int) -> int:
+        """Count the missing parts and entries."""
+        return int((await self._run_maintenance(self._sql.count_missing_rows, last))[0][0])
+
     async def find_latest_snapshot(self) -> StoredSnapshot | None:
         """Return the latest committed snapshot."""
         rows = await self._query(self._sql.find_latest_snapshot)
@@ -203,9 +230,9 @@ class PostgresqlSession:
         rows = await self._query(self._sql.get_part, snapshot_id, number)
         return rows[0]["data"] if rows else None
 
-    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot) -> bool:
+    async def commit_snapshot(self, term: int, snapshot: StoredSnapshot, applied_index: int) -> bool:
         """Commit a snapshot if all its parts exist."""
-        return bool(await self._query(self._sql.commit_snapshot, term, *snapshot))
+        return bool(await self._query(self._sql.commit_snapshot, term, *snapshot, applied_index))
 
     async def delete_entries(self, term: int, last: int) -> bool:
         """Delete one batch of entries."""
@@ -252,4 +279,6 @@ def _parse_leader_row(row: Any) -> LeaderRow:
         row["is_connected"],
         row["last_index"],
         row["format"],
+        row["renewed_at"],
+        row["table_id"],
     )

@@ -7,7 +7,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from strongroom_cluster.database.store import DatabaseSettings
-from strongroom_cluster.database.transfer import import_state_into_database, open_database_state, require_empty_database
+from strongroom_cluster.database.transfer import (
+    import_state_into_database,
+    is_local_copy,
+    open_database_state,
+    open_local_copy_state,
+    require_empty_database,
+)
 from strongroom_cluster.membership import MEMBERS_KEY, Members, encode_members
 from strongroom_cluster.raft.store import RaftSettings, RaftStore, open_raft_store
 from strongroom_cluster.replicas.quarantine import MARKER_FILE
@@ -52,7 +58,12 @@ def _require_source_directory(config: ServerConfig) -> Path:
 
 @asynccontextmanager
 async def _open_file_state(config: ServerConfig) -> AsyncIterator[ExportedState]:
-    store = open_store(_require_source_directory(config))
+    directory = _require_source_directory(config)
+    if is_local_copy(directory):
+        with open_local_copy_state(directory) as state:
+            yield state
+        return
+    store = open_store(directory)
     store.set_format_limit(store.format)  # the source must remain usable by its own release
     try:
         await store.start()

@@ -12,6 +12,7 @@ import asyncpg
 import pytest
 from support.harness.clusters.database_cluster import build_storage_settings
 from support.harness.polling import wait_until
+from support.servers.databases.administration import create_account
 from support.servers.databases.mysql_server import MySQLServer, run_sql
 from support.servers.databases.postgres import Postgres
 
@@ -20,6 +21,7 @@ from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, o
 from strongroom_cluster.mysql.schema import quote_identifier
 from strongroom_cluster.mysql.session import MySQLSession
 from strongroom_cluster.postgresql.session import PostgresqlSession
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_node.storages.registry import find_storage
 
 
@@ -37,6 +39,7 @@ class DatabaseHarness:
         self.stores: dict[str, DatabaseStore] = {}
         self.failures: list[BaseException] = []
         self.settings: dict[str, int] = {}
+        self.ca = generate_ca()
 
     @property
     def is_mysql(self) -> bool:
@@ -58,6 +61,15 @@ class DatabaseHarness:
         if campaigns:
             store.log.start_campaigning()
         return store
+
+    def connect_peers(self) -> None:
+        """Open the cluster ports, as an unseal does, and tell each node the addresses."""
+        for name, store in self.stores.items():
+            if not store.peer_connections.is_open:
+                store.connect(issue_node_certificate(self.ca, name))
+        addresses = {name: f"127.0.0.1:{store.peer_connections.port}" for name, store in self.stores.items()}
+        for store in self.stores.values():
+            store.stored_addresses = addresses
 
     async def stop(self, name: str) -> None:
         await self.stores.pop(name).close()
@@ -111,3 +123,11 @@ async def harness(tmp_path: Path, database_server: Postgres | MySQLServer) -> As
     database_harness = DatabaseHarness(tmp_path, database_server.url)
     yield database_harness
     await database_harness.close()
+
+
+@pytest.fixture
+def account(harness: DatabaseHarness, database_server: Postgres | MySQLServer):
+    """Give the harness a database of its own, with an unprivileged user."""
+    account = create_account(database_server)
+    harness.url = account.url
+    return account

@@ -1,11 +1,13 @@
 """The outcome of an append that the database rejects or does not respond to."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 from support.harness.polling import wait_until
 
 from strongroom_cluster.database.decision import LeaderRow
+from strongroom_cluster.database.incidents import IncidentLog
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.port import DatabaseUnreachable, EntryStatus
 from strongroom_cluster.errors import ProposalTimedOut
@@ -14,18 +16,27 @@ TERM = 7
 
 
 class FakeDatabase:
-    """A connector and its session. If `entry` is set, an append gets no response and the log then holds that entry."""
+    """A connector, its session and a verifier. With an `entry`, an append gets no response and the log then has that."""
 
     is_open = True
+    highest_term = applied_index = 0
 
     def __init__(self, entry=None):
         self.not_isolated = asyncio.Event()
         self.not_isolated.set()
         self.term = TERM - 1
         self.entry = entry
+        self.holder = "a"
+        self.incidents = IncidentLog()
 
-    async def open(self):
+    async def open_unverified(self):
         return self
+
+    async def read_leader_row(self, **_options):
+        return LeaderRow(self.term, self.holder, "a:1", 0.0, False, 0)
+
+    async def compare(self, _session, _check):
+        return SimpleNamespace(row=await self.read_leader_row())
 
     def terminate(self):
         pass
@@ -39,7 +50,7 @@ class FakeDatabase:
         self.term += 1
         return self.term
 
-    async def renew(self, term):
+    async def renew(self, term, _index):
         return term == self.term
 
     async def append(self, term, _first, _entries):
@@ -52,8 +63,8 @@ class FakeDatabase:
 
 
 async def acquire_lease(database):
-    lease = LeaderLease(database, "a", "a:1")
-    assert await lease.acquire(LeaderRow(TERM - 1, "", "", 0.0, False, 0))
+    lease = LeaderLease(database, database, "a", "a:1")
+    assert await lease.acquire(database, LeaderRow(TERM - 1, "", "", 0.0, False, 0))
     return lease
 
 
@@ -81,6 +92,16 @@ async def test_append_after_a_leader_change_fails_and_the_old_leader_steps_down(
     database.term += 1
     assert await lease.append(1, [b"x"]) == 0
     assert (lease.term, lease.first_term) == (0, 0)
+
+
+@pytest.mark.parametrize("change", [{"term": TERM - 1}, {"holder": ""}, {"highest_term": TERM + 1}])
+async def test_outcome_of_an_interrupted_append_is_unknown_if_no_later_term_fences_it(change):
+    database = FakeDatabase(EntryStatus(None, False))
+    lease = await acquire_lease(database)
+    vars(database).update(change)
+    with pytest.raises(ProposalTimedOut):
+        await lease.append(1, [b"x"])
+    assert lease.term == 0
 
 
 async def test_lease_renewal_after_a_leader_change_makes_the_old_leader_step_down():

@@ -12,10 +12,11 @@ from strongroom_cluster.database.port import LogEntry
 
 
 class FakeDatabase:
-    """A connector and its session, which returns `row` and one of `pages` for each fetch."""
+    """A connector, a verifier and a session, which returns `row` and one of `pages` for each fetch."""
 
-    is_open = is_position_verified = True
-    history_id = "h"
+    is_open = True
+    unverified_index = -1
+    report_count = 0
 
     def __init__(self, term=7, last_index=0, pages=()):
         self.not_isolated = asyncio.Event()
@@ -24,11 +25,20 @@ class FakeDatabase:
         self.pages = list(pages)
         self.on_query = lambda: None
 
-    async def open(self):
+    async def open_unverified(self):
         return self
 
-    def record_format(self, _format):
+    async def claim_node_id(self):
         pass
+
+    async def verify_if_due(self, _session):
+        pass
+
+    def require(self, _check):
+        pass
+
+    def accept(self, _row, _index):
+        return True
 
     async def read_leader_row(self, *, verify_primary):
         assert verify_primary
@@ -44,9 +54,6 @@ class FakeCopy:
         self.machine = SimpleNamespace(applied_index=0)
         self.applied = []
 
-    def record_history_id(self, _history_id):
-        pass
-
     def apply(self, index, _term, _data):
         self.applied.append(index)
         self.machine.applied_index = index
@@ -55,7 +62,9 @@ class FakeCopy:
 def create_log(database, lease):
     copy = FakeCopy()
     copy.machine.applied_index = 5
-    log = DatabaseLog(database, copy, lease, "a", on_failure=pytest.fail, load_snapshot=pytest.fail, compactor=None)
+    log = DatabaseLog(
+        database, copy, database, lease, "a", on_failure=pytest.fail, load_snapshot=pytest.fail, compactor=None
+    )
     log._on_applied()
     return log
 
@@ -105,11 +114,24 @@ async def test_follower_applies_new_entries_or_loads_a_snapshot_if_they_do_not_c
     pages, is_position_verified, applied
 ):
     database, copy = FakeDatabase(last_index=3, pages=pages), FakeCopy()
-    database.is_position_verified = is_position_verified
+    database.unverified_index = -1 if is_position_verified else 0
 
     async def load(_session):
         copy.applied.append("snapshot")
         copy.machine.applied_index = 3
 
-    await DatabaseFollower(database, copy, lambda: None, load).apply_new_entries()
+    await DatabaseFollower(database, copy, database, lambda: None, load).apply_new_entries()
     assert copy.applied == applied
+
+
+async def test_follower_discards_entries_that_arrive_after_it_has_reported_its_position():
+    database, copy = FakeDatabase(last_index=1, pages=[[1, 2], [1]]), FakeCopy()
+    fetch = database.fetch_entries
+
+    async def report_during_fetch(after):
+        database.report_count = 1
+        return await fetch(after)
+
+    database.fetch_entries = report_during_fetch
+    await DatabaseFollower(database, copy, database, lambda: None, pytest.fail).apply_new_entries()
+    assert copy.applied == [1]

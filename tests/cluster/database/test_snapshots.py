@@ -114,6 +114,7 @@ async def test_log_without_its_first_entries_is_rejected(harness: DatabaseHarnes
     leader = await harness.leader()
     await leader.log.propose(write("k", b"v"))
     await leader.log.propose(write("k", b"v"))
+    await harness.stop("a")  # it would repair the log
     await harness.sql("DELETE FROM {log} WHERE index < 3")
     with pytest.raises(Exception, match="the database lacks entry 1"):
         await harness.start("b")

@@ -172,7 +172,7 @@ async def test_startup_fails_with_recovery_instructions_if_the_database_lost_app
     await harness.sql(f"DELETE FROM {{log}} WHERE index = {index}")
     with pytest.raises(
         StoreCorrupt,
-        match=rf"applied entry {index}, but the last index in the database is {index - 1}.*empty {tmp_path}",
+        match=rf"applied entry {index}, but the last index in the database is {index - 1}.*move {tmp_path}.* aside.*migrate",
     ):
         await harness.start("a")
 

@@ -24,7 +24,7 @@ async def sessions(harness: DatabaseHarness) -> AsyncIterator[list]:
     node_sessions = [await harness.build_dialect().connect(0, name) for name in "ab"]
     for session in node_sessions:
         await session.create_tables(LATEST_FORMAT)
-        await session.register(0, LATEST_FORMAT)
+        await session.register(LATEST_FORMAT)
     yield node_sessions
     for session in node_sessions:
         session.terminate()
@@ -49,7 +49,7 @@ def count_lock_waits(server) -> int:
 async def test_new_leader_waits_for_an_append_in_flight(harness, database_server, sessions, count):
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
-    await old.renew(term)
+    await old.renew(term, 0)
     with hold_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
         append_task = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
         await wait_until(lambda: count_lock_waits(database_server) == 1)
@@ -68,12 +68,12 @@ async def test_former_leader_cannot_modify_the_tables(sessions):
     term = await old.take_leadership(0, "a:1")
     await old.put_part(1, 0, b"part")
     new_term = await new.advance_term(term)
-    assert not await old.renew(term)
-    assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1))
+    assert not await old.renew(term, 0)
+    assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1), 0)
     assert not await old.delete_orphaned_parts(term, [])
     await old.release(term)
     assert (await new.read_leader_row(verify_primary=False)).holder == "a"
-    assert not await new.commit_snapshot(new_term, StoredSnapshot(1, 5, term, 2)), "a part is missing"
+    assert not await new.commit_snapshot(new_term, StoredSnapshot(1, 5, term, 2), 0), "a part is missing"
     assert not await new.delete_orphaned_parts(new_term, [1])
     assert await new.delete_orphaned_parts(new_term, [2])
 
@@ -123,6 +123,7 @@ async def test_compaction_deletes_small_batches_without_locking_the_leader_row(h
     session = sessions[0]
     term = await session.take_leadership(0, "a:1")
     assert await session.append(term, 1, [b"entry"] * 150)
+    assert await session.commit_snapshot(term, StoredSnapshot(1, 140, term, 0), 150)
     with hold_locks(harness, database_server, "SELECT 1 FROM {lead} FOR UPDATE"):
         assert await session.delete_entries(term, 140)
         assert await session.measure_entries(0, 1000) == 50 * len(b"entry")

@@ -41,6 +41,7 @@ EXPECTED = {  # the health code, whether the active node hands over, and the cod
     "disk_full": (200, True, 200),
     "disk_hung": (503, True, 503),
     "cluster_conflict": (503, True, 503),
+    "database_diverged": (503, True, 503),
 }
 HANDOVER_SECONDS = SETTLE_SECONDS + 3
 

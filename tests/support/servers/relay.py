@@ -20,7 +20,7 @@ class Relay(LoopbackServer):
         self.accepted = 0
         self.passes = asyncio.Event()
         self.passes.set()
-        self._target = port
+        self.target_port = port
 
     @property
     def address(self) -> str:
@@ -28,7 +28,7 @@ class Relay(LoopbackServer):
 
     async def _pass_both_ways(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.accepted += 1
-        there, back = await asyncio.open_connection(HOST, self._target)
+        there, back = await asyncio.open_connection(HOST, self.target_port)
         ways = [asyncio.ensure_future(self._pass(reader, back)), asyncio.ensure_future(self._pass(there, writer))]
         try:
             await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)

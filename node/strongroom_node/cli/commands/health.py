@@ -16,7 +16,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.problem_lookup import limit_to_one_attempt
-from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.problem import make_printable
 
 EXIT_WARNING: Final = 3
@@ -31,6 +31,7 @@ _NO_TOKEN_CHECK: Final = frozenset(
         nodes.QUORUM_LOST,
         nodes.NO_ACTIVE_NODE,
         nodes.CLUSTER_CONFLICT,
+        database.DATABASE_DIVERGED,
         nodes.NODE_SEALED,
         nodes.NODE_NOT_INITIALIZED,
         nodes.NODE_REMOVED,

@@ -68,7 +68,10 @@ not changed; the destination must be empty.
     $ vault operator migrate -config=migrate.hcl
 
 When migrating from raft, use the data directory of the last active node. Migrating to raft creates
-a single-node cluster, which other nodes join with empty data directories.""",
+a single-node cluster, which other nodes join with empty data directories.
+
+To recover a database from a node's local copy, use storage_source "file" with the subdirectory
+postgresql or mysql of that node's path.""",
     _run_migrate,
     flags=(
         Flag("config", "The file with storage_source and storage_destination.", kind="strings", completion="files"),

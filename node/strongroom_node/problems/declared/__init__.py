@@ -5,12 +5,12 @@ Among problems of equal severity, the order of the declarations is that of the l
 
 from typing import Final
 
-from strongroom_node.problems.declared import backups, external, load, nodes, security
+from strongroom_node.problems.declared import backups, database, external, load, nodes, security
 from strongroom_node.problems.problem import ProblemType
 
 TYPES_BY_CODE: Final = {
     value.code: value
-    for module in (nodes, load, security, external, backups)
+    for module in (nodes, database, load, security, external, backups)
     for value in vars(module).values()
     if isinstance(value, ProblemType)
 }

@@ -15,7 +15,7 @@ NO_ACTIVE_NODE: Final = ProblemType(
         "sum by (job) (vault_core_active) == 0 or absent(vault_core_active)",
         duration="30s",
     ),
-    causes=("quorum_lost", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
+    causes=("quorum_lost", "database_diverged", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
 )
 
 QUORUM_LOST: Final = ProblemType(
@@ -184,7 +184,7 @@ READS_FAILING: Final = ProblemType(
     "Wait if it is catching up. Otherwise check its connection to the active node, or to the database.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=5,
-    causes=("disk_hung", "disk_full", "disk_low", "store_corrupt"),
+    causes=("database_diverged", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
 )
 
 FORWARDING_FAILING: Final = ProblemType(

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.conditions import ConditionMonitor
@@ -100,6 +101,13 @@ class Coordination(Protocol):
     async def raise_format(self, limit: int) -> None:
         """Try to raise the format to `limit`. That fails unless all nodes are connected and can read it."""
 
+    @property
+    def outage_cause(self) -> str:
+        """Return the kind of database error that keeps this node from reading or leading, or ""."""
+
+    def list_incidents(self) -> Mapping[Incident, str]:
+        """Return what has recently gone wrong with the database, with the details."""
+
     # --- membership
 
     @property
@@ -121,6 +129,9 @@ class Coordination(Protocol):
 
     async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:
         """Store a node's record on the active node. `has_moved` means that the node has confirmed a new address."""
+
+    async def remove_node(self, node_id: str) -> bool:
+        """Remove a member at an operator's request. Return False if there is none with that ID."""
 
     # --- quorum
 

@@ -1,4 +1,4 @@
-"""The `Coordination` of database storages. Any node that can unseal is a member; there is no join step."""
+"""The `Coordination` of database storages. A member is any node that uses the database and can unseal."""
 
 import asyncio
 import time
@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import structlog
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.health.conditions import Condition
@@ -174,6 +175,15 @@ class DatabaseCoordination:
         if barrier.keyring.is_initialized:
             self._on_initialized()
 
+    @property
+    def outage_cause(self) -> str:
+        """Return the kind of the last database error."""
+        return str(self._log.outage_cause or "")
+
+    def list_incidents(self) -> Mapping[Incident, str]:
+        """Return the current incidents."""
+        return self._store.incidents.list_current()
+
     # --- membership
 
     def list_addresses(self) -> Mapping[str, str]:
@@ -204,8 +214,37 @@ class DatabaseCoordination:
 
     async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:  # noqa: ARG002
         """Store a node's record, which has its only address. A restore would lose a standby's change."""
-        if node_id == self._member.node_id or not self.is_restore_in_progress:
-            await self._node_records.store_record(node_id, record)
+        if node_id != self._member.node_id and self.is_restore_in_progress:
+            return
+        await self._delete_replaced_nodes(node_id, record)
+        await self._node_records.store_record(node_id, record)
+
+    async def _delete_replaced_nodes(self, node_id: str, record: NodeRecord) -> None:
+        """Delete the stopped nodes if this one is new, or has their address.
+
+        They are its former containers, or the members of the cluster whose database was copied. A node that has merely
+        stopped stays listed, so that it is reported and holds the format back.
+        """
+        records = self._node_records.all()
+        is_new = records.pop(node_id, None) is None
+        for other_id, other in records.items():
+            if (is_new or other.cluster_endpoint == record.cluster_endpoint) and await self._has_stopped(other_id):
+                await self._node_records.delete_record(other_id)
+                _log.info("node record deleted, because another node has replaced it", node_id=other_id)
+
+    async def _has_stopped(self, node_id: str) -> bool:
+        if node_id == self._member.node_id or self._store.peer_connections.has_connection_from(node_id):
+            return False
+        return await self._log.is_node_connected(node_id) is False
+
+    async def remove_node(self, node_id: str) -> bool:
+        """Delete the record of a stopped node. Raises BadRequest for a running one, which would add it again."""
+        if node_id not in self._node_records.all():
+            return False
+        if not await self._has_stopped(node_id):
+            raise BadRequest(f'node "{node_id}" is still connected to the database or to this node: stop it first')
+        await self._node_records.delete_record(node_id)
+        return True
 
     async def _prune_node_records(self) -> None:
         started_at = time.monotonic()

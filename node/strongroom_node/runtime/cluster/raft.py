@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import structlog
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.conditions import Condition
@@ -167,6 +168,15 @@ class RaftCoordination:
         """Allow the log to raise the format to `limit`."""
         self._store.set_peer_format_limit(limit)
 
+    @property
+    def outage_cause(self) -> str:
+        """Return "": there is no database."""
+        return ""
+
+    def list_incidents(self) -> Mapping[Incident, str]:
+        """Return none."""
+        return {}
+
     # --- membership
 
     @property
@@ -233,6 +243,10 @@ class RaftCoordination:
         else:  # the expired timer stays set until `leave`, so that this happens once
             _log.error("sealing this node", reason="this node was removed from its cluster")
             self._on_removed()
+
+    async def remove_node(self, node_id: str) -> bool:
+        """Remove a node from the configuration."""
+        return await self.membership.remove(node_id)
 
     # --- quorum
 

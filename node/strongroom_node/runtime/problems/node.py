@@ -5,9 +5,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.health.conditions import EFFECTS, HEALTHY, Condition, Severity
 from strongroom_node.audit.delivery import DeviceDelivery
-from strongroom_node.problems.declared import nodes, security
+from strongroom_node.problems.declared import database, nodes, security
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.process.unit_hints import add_unit_hint
@@ -28,6 +29,15 @@ TYPES_BY_CONDITION: Final = {
     Condition.DISK_FULL.value: nodes.DISK_FULL,
     Condition.DISK_HUNG.value: nodes.DISK_HUNG,
     Condition.CLUSTER_CONFLICT.value: nodes.CLUSTER_CONFLICT,
+    Condition.DATABASE_DIVERGED.value: database.DATABASE_DIVERGED,
+}
+
+_TYPES_BY_INCIDENT: Final = {
+    Incident.DISK_FULL: database.DATABASE_FULL,
+    Incident.LOGIN_REJECTED: database.DATABASE_LOGIN_REJECTED,
+    Incident.ENTRIES_RESTORED: database.DATABASE_ENTRIES_RESTORED,
+    Incident.LOG_INCOMPLETE: database.DATABASE_LOG_INCOMPLETE,
+    Incident.LOG_REPAIRED: database.DATABASE_LOG_REPAIRED,
 }
 
 _CONDITIONS_THAT_FAIL_WRITES: Final = {
@@ -68,6 +78,13 @@ def check_conditions(core: Core) -> Iterator[Problem]:
         yield nodes.STORE_CORRUPT.report(f"records that cannot be decrypted: {count}")
     elif isinstance(core.cluster, FileBackend) and not core.cluster.checker.last_result.is_intact:
         yield nodes.STORE_CORRUPT.report()
+
+
+def check_database(member: ClusterMember) -> Iterator[Problem]:
+    """Report what a database storage has recently rejected or lost."""
+    for incident, detail in member.coordination.list_incidents().items():
+        if incident in _TYPES_BY_INCIDENT:
+            yield _TYPES_BY_INCIDENT[incident].report(detail)
 
 
 def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], str]) -> Iterator[Problem]:
@@ -138,16 +155,22 @@ def _list_public_problems(core: Core) -> list[Problem]:
         return [nodes.NODE_NOT_INITIALIZED.report()]
     if core.seal_manager.is_sealed:  # critical for the clients of this node, whatever the state of the others
         return order_problems([*problems, replace(nodes.NODE_SEALED.report(), severity="critical")])
-    if core.cluster.forwarder is None or core.cluster.conflict:
+    if (
+        not isinstance(core.cluster, ClusterMember)
+        or core.cluster.conflict
+        or Condition.DATABASE_DIVERGED in conditions
+    ):
         return order_problems(problems)
     status = core.build_leader_status()
     voters = status.get("raft_voters", 0)
     reachable = status.get("raft_reachable_voters", 0)
+    has_leader = conditions.can_read and core.cluster.log.leader is not None
     if voters and reachable <= voters // 2:
         problems.append(nodes.QUORUM_LOST.report(voters=voters, reachable=reachable, quorum=voters // 2 + 1))
-    elif (voters or not conditions.can_read) and Condition.QUARANTINED not in conditions:
-        problems.append(nodes.NO_ACTIVE_NODE.report(f"{reachable} of {voters} voters reachable" if voters else ""))
-    elif isinstance(core.cluster, ClusterMember):
+    elif (voters or not has_leader) and Condition.QUARANTINED not in conditions:
+        cause = f"{reachable} of {voters} voters reachable" if voters else core.cluster.coordination.outage_cause
+        problems.append(nodes.NO_ACTIVE_NODE.report(cause))
+    else:
         # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
         reported = core.cluster.list_peer_conditions().get(core.cluster.log.leader or "", HEALTHY)
         problems += report_conditions(reported & _CONDITIONS_THAT_FAIL_WRITES, {}, "(active)")

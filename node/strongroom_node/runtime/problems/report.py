@@ -51,6 +51,7 @@ def register_checks(core: Core) -> None:
         members = MemberChecks(core.cluster, lambda: core.now() - core.active_since, core.now)
         cluster.samplers.append(members.sample)
         cluster.checks["the members"] = members.check
+        core.node_problems.checks["the database"] = partial(node.check_database, core.cluster)
         cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)
         local_snapshots = backups.LocalSnapshotCheck(core, core.cluster.snapshot_services)
         core.node_problems.samplers.append(local_snapshots.sample)

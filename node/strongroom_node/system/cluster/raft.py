@@ -55,9 +55,12 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
 
 
 async def remove_peer(engine: "SystemEngine", request: Request) -> Response | None:
-    """Remove a node. It stops serving, and can rejoin only with an empty storage directory."""
+    """Remove a node. With Raft, it can rejoin only with an empty directory. With a database, it must be stopped."""
     node_id = _parse_server_id(request)
-    if await require_raft_cluster(engine).membership.remove(node_id):
+    cluster = engine.core.cluster
+    if not isinstance(cluster, ClusterMember):
+        raise UnsupportedPath
+    if await cluster.coordination.remove_node(node_id):
         return None
     return build_warning_response(f'"{node_id[:128]}" is not a member of the cluster; no node was removed')
 

@@ -22,6 +22,7 @@ const NO_TOKEN_CHECK = [
 	"quorum_lost",
 	"no_active_node",
 	"cluster_conflict",
+	"database_diverged",
 	"node_sealed",
 	"node_not_initialized",
 	"node_removed",

@@ -1,0 +1,96 @@
+"""A changed password, a dead node behind a proxy, and a database that rejects every write."""
+
+import asyncio
+
+import pytest
+from cluster.database.conftest import DatabaseHarness, write
+from support.harness.polling import wait_until
+from support.servers.relay import Relay
+
+from strongroom_cluster.database import connector
+from strongroom_cluster.database.incidents import Incident
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.errors import ProposalDiskFull
+
+
+async def test_nodes_hand_over_and_serve_after_the_password_has_changed(harness, account):
+    await harness.start("a")
+    leader = await harness.leader()
+    await leader.log.read_index()
+    standby = await harness.start("b")
+    account.set_password("another-password")
+    for old, new in ((leader, standby), (standby, leader), (leader, standby)):
+        await old.log.stop_campaigning()
+        assert await harness.leader() is new
+        old.log.start_campaigning()
+        index, _ = await asyncio.gather(new.log.propose(write("k", b"v")), new.log.read_index())
+        assert await old.log.read_index() >= index
+        assert Incident.LOGIN_REJECTED in new.incidents.list_current()
+
+
+@pytest.mark.parametrize(
+    ("error", "logins"),
+    [
+        (DatabaseRejected("wrong password", Incident.LOGIN_REJECTED), range(12, 25)),
+        (DatabaseUnreachable("waits for a standby", Incident.BLOCKED), range(55, 70)),
+        (DatabaseUnreachable("connection refused"), [600]),
+    ],
+)
+async def test_only_logins_that_reach_the_server_back_off(monkeypatch, error, logins):
+    class Dialect:
+        server_count = 1
+        login_count = 0
+        now = 0.0
+
+        def monotonic(self):
+            return self.now
+
+        async def connect(self, _server, _node_id):
+            self.login_count += 1
+            raise error
+
+    dialect = Dialect()
+    monkeypatch.setattr(connector, "time", dialect)
+    database = connector.DatabaseConnector(dialect, pytest.fail, "a")
+    for _ in range(600):
+        dialect.now += 0.1
+        with pytest.raises(type(error), match=str(error)):
+            await database.open()
+    assert dialect.login_count in logins
+
+
+async def test_node_starts_while_a_proxy_keeps_the_connections_of_its_dead_process(harness, database_server, tmp_path):
+    if not harness.is_mysql and not await harness.sql("SELECT FROM pg_settings WHERE name = 'idle_session_timeout'"):
+        pytest.skip("not applicable: PostgreSQL 13 has no idle timeout")
+
+    class LingeringProxy(Relay):
+        async def _pass(self, reader, writer):
+            await super()._pass(reader, writer)
+            await self.passes.wait()
+
+    async with LingeringProxy(database_server.port) as proxy:
+        url = harness.url.replace(database_server.address, proxy.address)
+        dead = DatabaseHarness(tmp_path / "dead", url, harness.table)
+        try:
+            await dead.start("a")
+            await (await dead.leader()).log.read_index()
+            proxy.passes.clear()
+            await harness.start("a")
+            assert await (await harness.leader()).log.propose(write("k", b"v"))
+        finally:
+            await proxy.close()
+            await dead.close()
+
+
+async def test_full_database_is_named_by_its_leader_and_by_a_candidate(harness, account):
+    leader = await harness.start("a")
+    await harness.leader()
+    standby = await harness.start("b")
+    with account.full_disk(f"{harness.table}_log"):
+        with pytest.raises(ProposalDiskFull):
+            await leader.log.propose(write("k", b"v"))
+        assert Incident.DISK_FULL in leader.incidents.list_current()
+        await harness.stop("a")
+        await wait_until(lambda: standby.log.outage_cause is Incident.DISK_FULL)
+    await wait_until(lambda: standby.log.is_active and standby.log.outage_cause is None)
+    assert not standby.incidents.list_current()
