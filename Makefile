@@ -211,10 +211,11 @@ SIMULATOR_transactions := sim --transactions --seeds 1000 --jobs 2
 SIMULATOR_links := sim.links --seconds 10
 SIMULATOR_credentials := sim.credentials
 SIMULATOR_sites := sim.sites
+SIMULATOR_rollbacks := sim.rollbacks
 SIMULATOR_database := sim.database_day
 
 .PHONY: sim
-sim: $(READY) ## Run a seeded simulation: KIND=raft, transactions, links, credentials, sites or database; ARGS="--seeds 100"
+sim: $(READY) ## Run a seeded simulation: KIND=raft, transactions, links, credentials, sites, rollbacks or database; ARGS="--seeds 100"
 	@PYTHONPATH=tests $(BIN)/python -m $(or $(SIMULATOR_$(KIND)),$(error there is no simulator KIND=$(KIND))) $(ARGS)
 
 include tests/full.mk
