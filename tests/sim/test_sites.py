@@ -1,6 +1,5 @@
 """A few schedules with two sites. They run in a process of their own, because they replace its clock and threads."""
 
-
 import pytest
 from sim.schedules import parse_counts, simulate
 

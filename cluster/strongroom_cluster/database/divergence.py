@@ -55,9 +55,9 @@ def describe_divergence(position: LocalCopyPosition, extent: LogExtent) -> str:
 def describe_remedies(directory: str) -> str:
     """Name both ways on from a divergence. `directory` has the copy that differs from the database."""
     return (
-        f"To keep the database, stop all nodes, move {directory} aside, and start them again. To keep the node's copy"
-        ' instead, stop all nodes, and load that directory into new tables with "strongroom operator migrate". The'
-        " runbook StrongroomDatabaseDiverged has the steps"
+        f"To keep the database, stop the nodes that do not serve, move {directory} aside, and start them again. To"
+        " keep the node's copy instead, stop all nodes, and load that directory into new tables with"
+        ' "strongroom operator migrate". The runbook StrongroomDatabaseDiverged has the steps'
     )
 
 

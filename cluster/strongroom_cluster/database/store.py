@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -105,6 +106,8 @@ class DatabaseStore:
         )
         self.stored_addresses: Mapping[str, str] = {}
         """The cluster address in each node's record, reachable or not. The node layer sets them."""
+        self.refresh_addresses: Callable[[], None] = lambda: None
+        """Makes the node layer set them now."""
         guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses, shared_log=log)
         log.verifier.query_peers = self._query_peer_positions
         self.incidents = database.incidents
@@ -152,6 +155,8 @@ class DatabaseStore:
         """Exchange positions with the reachable nodes. A sealed node lacks a certificate, but serves nothing."""
         if not self.peer_connections.is_open:
             return []
+        with suppress(StorageError):  # the last known addresses remain
+            self.refresh_addresses()
         query = partial(self.peer_connections.identity_guard.query, position=self.log.exchange_positions(None))
         peers = {name: address for name, address in self.stored_addresses.items() if name != self.settings.node_id}
         reports = await asyncio.gather(*map(query, peers, peers.values()))

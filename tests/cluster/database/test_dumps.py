@@ -70,6 +70,9 @@ async def test_standby_that_is_behind_too_neither_reads_nor_takes_over(harness, 
     await harness.leader()
     standby = await harness.start("b")
     harness.connect_peers()
+    for store in (leader, standby):  # as just after a join
+        store.refresh_addresses = harness.connect_peers
+        store.stored_addresses = {}
     await standby.log.read_index()
     standby.set_isolated(is_isolated=True)
     entries = await harness.sql(ALL_ENTRIES)

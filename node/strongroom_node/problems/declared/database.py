@@ -8,8 +8,8 @@ DATABASE_DIVERGED: Final = ProblemType(
     "database_diverged",
     "critical",
     "The database lacks writes that a node has applied, so this node serves no requests",
-    "Stop all nodes. To keep the database, move the local copies aside. To keep a node's copy, load it into new tables"
-    ' with "strongroom operator migrate".',
+    "To keep the database, stop the nodes that do not serve, and move their local copies aside. To keep a node's copy,"
+    ' stop all nodes, and load it into new tables with "strongroom operator migrate".',
     Alert("StrongroomDatabaseDiverged", "the database lacks writes that a node has applied", duration="30s"),
 )
 

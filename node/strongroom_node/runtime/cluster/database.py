@@ -79,6 +79,7 @@ class DatabaseCoordination:
             store.log.add_campaign_condition(lambda: lock.is_held or not keyring.is_initialized)  # init needs no lock
         store.log.after_apply(self._after_apply)
         store.handover.list_peer_reports = self._list_peer_reports
+        store.refresh_addresses = self.refresh_addresses
 
     # --- lifecycle
 

@@ -14,7 +14,7 @@ from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.tls.dial import dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
-from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.declared import database, nodes
 from strongroom_node.problems.listing import decode_problems
 from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem
@@ -124,6 +124,8 @@ class MemberChecks:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
         silent_seconds = self._measure_active_seconds() if echo_age_seconds is None else echo_age_seconds
         since = self._now() - silent_seconds
+        if Condition.DATABASE_DIVERGED in self._member.list_peer_conditions().get(node_id, ()):  # it knows no leader
+            return database.DATABASE_DIVERGED.report(node=node_id, since=since)
         if self._member.coordination.is_forwarding_failing(node_id):
             return nodes.FORWARDING_FAILING.report(node=node_id, since=since)
         api_state, cluster_state = self._port_states.get(node_id, ("", ""))

@@ -49,6 +49,12 @@ class PostgresAccount:
 
     def set_password(self, password: str) -> None:
         run_statements(self.server, f"ALTER ROLE {self.name} PASSWORD '{password}'")
+        self.url = self.url.replace(PASSWORD, password)
+
+    def cut_sessions(self) -> None:
+        run_statements(
+            self.server, f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{self.name}'"
+        )
 
     def count_connections(self) -> int:
         return int(self.run_script(b"SELECT count(*) - 1 FROM pg_stat_activity WHERE usename = current_user"))
@@ -89,6 +95,9 @@ class MySQLAccount:
 
     def set_password(self, password: str) -> None:
         self.server.sql(f"ALTER USER {self.name} IDENTIFIED BY '{password}'")
+
+    def cut_sessions(self) -> None:
+        self.server.cut_sessions(self.name)
 
     def count_connections(self) -> int:
         return sum(row[1] == self.name for row in self.server.sql("SHOW PROCESSLIST"))

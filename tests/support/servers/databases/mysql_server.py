@@ -40,9 +40,9 @@ class MySQLServer(DatabaseServer):
         """Connect as the administrator."""
         return _connect(self.port)
 
-    def cut_sessions(self) -> int:
+    def cut_sessions(self, user: str = "vault") -> int:
         """Kill all connections of the storage's user, and return their number."""
-        sessions = [row[0] for row in self.sql("SHOW PROCESSLIST") if row[1] == "vault"]
+        sessions = [row[0] for row in self.sql("SHOW PROCESSLIST") if row[1] == user]
         with self.connect() as connection, connection.cursor() as cursor:
             for session in sessions:
                 try:
