@@ -87,12 +87,14 @@ def test_real_and_fake_consul_have_the_same_session_and_lock_behavior(either_con
     one, two = (call("PUT", "session/create", {"TTL": "10s", "LockDelay": "1ms"})[1]["ID"] for _ in range(2))
     assert call("PUT", "session/create", {"TTL": "9s"})[0] == 500
     assert call("GET", key)[0] == 404
-    assert call("PUT", f"{key}?acquire={one}&flags=7") == (200, True)
+    assert call("PUT", f"{key}?acquire={one}&flags=7", "value") == (200, True)
     assert call("PUT", f"{key}?acquire={two}") == (200, False)
     assert call("PUT", f"{key}?release={two}") == (200, False)
     assert read() == (one, 7, 1)
+    assert base64.b64decode(call("GET", key)[1][0]["Value"]) == b'"value"'
     assert call("PUT", f"{key}?release={one}") == (200, True)
     assert read() == (None, 0, 1), "a release overwrites the flags"
+    assert call("GET", key)[1][0]["Value"] is None
     assert call("PUT", f"{key}?acquire={two}&flags=7") == (200, True)
     assert call("PUT", f"session/destroy/{two}") == (200, True)
     assert read() == (None, 7, 2), "the end of a session keeps them"

@@ -2,7 +2,6 @@
 
 import os
 import stat
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from tempfile import gettempdir
@@ -20,7 +19,7 @@ from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.forwarder import ForwarderHooks
 from strongroom_node.registration.agent import create_consul_agent
-from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock
+from strongroom_node.registration.lock import SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN, ConsulLock, LockHolder
 from strongroom_node.runtime.cluster.database import DatabaseCoordination
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
@@ -78,13 +77,14 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
     if is_temporary:
         # All nodes of one OS user shared the former default directory. If this is that directory, record its owner.
         claim_legacy_directory(directory, context.config)
-    is_active = partial(getattr, store.log, "is_active")
-    return OpenedStorage(store, partial(_create_database_member, store, _create_consul_lock(context.config, is_active)))
+    return OpenedStorage(store, partial(_create_database_member, store, _create_consul_lock(context.config)))
 
 
 def _create_database_member(
     store: DatabaseStore, lock: ConsulLock | None, core: Core, hooks: ForwarderHooks
 ) -> ClusterMember:
+    if lock is not None:
+        _start_consul_lock(lock, store, core)
     create_coordination = partial(
         DatabaseCoordination,
         store=store,
@@ -95,7 +95,21 @@ def _create_database_member(
     return create_member(store, create_coordination, core, hooks)
 
 
-def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> ConsulLock | None:
+def _start_consul_lock(lock: ConsulLock, store: DatabaseStore, core: Core) -> None:
+    def describe_holder() -> LockHolder:
+        return LockHolder(
+            api_address=core.config.api_addr or get_hostname(),
+            cluster_id=core.components.settings.cluster_id(),
+            node_id=store.settings.node_id,
+            cluster_address=store.settings.address,
+            term=store.log.active_term,
+        )
+
+    store.log.watch_leader(lambda leader: lock.record_leader(leader, store.log.leader_address))
+    core.lifetime_tasks.start("consul lock", partial(lock.run, describe_holder))
+
+
+def _create_consul_lock(config: ServerConfig) -> ConsulLock | None:
     """Create the lock for `ha_storage "consul"`, or return None if it is not configured. Raises ConfigInvalid."""
     stanza = config.ha_storage
     if stanza is None or stanza.type != "consul":
@@ -106,7 +120,7 @@ def _create_consul_lock(config: ServerConfig, is_active: Callable[[], bool]) -> 
         raise ConfigInvalid(f'ha_storage "consul": {error}') from error
     ttl_seconds = max(stanza.settings.get("session_ttl") or SESSION_TTL_SECONDS, SESSION_TTL_SECONDS_MIN)
     path = (stanza.settings.get("path") or "vault").strip("/")
-    return ConsulLock(agent, f"{path}/core/lock", config.api_addr or get_hostname(), is_active, ttl_seconds)
+    return ConsulLock(agent, f"{path}/core/lock", ttl_seconds)
 
 
 def create_private_directory(directory: Path) -> None:

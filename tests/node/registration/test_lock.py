@@ -1,122 +1,132 @@
-"""The HA lock in Consul, against a fake agent that follows Consul's documentation."""
+"""The lock key in Consul, against a fake agent that follows Consul's documentation. Its sessions never expire."""
 
-import time
-from itertools import product
+import json
+from contextlib import asynccontextmanager
 
+import msgspec
 import pytest
-from support.fakes.consul import FakeConsul
-from support.fakes.vault import running_fake
+from msgspec.structs import replace
+from structlog.testing import capture_logs
+from support.fakes.consul import FakeConsul, Key, Session
+from support.fakes.vault import FakeResponse, running_fake
 from support.harness.polling import wait_until
 
 from strongroom_node.registration import lock
 from strongroom_node.registration.agent import ConsulAgent
-from strongroom_node.registration.lock import ConsulLock, should_release_lock
-from strongroom_node.sdk.web import WebResponse
+from strongroom_node.registration.lock import ConsulLock, LockHolder
+from strongroom_node.sdk.concurrency.background import BackgroundTasks
 
 KEY = "vault/core/lock"
-
-
-class Contender:
-    """A node that becomes the leader once it holds the lock, if `can_lead` is set."""
-
-    def __init__(self, fake, name):
-        self.leads, self.can_lead = False, True
-        self.lock = ConsulLock(ConsulAgent(fake.address), KEY, name, self.is_leading, 10.0)
-
-    def is_leading(self):
-        self.leads = self.can_lead and (self.leads or self.lock.is_held)
-        return self.leads
+VAULT_FLAGS = 3304740253564472344
+OWN = LockHolder("https://vault:8200", "cluster", "n1", "one:8201", term=5)
+PREDECESSOR = replace(OWN, node_id="n0", cluster_address="zero:8201", term=4)
+encode = msgspec.json.encode
 
 
 @pytest.fixture
 def consul(monkeypatch):
-    monkeypatch.setattr(lock, "POLL_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(lock, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(lock, "REACQUIRE_DELAY_SECONDS", 0.3)
-    fake = FakeConsul(now=time.monotonic)
-    with running_fake(vault=fake):
+    monkeypatch.setattr(lock, "POLL_INTERVAL_SECONDS", 0.001)
+    monkeypatch.setattr(lock, "RETRY_SECONDS", 0.001)
+    with running_fake(vault=FakeConsul()) as fake:
         yield fake
 
 
-async def test_lock_has_one_holder_and_moves_to_the_new_leader_after_a_step_down(consul):
-    first, second = Contender(consul, "one"), Contender(consul, "two")
-    first.lock.start()
-    first.lock.start()
-    await wait_until(lambda: first.leads)
-    second.lock.start()
-    await wait_until(lambda: len(consul.sessions) == 2 and any("index=" in request.path for request in consul.requests))
-    assert not second.lock.is_held
-    assert consul.keys[KEY].value == b'{"holder":"one"}'
-    first.leads = first.can_lead = False  # as when it steps down
-    await wait_until(lambda: second.leads)
-    assert not first.lock.is_held
-    await second.lock.stop()
-    await first.lock.stop()
-    assert consul.sessions == {}
+@asynccontextmanager
+async def holding(consul):
+    """Run the lock of an active node, and yield its duties and its lifetime tasks."""
+    consul_lock = ConsulLock(ConsulAgent(consul.address), KEY)
+    consul_lock.record_leader(PREDECESSOR.node_id, PREDECESSOR.cluster_address)
+    duties = BackgroundTasks()
+    lifetime_tasks = BackgroundTasks()
+    lifetime_tasks.spawn("lock", consul_lock.run(lambda: OWN))
+    duties.spawn("lock", consul_lock.hold())
+    try:
+        yield duties, lifetime_tasks
+    finally:
+        await duties.stop()
+        await lifetime_tasks.stop()
 
 
-async def test_consul_lock_key_has_vaults_flags_while_held_and_after_release(consul):
-    first = Contender(consul, "one")
-    first.lock.start()
-    await wait_until(lambda: first.leads)
-    assert consul.keys[KEY].flags == 3304740253564472344
-    first.leads = first.can_lead = False
-    await wait_until(lambda: not consul.keys[KEY].session)
-    assert consul.keys[KEY].flags == 3304740253564472344
-    await first.lock.stop()
+def occupy_key(consul, value):
+    consul.sessions["other"] = Session(ttl=15, delay=0, renewed=0)
+    consul.keys[KEY] = Key(value, "other")
 
 
-async def test_lock_holder_that_cannot_become_leader_releases_the_lock(consul, monkeypatch):
-    monkeypatch.setattr(lock, "LEADERSHIP_TIMEOUT_SECONDS", 0.05)
-    cut_off, healthy = Contender(consul, "cut off"), Contender(consul, "well")
-    cut_off.can_lead = False
-    cut_off.lock.start()
-    await wait_until(lambda: cut_off.lock.is_held)
-    healthy.lock.start()
-    await wait_until(lambda: healthy.leads)
-    for contender in (healthy, cut_off):
-        await contender.lock.stop()
+def is_watching(consul):
+    return consul.requests and f"index={consul.keys.get(KEY, Key()).index}&" in consul.requests[-1].path
+
+
+async def wait_until_held(consul):
+    await wait_until(lambda: is_watching(consul) and consul.keys[KEY].session not in {"", "other"})
+    assert consul.keys[KEY].value == encode(OWN)
+
+
+async def test_key_names_the_active_node_and_keeps_vaults_flags_after_its_release(consul):
+    async with holding(consul):
+        await wait_until_held(consul)
+        key = consul.keys[KEY]
+        assert (json.loads(key.value)["holder"], key.flags) == (OWN.api_address, VAULT_FLAGS)
+        assert f"PUT session/renew/{key.session}" in consul.paths()
+    assert (key.session, key.value, key.flags, consul.sessions) == ("", b"", VAULT_FLAGS, {})
+
+
+async def test_key_is_released_at_shutdown(consul):
+    async with holding(consul) as (_, lifetime_tasks):
+        await wait_until_held(consul)
+        await lifetime_tasks.stop()
+        assert not consul.sessions
+
+
+@pytest.mark.parametrize("holder", [PREDECESSOR, replace(OWN, term=4), OWN], ids=["peer", "restart", "same term"])
+async def test_key_is_taken_from_a_former_leader(consul, holder):
+    occupy_key(consul, encode(holder))
+    async with holding(consul):
+        await wait_until_held(consul)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        pytest.param(b"0b1d7c5e-8a9f-4c3d-b2e1-6f5a4d3c2b1a", id="Vault"),
+        pytest.param(b"", id="empty"),
+        pytest.param(encode({"holder": OWN.api_address}), id="0.7.0"),
+        pytest.param(encode(replace(PREDECESSOR, cluster_id="other")), id="other cluster"),
+        pytest.param(encode(replace(PREDECESSOR, node_id="n2")), id="copy with other node IDs"),
+        pytest.param(encode(replace(PREDECESSOR, cluster_address="copy:8201")), id="copy of the predecessor"),
+        pytest.param(encode(replace(OWN, cluster_address="copy:8201")), id="copy of this node"),
+        pytest.param(encode(replace(PREDECESSOR, term=6)), id="successor"),
+    ],
+)
+async def test_key_of_any_other_holder_is_acquired_only_after_its_session_expires(consul, value):
+    occupy_key(consul, value)
+    async with holding(consul):
+        await wait_until(lambda: is_watching(consul))
+        assert consul.keys[KEY] == Key(value, "other")
+        consul.invalidate_session("other")
+        await wait_until_held(consul)
 
 
 async def test_invalidated_session_is_replaced(consul):
-    first = Contender(consul, "one")
-    first.lock.start()
-    await wait_until(lambda: first.leads)
-    (old_session,) = consul.sessions
-    consul.invalidate_session(old_session)
-    first.leads = first.can_lead = False
-    await wait_until(lambda: consul.sessions and old_session not in consul.sessions)
-    first.can_lead = True
-    await wait_until(lambda: first.leads)
-    await first.lock.stop()
+    async with holding(consul):
+        await wait_until_held(consul)
+        consul.invalidate_session(consul.keys[KEY].session)
+        consul.now = lambda: 1.0  # after the lock delay
+        await wait_until_held(consul)
 
 
-def test_lock_is_released_after_losing_leadership_or_a_timeout():
-    for has_led, is_leading, is_timed_out in product((False, True), repeat=3):
-        should_release = should_release_lock(
-            lock.LEADERSHIP_TIMEOUT_SECONDS + (0.1 if is_timed_out else -0.1), was_leader=has_led, is_leading=is_leading
-        )
-        assert should_release == (not is_leading and (has_led or is_timed_out))
+async def test_failed_and_malformed_responses_are_retried_and_logged_once(consul):
+    consul.faults = [FakeResponse(500, b"No cluster leader"), FakeResponse(200, b"<html>"), FakeResponse(200, b"{}")]
+    consul.faults += [FakeResponse(200, b'{"ID": "expired"}'), FakeResponse(200, b"<html>")]
+    with capture_logs() as logs:
+        async with holding(consul):
+            await wait_until_held(consul)
+    events = [entry["event"] for entry in logs]
+    assert events == ["cannot acquire the consul lock", "consul lock acquired", "consul lock released"]
 
 
-async def test_malformed_consul_response_is_retried(consul, monkeypatch):
-    responses, send_request = (
-        {"session/create": [b"<html>", b"{}"], f"kv/{KEY}": [b"<html>", b"[]"]},
-        ConsulAgent.send_request,
-    )
-
-    async def send_through_proxy(agent, method, path, *arguments):
-        if responses.get(path):
-            return WebResponse(200, {}, responses[path].pop())
-        return await send_request(agent, method, path, *arguments)
-
-    monkeypatch.setattr(ConsulAgent, "send_request", send_through_proxy)
-    first, second = Contender(consul, "one"), Contender(consul, "two")
-    first.lock.start()
-    await wait_until(lambda: first.leads)
-    second.lock.start()
-    await wait_until(lambda: not any(responses.values()))
-    first.leads = first.can_lead = False
-    await wait_until(lambda: second.leads)
-    await second.lock.stop()
-    await first.lock.stop()
+async def test_duties_stop_without_waiting_for_a_hanging_consul(consul):
+    async with holding(consul) as (duties, _):
+        await wait_until_held(consul)
+        with consul.changed:  # blocks every request
+            await duties.stop()
+        await wait_until(lambda: not consul.sessions)  # the release has not timed out

@@ -1,33 +1,91 @@
 """`storage "postgresql"` with `ha_storage "consul"`."""
 
+import json
 import time
 
 import pytest
-from support.fakes.consul import FakeConsul
+from support.fakes.consul import FakeConsul, Key
 from support.fakes.vault import running_fake
-from support.harness.clusters.cluster import STATIC_SEAL
-from support.harness.clusters.database_cluster import running_database_cluster
+from support.harness.clusters.cluster import SHAMIR
+from support.harness.clusters.database_cluster import DatabaseCluster
 from support.servers.databases.postgres import running_postgres
+from support.servers.released import RELEASE_COMMITS, ReleaseMissing, unpack
+
+pytestmark = pytest.mark.integration
 
 KEY = "vault/core/lock"
 
 
-def is_held_by(fake, node):
-    key = fake.keys.get(KEY)
-    return key is not None and bool(key.session) and str(node.port) in key.value.decode()
+@pytest.fixture
+def consul():
+    """Yield a Consul whose clock is so slow that no session expires during a test."""
+    with running_fake(vault=FakeConsul(now=lambda: time.monotonic() / 100)) as fake:
+        yield fake
 
 
-@pytest.mark.integration
-def test_consul_lock_follows_the_leader_through_a_step_down(tmp_path):
-    fake = FakeConsul(now=time.monotonic)
-    with running_fake(vault=fake), running_postgres() as server:
-        lock = f'ha_storage "consul" {{{{ address = "{fake.address}" path = "vault/" }}}}\n'
-        with running_database_cluster(tmp_path, server.url, 2, seal=STATIC_SEAL + lock) as cluster:
-            first = cluster.leader()
-            # The cluster was initialized without the lock. A node that took it first cannot lead, and releases it.
-            with fake.changed:
-                assert fake.changed.wait_for(lambda: is_held_by(fake, first), 60)
-            while (second := cluster.leader()) is first:  # a busy machine may take too long to take over
-                assert first.request("PUT", "sys/step-down", token=cluster.token).status in {204, 503}
-            assert str(second.port) in fake.keys[KEY].value.decode()
-            assert "not available" not in second.log
+@pytest.fixture
+def cluster(tmp_path, consul):
+    stanza = f'ha_storage "consul" {{ address = "{consul.address}" path = "vault/" }}\n'
+    with running_postgres() as server:
+        cluster = DatabaseCluster(tmp_path, server.url, 2, SHAMIR, extra=stanza)
+        try:
+            yield cluster
+        finally:
+            cluster.close()
+
+
+def wait_until_active_with_key(cluster, consul, node):
+    def holds_key():
+        with consul.changed:
+            key = consul.keys.get(KEY, Key())
+            return key.session and json.loads(key.value)["holder"] == node.address
+
+    cluster.wait(lambda: cluster.health(node) == 200 and holds_key(), f"{node.name} is active and holds the key")
+
+
+def test_key_follows_the_leader_through_a_step_down_a_pause_and_a_kill(cluster, consul):
+    first, second = cluster
+    cluster.bootstrap()
+    wait_until_active_with_key(cluster, consul, first)
+    cluster.activate(second)
+    wait_until_active_with_key(cluster, consul, second)
+    session = consul.keys[KEY].session
+    cluster.pause(second)
+    wait_until_active_with_key(cluster, consul, first)
+    cluster.resume(second)
+    cluster.wait(lambda: session not in consul.sessions, "the former leader has destroyed its session")
+    cluster.root(second, "GET", "sys/mounts")
+    cluster.kill(first)
+    wait_until_active_with_key(cluster, consul, second)
+    assert cluster.stop(second) == 0
+    assert not consul.keys[KEY].session
+    assert "not available" not in second.log
+
+
+def test_step_down_seal_unseal_and_failover_work_while_consul_hangs(cluster, consul):
+    first, second = cluster
+    cluster.bootstrap()
+    wait_until_active_with_key(cluster, consul, first)
+    with consul.changed:  # blocks every request
+        cluster.activate(second)
+        cluster.root(second, "PUT", "sys/seal")
+        assert cluster.leader() is first
+        cluster.unseal(second)
+        cluster.kill(first)
+        assert cluster.leader() is second
+    wait_until_active_with_key(cluster, consul, second)
+
+
+@pytest.mark.slow
+def test_leadership_passes_to_and_from_a_node_that_needs_the_lock(cluster, consul, tmp_path_factory):
+    old, new = cluster
+    try:
+        old.binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.7.0"])
+    except ReleaseMissing as error:
+        pytest.skip(str(error))
+    cluster.bootstrap()
+    for node in (new, old, new):
+        cluster.activate(node)
+        wait_until_active_with_key(cluster, consul, node)
+    cluster.stop(new)
+    wait_until_active_with_key(cluster, consul, old)

@@ -5,6 +5,7 @@ TTL is critical; a session ends at its TTL or later, up to twice that, and its k
 without `acquire` succeeds regardless of the lock. `tests/interop/test_consul.py` compares it with Consul 1.7.
 """
 
+import base64
 import json
 import re
 import threading
@@ -148,6 +149,7 @@ class FakeConsul(FakeVault):
                 "LockIndex": stored_entry.lock_index,
                 "ModifyIndex": stored_entry.index,
                 "Flags": stored_entry.flags,
+                "Value": base64.b64encode(stored_entry.value).decode() or None,
             }
             entry |= {"Session": stored_entry.session} if stored_entry.session else {}
             return FakeResponse(200, json.dumps([entry]).encode(), {"X-Consul-Index": str(stored_entry.index)})

@@ -61,7 +61,7 @@ class DatabaseCoordination:
         lifetime_tasks: LoopSupervisor,
         on_initialized: Callable[[], None],
     ) -> None:
-        """With a `lock`, only its holder campaigns. `on_initialized` is called after each entry once there are keys."""
+        """Hold the `lock` while active. `on_initialized` is called after each entry once there are keys."""
         self._member = member
         self._node_records = member.node_records
         self._store = store
@@ -74,9 +74,6 @@ class DatabaseCoordination:
         self.restore_target = store.restorer
         self.membership = self
         self.is_restore_in_progress = False
-        if lock is not None:
-            keyring = store.barrier.keyring
-            store.log.add_campaign_condition(lambda: lock.is_held or not keyring.is_initialized)  # init needs no lock
         store.log.after_apply(self._after_apply)
         store.handover.list_peer_reports = self._list_peer_reports
         store.refresh_addresses = self.refresh_addresses
@@ -88,13 +85,13 @@ class DatabaseCoordination:
 
         The format is raised on request, unless a node of an older version is connected.
         """
-        self._compete_for_leadership()
+        self._log.start_campaigning()
         keyring = self._store.barrier.keyring
         await self._wait_until(lambda: self._log.is_active or keyring.is_initialized)
         if self._bootstrap_timer is not None:
             self._bootstrap_timer.cancel()
         if not self._log.is_active or keyring.is_initialized:
-            await self._release_leadership()
+            await self._log.stop_campaigning()
             raise BadRequest("another node is being initialized or is already initialized; check its status")
         self._bootstrap_timer = asyncio.get_running_loop().call_later(
             BOOTSTRAP_TIMEOUT_SECONDS, self._abandon_bootstrap
@@ -105,17 +102,7 @@ class DatabaseCoordination:
     def _abandon_bootstrap(self) -> None:
         """Release leadership if the node is still sealed: a node without keys must not remain leader."""
         if self._store.barrier.is_sealed:
-            self._lifetime_tasks.start("abandon bootstrap", self._release_leadership)
-
-    def _compete_for_leadership(self) -> None:
-        if self._lock is not None:
-            self._lock.start()
-        self._log.start_campaigning()
-
-    async def _release_leadership(self) -> None:
-        await self._log.stop_campaigning()
-        if self._lock is not None:
-            await self._lock.stop()
+            self._lifetime_tasks.start("abandon bootstrap", self._log.stop_campaigning)
 
     async def enter(self) -> None:
         """Open the cluster port, campaign, and wait for a leader, which exists if the database is reachable."""
@@ -123,7 +110,7 @@ class DatabaseCoordination:
             self._bootstrap_timer.cancel()
         self.refresh_addresses()  # whom to request the root key from, if a rekey follows at once
         self._member.certificate.renew()
-        self._compete_for_leadership()
+        self._log.start_campaigning()
         await self._wait_until(lambda: self._log.leader is not None)
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
@@ -134,7 +121,7 @@ class DatabaseCoordination:
 
     async def leave(self) -> None:
         """Release leadership, and close the cluster port. The node continues to apply new entries."""
-        await self._release_leadership()
+        await self._log.stop_campaigning()
         await self._store.leave()
 
     async def step_down(self) -> None:
@@ -147,8 +134,9 @@ class DatabaseCoordination:
         return {}
 
     def get_loops_while_active(self) -> Mapping[str, Loop]:
-        """Return the loop that prunes the node records."""
-        return {_PRUNE_NODE_RECORDS_LOOP: self._prune_node_records}
+        """Return the loops that prune the node records and hold the key in Consul."""
+        lock_loops = {} if self._lock is None else {"consul lock": self._lock.hold}
+        return {_PRUNE_NODE_RECORDS_LOOP: self._prune_node_records, **lock_loops}
 
     def register_metrics(self, metrics: Metrics) -> None:
         """Register the log's metrics."""
