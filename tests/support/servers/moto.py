@@ -33,6 +33,7 @@ VERSIONS = {"autoscaling": "2011-01-01", "ec2": "2016-11-15", "iam": "2010-05-08
 class Moto:
     address: str
     admin: AWSKeys = ANYBODY
+    kms_region: str = REGION
 
     def kms(self, operation: str, **parameters: object) -> dict:
         """Call the KMS API, for which moto needs no signature."""
@@ -42,7 +43,7 @@ class Moto:
             headers={
                 "X-Amz-Target": f"TrentService.{operation}",
                 "Content-Type": "application/x-amz-json-1.1",
-                "Authorization": f"AWS4-HMAC-SHA256 Credential=AK/20260101/{REGION}/kms/aws4_request",
+                "Authorization": f"AWS4-HMAC-SHA256 Credential=AK/20260101/{self.kms_region}/kms/aws4_request",
             },
         )
         return json.loads(_send_request(request) or b"{}")
