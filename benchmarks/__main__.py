@@ -22,6 +22,7 @@ PROGRAMS = {
     "inline-auth": "benchmarks.macro.inline_auth",
     "overload": "benchmarks.macro.overload",
     "plugins": "benchmarks.macro.plugins",
+    "postgresql": "benchmarks.macro.postgresql",
     "problems": "benchmarks.macro.problems",
     "profile": "benchmarks.macro.profile",
     "log-archive": "benchmarks.macro.log_archive",

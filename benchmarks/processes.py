@@ -1,5 +1,6 @@
 """Read the resource use of a process tree from the kernel."""
 
+import os
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -27,6 +28,12 @@ def own_cpu_seconds(pid: int) -> float:
     with suppress(OSError):
         return time.clock_gettime(~pid << 3 | _SCHEDULED)  # clock_getcpuclockid(3)
     return 0.0
+
+
+def exited_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of the children that a process has waited for, to the nearest clock tick."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")  # cutime and cstime in proc(5)
 
 
 def resident_bytes(pid: int) -> int:

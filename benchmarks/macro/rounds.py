@@ -111,9 +111,11 @@ def compute_figures(result: dict[str, Any]) -> Measured:
 def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0, requests: Sequence[str] = ()) -> Measured:
     """Measure one round of a case, with its workload's requests unless `requests` has any. Raises RequestsFailed."""
     core_samples = []
+    database_samples = []
 
     def sample_cpu_seconds() -> float:
         core_samples.append(sum(map(processes.own_cpu_seconds, peer.pids)))
+        database_samples.append(peer.database_cpu_seconds())
         return peer.cpu_seconds()
 
     result = run_generator(
@@ -132,6 +134,8 @@ def measure(peer: Peer, case: Case, seconds: float, rate: float = 0.0, requests:
         figures = compute_figures(result)
     except RequestsFailed as error:
         raise RequestsFailed(f"{case}, {peer.name}: {error}") from error
+    if peer.database_pid:
+        figures["database_cpu_us"] = round((database_samples[1] - database_samples[0]) / result["requests"] * 1e6, 1)
     return figures | {"core_cpu_us": round((core_samples[1] - core_samples[0]) / result["requests"] * 1e6, 1)}
 
 

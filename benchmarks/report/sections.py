@@ -193,6 +193,18 @@ def report_failover(result: Result) -> list[Part]:
     return [text, Table(lines), *list_missed_targets(result)]
 
 
+def report_postgresql(result: Result) -> list[Part]:
+    costs = [["", "server", "CPU us", "in the database", "requests/s", "p50 ms", "p99 ms"]]
+    for row in result["rows"]:
+        for name in (OURS, THEIRS):
+            cells = [f"{row[name][figure]:,.0f}" for figure in ("cpu_us", "database_cpu_us", "per_second")]
+            costs.append([row["title"], name, *cells, *format_latencies(row[name])])
+    failovers = [["SIGKILL to the first acknowledged write", "median ms", "max ms", "failovers"]]
+    for name, row in result["failovers"].items():
+        failovers.append([name, *(f"{row[figure]:,.0f}" for figure in ("median_ms", "max_ms", "times"))])
+    return [describe_conditions(result), Table(costs), Table(failovers), *list_missed_targets(result)]
+
+
 def report_round_trips(result: Result) -> list[Part]:
     rates = result["method"]["rates"]
     lines = [["server", "round trip ms", *(f"{kind.replace('_', ' on ')}, {rate}/s" for kind, rate in rates.items())]]
@@ -277,6 +289,7 @@ KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (
     ("profile", "CPU profile", report_profile),
     ("scale", "Scaling", report_scaling),
     ("failover", "Failover", report_failover),
+    ("postgresql", "PostgreSQL storage", report_postgresql),
     ("overload", "Overload", report_overload),
     ("round-trips", "Latency between distant nodes", report_round_trips),
     ("storm", "Reads during a login storm", report_storm),

@@ -1,4 +1,4 @@
-"""The tables of the performance page and of the README, which come from the benchmarks `cost` and `sizes`."""
+"""The tables of the performance page and of the README, from the benchmarks `cost`, `sizes` and `postgresql`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -97,5 +97,24 @@ def build_size_summary(result: Result) -> list[Part]:
         "## Sizes, batches, the CLI and memory",
         "![CPU time per request on one node, by the size of the value and of the batch](images/sizes.png)",
         tabulate_costs(list_size_costs(result), "One node: CPU time or memory"),
+        describe_conditions(result),
+    ]
+
+
+def build_postgresql_summary(result: Result) -> list[Part]:
+    """Return the performance page's section on the benchmark `postgresql`."""
+    costs = [
+        Cost(row["title"], f"{row[OURS]['cpu_us']:,.0f} µs", f"{row[THEIRS]['cpu_us']:,.0f} µs", row["cpu_ratio"])
+        for row in result["rows"]
+    ]
+    ours, theirs = (result["failovers"][name]["median_ms"] for name in (OURS, THEIRS))
+    costs.append(Cost("Failover after a kill, median", f"{ours:,.0f} ms", f"{theirs:,.0f} ms", theirs / ours))
+    return [
+        "## PostgreSQL storage",
+        (
+            'The CPU time includes that of the database. Strongroom has `ha_storage "consul"`, and OpenBao its own lock '
+            'in PostgreSQL. `make bench B="postgresql report"` rewrites this table.'
+        ),
+        tabulate_costs(costs, "CPU time per request, or time without writes"),
         describe_conditions(result),
     ]

@@ -4,12 +4,12 @@ import subprocess
 
 import pytest
 
-from benchmarks.macro import cost, footprint, sizes
+from benchmarks.macro import cost, footprint, postgresql, sizes
 from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
 from benchmarks.report.sections import build_sections
-from benchmarks.report.summary import build_headline, build_size_summary, build_summary
+from benchmarks.report.summary import build_headline, build_postgresql_summary, build_size_summary, build_summary
 from benchmarks.results import PROJECT, describe_machine
 
 
@@ -55,6 +55,17 @@ def build_sizes():
         )
     ]
     return build_result("ddddddd", rows=rows, footprints=footprints, method={})
+
+
+def build_postgresql(openbao_us):
+    common = {"database_cpu_us": 30, "per_second": 1, "p50_us": 1, "p99_us": 2}
+    figures = [common | {"cpu_us": cpu_us} for cpu_us in (100, openbao_us)]
+    rows = [{"title": title, **build_row(case, [figures])} for title, case in postgresql.CASES.items()]
+    failovers = {
+        "strongroom": {"median_ms": 200, "max_ms": 300, "times": 5},
+        "openbao": {"median_ms": 9000, "max_ms": 12000, "times": 5},
+    }
+    return build_result("eeeeeee", rows=rows, failovers=failovers, method={})
 
 
 def render(**latest):
@@ -109,6 +120,24 @@ def test_sizes_benchmark_lists_its_missed_targets():
         "KV write, 512 KiB: CPU 0.9x, wanted 1.0x",
         "Connection, private: 1.20x, wanted 1.8x",
         "Later, private: 120 MiB, wanted 105 MiB",
+    ]
+
+
+def test_report_shows_costs_and_failovers_on_postgresql():
+    result = build_postgresql(openbao_us=300)
+    page = replace_generated_part(PAGE.read_text(), build_postgresql_summary(result))
+    assert "| Write, saturated, on all nodes | 100 µs | 300 µs | 3.0x |" in page
+    assert "| Failover after a kill, median | 200 ms | 9,000 ms | 45.0x |" in page
+    details = render(compare=build_comparison(), postgresql=result)["PostgreSQL storage"]
+    assert "| Read, saturated, on the active node | openbao | 300 | 30 |" in details
+    assert "| strongroom | 200 | 300 | 5 |" in details
+
+
+def test_postgresql_benchmark_lists_its_missed_targets():
+    assert not list(postgresql.list_missed_targets(build_postgresql(openbao_us=200)["rows"], 999))
+    assert list(postgresql.list_missed_targets(build_postgresql(openbao_us=199)["rows"][:1], 1000)) == [
+        "Read, saturated, on all nodes: CPU 1.99x, wanted 2x",
+        "Longest failover: 1000 ms, wanted below 1000",
     ]
 
 

@@ -34,6 +34,11 @@ class DatabaseServer(ABC):
         return f"127.0.0.1:{self.port}"
 
     @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
+
+    @property
     def log(self) -> str:
         return (self.home / "log").read_text(errors="replace")
 
