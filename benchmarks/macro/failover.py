@@ -6,6 +6,7 @@ OpenBao is measured empty, and Strongroom both empty and with many secrets and l
 import argparse
 import statistics
 import tempfile
+import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
@@ -25,8 +26,10 @@ SECONDS_MAX = 60.0
 REQUEST_TIMEOUT_SECONDS = 5.0
 
 
-def write_until_acknowledged(peer: Peer, node: Node, deadline: float) -> None:
+def write_until_acknowledged(peer: Peer, node: Node, deadline: float, finished: threading.Event) -> None:
     while time.monotonic() < deadline:
+        if finished.is_set():
+            return
         try:
             if (
                 node.request("POST", "kv/data/probe", {"data": {}}, peer.token, seconds=REQUEST_TIMEOUT_SECONDS).status
@@ -41,12 +44,16 @@ def write_until_acknowledged(peer: Peer, node: Node, deadline: float) -> None:
 def fail_over(peer: Peer) -> float:
     """Kill the active node, and return the milliseconds until another node acknowledges a write. Then restart it."""
     leader, others = peer.cluster.leader(), peer.cluster.standbys()
+    finished = threading.Event()
     with ThreadPoolExecutor(len(others)) as clients:
         began = time.monotonic()
         peer.cluster.kill(leader)
-        writes = [clients.submit(write_until_acknowledged, peer, node, began + SECONDS_MAX) for node in others]
+        writes = [
+            clients.submit(write_until_acknowledged, peer, node, began + SECONDS_MAX, finished) for node in others
+        ]
         done, _ = wait(writes, return_when=FIRST_COMPLETED)
         took = time.monotonic() - began
+        finished.set()
         for write in done:
             write.result()
     peer.cluster.start(leader)
