@@ -102,6 +102,7 @@ def test_on_call_policy_allows_the_runbook_commands():
         ("operator", "unseal"),
         ("operator", "new-cluster"),
         ("operator", "recover"),
+        ("operator", "migrate"),
         ("print", "token"),
     }
     pages = (file.read_text() for file in RUNBOOKS.glob("Strongroom*.md"))

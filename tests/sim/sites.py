@@ -2,7 +2,7 @@
 
 import sys
 
-from sim.schedules import run_schedules
+from support.harness.faults.schedules import run_schedules
 
 if __name__ == "__main__":
     sys.exit(run_schedules("sites", __doc__, "sim.site_world:SiteWorld"))

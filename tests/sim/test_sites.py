@@ -1,7 +1,7 @@
 """A few schedules with two sites. They run in a process of their own, because they replace its clock and threads."""
 
 import pytest
-from sim.schedules import parse_counts, simulate
+from support.harness.faults.schedules import parse_counts, simulate
 
 pytestmark = pytest.mark.integration
 

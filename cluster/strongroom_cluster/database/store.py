@@ -92,7 +92,6 @@ class DatabaseStore:
         self.log = log
         self.disk_watch = DiskWatch(lambda: bool(log.peer_addresses))
         self.conditions = log.conditions
-        self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
         self.handover = DatabaseHandover(
             log,
             self.disk_watch.health,
@@ -109,7 +108,6 @@ class DatabaseStore:
         self.refresh_addresses: Callable[[], None] = lambda: None
         """Makes the node layer set them now."""
         guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses, shared_log=log)
-        log.verifier.query_peers = self._query_peer_positions
         self.incidents = database.incidents
         # The guard admits only nodes that use this database, so every connected peer is a member.
         self.peer_connections = PeerConnections(
@@ -126,10 +124,7 @@ class DatabaseStore:
         (self.directory / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
         self.restorer = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, snapshots, log)
         self._is_closed = False
-        copy.on_replaced.append(self.group_commit.reject_stale_writes)
-        log.watch_leader(self._connect_to_leader)
         self.quarantine = copy.quarantine
-        self.quarantine.on_change.append(self.handover.check_requested.set)
         self.replica = Replica(
             node_id=settings.node_id,
             directory=self.directory,
@@ -139,6 +134,14 @@ class DatabaseStore:
             quarantine=self.quarantine,
             load_from_database=partial(rebuild_state, database, snapshots),
         )
+        self._register_listeners()
+
+    def _register_listeners(self) -> None:
+        self.conditions.add_detector(Condition.DISK_HUNG, lambda: self.disk_watch.health.is_hung)
+        self.log.verifier.query_peers = self._query_peer_positions
+        self.on_replaced.append(self.group_commit.reject_stale_writes)
+        self.log.watch_leader(self._connect_to_leader)
+        self.quarantine.on_change.append(self.handover.check_requested.set)
 
     def set_format_limit(self, limit: int) -> None:
         """Set the latest storage format that this node lets its cluster use, which new tables start with."""

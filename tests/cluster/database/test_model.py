@@ -1,7 +1,7 @@
 """A few schedules of `make sim KIND=rollbacks`."""
 
 import pytest
-from sim.schedules import parse_counts, simulate
+from support.harness.faults.schedules import parse_counts, simulate
 
 
 @pytest.mark.integration

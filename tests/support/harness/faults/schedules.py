@@ -1,4 +1,4 @@
-"""The command line of a simulation that runs on the clock of `determinism.py`."""
+"""The command line of a simulation that runs on the clock of `sim/determinism.py`."""
 
 import argparse
 import logging
@@ -55,7 +55,7 @@ def run_schedules(kind, description, world_name):
 def simulate(kind, start, seeds):
     """Run schedules in another process, and return their output. None may have a violation."""
     command = [sys.executable, "-m", f"sim.{kind}", f"--start={start}", f"--seeds={seeds}"]
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1]), "PYTHONHASHSEED": "0"}
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3]), "PYTHONHASHSEED": "0"}
     result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
     return result.stdout

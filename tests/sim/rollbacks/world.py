@@ -10,7 +10,7 @@ from collections import Counter
 from contextlib import suppress
 from functools import partial
 
-from sim.database_model import ModelDatabase, ModelDialect
+from sim.rollbacks.database import ModelDatabase, ModelDialect
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.incidents import Incident
