@@ -431,6 +431,33 @@ tests:
             exp_annotations: {summary: "the node two is unhealthy: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_diverged", severity="critical"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomDatabaseDiverged
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "database_diverged", severity: critical}
+            exp_annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_full", severity="critical"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomDatabaseFailing
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "database_full", severity: critical}
+            exp_annotations: {summary: "the database fails on one:8200: database_full", runbook: runbooks/StrongroomDatabaseFailing.md}
+  - interval: 1m
+    input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_entries_restored", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomDatabaseRepaired
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "database_entries_restored", severity: warning}
+            exp_annotations: {summary: "one:8200 has repaired the database: database_entries_restored", runbook: runbooks/StrongroomDatabaseRepaired.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="disk_filling", subject="/data", severity="warning"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 10m
