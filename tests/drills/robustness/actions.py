@@ -97,14 +97,21 @@ class Actions:
         site.start(site.spare)
         site.wait_until_serving()
         site.balancer.replace_node(node, site.spare)
+        self._retire(node)
+        site.wipe(node)
+        site.spare = site.nodes.pop(node.name)
+
+    def _retire(self, node: Node) -> None:
+        self._remove_peer(node)
+        self._site.stop(node)
+
+    def _remove_peer(self, node: Node) -> None:
+        site = self._site
         body = {"server_id": node.name}
         site.wait(
             lambda: node.name not in site.servers() or site.call_once("POST", f"{RAFT}/remove-peer", body),
             f"{node.name} is removed",
         )
-        site.stop(node)
-        site.wipe(node)
-        site.spare = site.nodes.pop(node.name)
 
     def run_replace_node(self, node: Node) -> None:
         self._replace_disks([node])
@@ -178,10 +185,7 @@ class Actions:
     def run_recover(self, node: Node) -> None:
         """Destroy all nodes, and recover the cluster from its log archive."""
         site = self._site
-        for each in site:
-            site.kill(each)
-        for each in site:
-            site.wipe(each)
+        self._destroy_cluster()
         flags = [f"-config={node.folder}/server.hcl", f"-from={site.bucket}", *self._backup_flags]
         command = [BINARY, "operator", "recover", *flags, "-yes", "-format=json"]
         environment = clean_environment(node.folder)
@@ -198,6 +202,12 @@ class Actions:
             self._record.rewinds.append(Rewind(self._record.find_time_covered_by(index), time.monotonic()))
         site.start_together(list(site))
         site.call("POST", "sys/takeover/activate")
+
+    def _destroy_cluster(self) -> None:
+        for node in self._site:
+            self._site.kill(node)
+        for node in self._site:
+            self._site.wipe(node)
 
     def run_upgrade(self, node: Node) -> None:
         """Upgrade all nodes but one, so that the next round's faults hit a cluster of two versions."""

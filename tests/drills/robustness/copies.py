@@ -3,7 +3,6 @@
 import shutil
 import tempfile
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -12,10 +11,10 @@ from support.harness.clusters.cluster import Cluster
 
 
 @contextmanager
-def running_copies(site: Site) -> Iterator[Cluster]:
-    """Run a copy of each member. They have new addresses, and their `retry_join` lists only each other."""
+def copied_machines(site: Site) -> Iterator[Cluster]:
+    """Yield a stopped copy of each member. They have new addresses, and their `retry_join` lists only each other."""
     folder = Path(tempfile.mkdtemp(prefix="copies-", dir=site.folder))
-    copies = Cluster(folder, len(site.nodes), extra=site.extra, environment=site.environment)
+    copies = Cluster(folder, len(site.nodes), extra=site.extra, environment=site.environment, storage=site.storage)
     copies.seal = site.seal
     for copy, original in zip(copies, site, strict=True):
         copy.name = original.name
@@ -24,8 +23,6 @@ def running_copies(site: Site) -> Iterator[Cluster]:
         shutil.copytree(original.data, copy.data, ignore=shutil.ignore_patterns("audit"), dirs_exist_ok=True)
         site.resume(original)
     try:
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(copies.start, copies))
         yield copies
     finally:
         copies.close(is_graceful=False)

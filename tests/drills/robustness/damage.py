@@ -16,7 +16,7 @@ def damage_secret(site: Site, node: Node, lost_part: str, rng: random.Random) ->
     The record then fails to decrypt. A changed key would hide it, which a node may overlook until its next check.
     """
     site.pause(node)  # so that no page is reused between the search and the change
-    file = find_file(node.data, "store")
+    file = find_file(site.get_storage_directory(node), "store")
     with lmdb.open(str(file.parent), readonly=True, lock=False) as environment, environment.begin() as reader:
         records = [record for key, record in reader.cursor() if b"/secret-" in key]
     flip_after(file, rng.choice(records)[-_TAG_BYTES:], 0)

@@ -1,4 +1,4 @@
-"""The loopback network of a run: a link for each pair of nodes. It has its own thread."""
+"""The loopback network of a run: a link from each node to each other node and server. It has its own thread."""
 
 import asyncio
 import math
@@ -53,8 +53,16 @@ class Fabric:
         self._thread.join()
         self._loop.close()
 
+    def add_server(self, port: int) -> int:
+        """Link all nodes to a server, such as a database, and return the port at which they reach it."""
+        name = f"server-{port}"
+        self._links |= {(source, name): Link(port) for source in (name, *self._names_by_host.values())}
+        relay = LoopbackServer(partial(self._route, name), free_port())
+        self._run(self._servers.enter_async_context(relay))
+        return relay.port
+
     def set_isolated(self, node: Node, *, is_isolated: bool) -> None:
-        """Hold or release all traffic between a node and its peers. Clients still reach the node."""
+        """Hold or release all traffic between a node and its peers and servers. Clients still reach the node."""
         self._isolated = self._isolated | {node.name} if is_isolated else self._isolated - {node.name}
         self._update_links()
 

@@ -17,14 +17,14 @@ from drills.clocks import HOUR
 from drills.history import Operation, Outcome
 from drills.links.slow_links import NARROW_BYTES_PER_SECOND
 from drills.load import MOUNT
-from drills.robustness.copies import running_copies
+from drills.robustness.copies import copied_machines
 from drills.robustness.damage import damage_secret
 from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
 from drills.slow_disks import HUNG_SECONDS, SPOOL_FULL, delay_syncs
 from support.harness.clusters.cluster import Node
-from support.harness.faults.corruption import PARTS, corrupt_randomly, find_file, flip_after
+from support.harness.faults.corruption import corrupt_randomly, find_file, flip_after
 
 MONTH = 30 * 24 * HOUR
 WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, two until it closes connections
@@ -116,13 +116,13 @@ class Faults:
         """Hide a deny policy and a transit key from a stopped node, by a flipped bit in their storage keys."""
         self._site.stop(node)
         for key in (f"sys/policy/acl/{DENY_POLICY}", f"/key/{TRANSIT_KEY}"):
-            flip_after(find_file(node.data, "store"), key.encode(), 0)
+            flip_after(find_file(self._site.get_storage_directory(node), "store"), key.encode(), 0)
         yield
         self._site.start(node)
 
     def inject_corrupt_file(self, node: Node, rng: random.Random) -> Iterator[None]:
         self._site.stop(node)
-        corrupt_randomly(find_file(node.data, rng.choice(list(PARTS))), rng)
+        corrupt_randomly(find_file(self._site.get_storage_directory(node), rng.choice(self._site.parts)), rng)
         yield
         self._site.start(node)
 
@@ -131,7 +131,7 @@ class Faults:
         site = self._site
         # Without its checkpoint, it needs a majority of other nodes for the repair.
         has_peers = all(each in site.available and site.fabric.are_connected(node.name, each.name) for each in site)
-        lost_part = rng.choice(("", "journal", "checkpoint") if has_peers else ("",))
+        lost_part = rng.choice(("", "journal", "checkpoint") if has_peers and "journal" in site.parts else ("",))
         log_length = len(node.log)
         site.damaged.add(node.name)
         damage_secret(site, node, lost_part, rng)
@@ -162,7 +162,9 @@ class Faults:
                 self._write_and_read(copy, site.front)
             return _read_conflict(copy) == "duplicate_node"
 
-        with running_copies(site) as copies:
+        with copied_machines(site) as copies:
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(copies.start, copies))
             site.wait(lambda: all(list(map(stays_out, copies))), "the copies stay out")
             yield
 

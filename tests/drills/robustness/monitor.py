@@ -42,9 +42,9 @@ class Monitor:
             while not self._stopping.wait(SAMPLE_INTERVAL_SECONDS):
                 record.samples.append(self._take_sample())
                 if len(record.samples) % SAMPLES_PER_CHECK == 0:
-                    record.usages += map(_measure_usage, self._site.machines)
+                    record.usages += self._measure_usages()
                     model.check_run_so_far(record)
-            record.usages += map(_measure_usage, self._site.machines)  # the last step may end between two checks
+            record.usages += self._measure_usages()  # the last step may end between two checks
         except Exception as error:
             self._site.failure = error
 
@@ -63,6 +63,9 @@ class Monitor:
             problem_lists=traffic.observer.take_lists(),
         )
 
+    def _measure_usages(self) -> list[model.Usage]:
+        return [_measure_usage(node, self._site.get_storage_directory(node)) for node in self._site.machines]
+
     def _measure_cpu_wait(self) -> float:
         """Return the longest time since the last call for which a node's event loop was ready, but had no CPU."""
         previous = self._cpu_waits
@@ -74,12 +77,12 @@ class Monitor:
         return max((seconds - previous.get(pid, 0) for pid, seconds in self._cpu_waits.items()), default=0)
 
 
-def _measure_usage(node: Node) -> model.Usage:
+def _measure_usage(node: Node, storage_directory: Path) -> model.Usage:
     files = [Path(parent, name) for parent, _, names in os.walk(node.data) for name in names if name != "ballast"]
     process = node.process
     return model.Usage(
         node.name,
-        store_bytes=_measure_file(node.data / PARTS["store"]),
+        store_bytes=_measure_file(storage_directory / PARTS["store"]),
         directory_bytes=sum(map(_measure_file, files)),
         memory_bytes=_measure_memory(process.pid) if process else 0,
     )

@@ -27,7 +27,7 @@ from drills.slow_disks import DELAY_FILE
 from drills.stage import Drill
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, NoResponse, Reply
-from support.harness.faults.corruption import edit_marker, overwrite
+from support.harness.faults.corruption import PARTS, edit_marker, overwrite
 from support.servers.released import STORAGE_FORMATS
 from support.servers.server import BINARY
 
@@ -52,6 +52,9 @@ class RequestFailed(Exception):
 
 class Site(Cluster):
     """Iterates over the members. It starts with the commit `release`, or else with this version and its `plants`."""
+
+    parts = tuple(PARTS)
+    """The kinds of file in which a node keeps the data."""
 
     def __init__(
         self, folder: Path, closing: ExitStack, kinds: Collection[str], plants: Collection[str] = (), release: str = ""
@@ -116,6 +119,10 @@ class Site(Cluster):
     def has_clients(self, node: Node) -> bool:
         return node.name in self.nodes and node.name not in self.lost
 
+    def get_storage_directory(self, node: Node) -> Path:
+        """Return the directory that has a node's `parts`."""
+        return node.data
+
     def bootstrap(self) -> None:
         """Form the cluster. The nodes start together, because a start takes longer than a join."""
         first, *others = self
@@ -123,7 +130,8 @@ class Site(Cluster):
             starts = threads.map(self.start, others)
             self.start(first, joins=False)
             self.initialise(first)
-            self.call("POST", f"{RAFT}/autopilot/configuration", {"server_stabilization_time": "0s"})
+            if self.storage == "raft":
+                self.call("POST", f"{RAFT}/autopilot/configuration", {"server_stabilization_time": "0s"})
             list(starts)
         self.wait_until_serving()
 
@@ -151,7 +159,7 @@ class Site(Cluster):
         for node in nodes:
             self.disks[node.name].cut_power()
             with suppress(FileNotFoundError):  # the installation of a snapshot deletes it briefly
-                edit_marker(node.data, boot="before the power failure")
+                edit_marker(self.get_storage_directory(node), boot="before the power failure")
 
     def shift_clock(self, node: Node, seconds: int) -> None:
         file = node.folder / CLOCK_FILE

@@ -172,10 +172,19 @@ class Traffic:
     def observe(self, endpoint: Endpoint, fact: Fact) -> bool:
         """Test a fact, and return whether the response was conclusive."""
         reply, span = self.send(endpoint, *self._probes[fact.name])
+        return self._record_observation(fact, reply, endpoint.name, span)
+
+    def observe_backup(self, node: Node, fact: Fact, span: Span) -> bool:
+        """Test a fact on a node outside the cluster, whose data was read from the cluster during `span`."""
+        probe = self._probes[fact.name]
+        reply = node.request(*probe) if fact.kind == "token" else node.request(*probe, token=self._site.token)
+        return self._record_observation(fact, reply, node.name, span)
+
+    def _record_observation(self, fact: Fact, reply: Reply, node_name: str, span: Span) -> bool:
         if reply.status not in {200, ABSENT_STATUSES[fact.kind]}:
             return False
         holds = reply.status == 200 and (fact.kind == "token" or f'"{_encode(fact.name)}"' in reply.raw.decode())
-        self.record.observations.append(Observation(fact, holds, endpoint.name, span))
+        self.record.observations.append(Observation(fact, holds, node_name, span))
         return True
 
     def _configure(self) -> None:
