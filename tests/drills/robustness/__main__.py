@@ -15,8 +15,9 @@ from pathlib import Path
 from drills.robustness import model
 from drills.robustness.disk import Ext4Disk
 from drills.robustness.runner import run_schedule
-from drills.robustness.schedule import DISK_KINDS, KINDS, Round, draw_schedule, draw_short_schedule, format_schedule
+from drills.robustness.schedule import DISK_KINDS, KINDS, Round, draw_schedule, format_schedule
 from drills.robustness.site import list_plants
+from drills.robustness.storages import STORAGES
 from support.harness.faults.tiny_disk import Unmountable
 from support.pytest_plugins.skips import is_skip_allowed
 from support.servers.debian import fetch
@@ -35,9 +36,9 @@ def run_seed(seed: int, schedule: Sequence[Round], options: argparse.Namespace) 
 
     log(f"seed {seed} in {folder}")
     try:
-        record = run_schedule(schedule, seed, folder, log, options.plant)
+        record = run_schedule(schedule, seed, folder, log, options.plant, STORAGES[options.storage])
     except Exception:
-        arguments = [f"--seed {seed}", *["--short"] * options.short]
+        arguments = [f"--storage {options.storage}", f"--seed {seed}", *["--short"] * options.short]
         arguments += [f"--{name} {' '.join(values)}" for name in ("only", "plant") if (values := vars(options)[name])]
         log(f"seed {seed} FAILED\n{traceback.format_exc()}\n{format_schedule(schedule)}")
         log(f'the logs are in {folder}; repeat with: make robustness ARGS="{" ".join(arguments)}"')
@@ -62,8 +63,9 @@ def find_obstacles(kinds: Sequence[str]) -> dict[str, str]:
     return {}
 
 
-def main() -> int:
+def create_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="robustness", description=__doc__)
+    parser.add_argument("--storage", choices=STORAGES, default="raft", help="the nodes' storage (default: raft)")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="the first seed (default: random)")
     parser.add_argument("--minutes", type=float, default=0, help="start the following seeds until then")
     selection = parser.add_mutually_exclusive_group()
@@ -72,17 +74,26 @@ def main() -> int:
     parser.add_argument(
         "--plant", nargs="+", default=(), choices=list_plants(), help="put bugs into the nodes, which must fail the run"
     )
+    return parser
+
+
+def main() -> int:
+    parser = create_parser()
     options = parser.parse_args()
-    draw = draw_short_schedule if options.short else draw_schedule
+    storage = STORAGES[options.storage]
+    if unsupported := [kind for kind in options.only or () if kind not in storage.kinds]:
+        parser.error(f"--storage {options.storage} does not draw {', '.join(unsupported)}")
+    draw = storage.draw_short_schedule if options.short else draw_schedule
     # A plant applies only to this version.
-    kinds = options.only or [kind for kind in KINDS if kind != "upgrade" or not options.plant]
+    kinds = options.only or [kind for kind in storage.kinds if kind != "upgrade" or not options.plant]
     drawn_kinds = {step.kind for steps in draw(options.seed, kinds) for step in steps}
     if not drawn_kinds:
         parser.error("--only needs at least one action, such as step-down")
     for kind in sorted(set(options.only or ()) - drawn_kinds):
         print(f"LEFT OUT: {kind}: seed {options.seed} has no round for it; name more actions")
-    if isinstance(reason := fetch("haproxy"), str):
-        sys.exit(f"HAProxy is missing: {reason}")
+    for program in storage.programs:
+        if isinstance(reason := fetch(program), str):
+            sys.exit(f"{program} is missing: {reason}")
     obstacles = find_obstacles(sorted(drawn_kinds))
     for kind, reason in obstacles.items():
         print(f"LEFT OUT: {kind}: {reason}")

@@ -10,12 +10,11 @@ from pathlib import Path
 
 from drills.history import Violation
 from drills.robustness import model
-from drills.robustness.actions import Actions
 from drills.robustness.endpoints import KeepAliveEndpoint
-from drills.robustness.faults import Faults
 from drills.robustness.monitor import Monitor
 from drills.robustness.schedule import OUTAGES, ROLES, Round, Step
 from drills.robustness.site import RequestFailed, Site
+from drills.robustness.storages import STORAGES, Storage
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
 from support.servers.released import STORAGE_FORMATS
@@ -25,12 +24,17 @@ RELEASES = [*STORAGE_FORMATS][-2:]
 
 
 def run_schedule(
-    schedule: Sequence[Round], seed: int, folder: Path, log: Callable[[str], None], plants: Collection[str] = ()
+    schedule: Sequence[Round],
+    seed: int,
+    folder: Path,
+    log: Callable[[str], None],
+    plants: Collection[str] = (),
+    storage: Storage = STORAGES["raft"],
 ) -> model.Record:
     """Return what was seen, or raise Violation. The logs and the history stay in `folder`."""
     kinds = {step.kind for steps in schedule for step in steps}
     with ExitStack() as closing:
-        site = Site(folder, closing, kinds, plants, RELEASES[seed % 2] if "upgrade" in kinds else "")
+        site = storage.site(folder, closing, kinds, plants, RELEASES[seed % 2] if "upgrade" in kinds else "")
         site.bootstrap()
         traffic = Traffic(site, seed)
         closing.callback(_save_record, traffic.record, folder / "history.log")
@@ -39,7 +43,7 @@ def run_schedule(
         monitor = Monitor(site, traffic)
         monitor.start()
         closing.callback(monitor.close)
-        runner = Runner(site, traffic, closing, log)
+        runner = Runner(storage, site, traffic, closing, log)
         has_backups = bool(kinds & {"recover", "bucket-outage"})
         if has_backups:
             runner.actions.configure_backups()
@@ -59,9 +63,11 @@ def run_schedule(
 class Runner:
     """A step ends when the clients have been served, so a slow machine makes a run longer, but not weaker."""
 
-    def __init__(self, site: Site, traffic: Traffic, closing: ExitStack, log: Callable[[str], None]) -> None:
-        self.actions = Actions(site, traffic)
-        self._faults = Faults(site, traffic)
+    def __init__(
+        self, storage: Storage, site: Site, traffic: Traffic, closing: ExitStack, log: Callable[[str], None]
+    ) -> None:
+        self.actions = storage.actions(site, traffic)
+        self._faults = storage.faults(site, traffic)
         self._site = site
         self._traffic = traffic
         self._record = traffic.record
@@ -125,7 +131,7 @@ class Runner:
         return None
 
     def _wait_during_outage(self) -> None:
-        """Leave the cluster without a quorum, and require that the observer was told so."""
+        """Leave the cluster without a quorum or a database, and require that the observer was told so."""
         samples = self._record.samples
         checked_count = model.check_diagnosis(samples)
         self._site.wait(lambda: model.measure_outage(samples) > model.LONG_OUTAGE_SECONDS, "the outage has lasted")

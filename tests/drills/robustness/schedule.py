@@ -24,7 +24,7 @@ IMPAIRMENTS = ("corrupt-running", "clock-ahead", "clock-behind", "standby-link")
 """Faults that leave every node its vote, but are scheduled like outages, because an action may need the node."""
 UNIQUE_OUTAGES = ("corrupt-file", "stale-peers-json", "standby-link")
 """Not drawn twice for a round. For example, two of three journals may hold the only copies of a write."""
-DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage", "copied-nodes")
+DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage", "copied-nodes", "slow-dns")
 """Faults that any action must tolerate."""
 RELEASE_FAULTS = (
     "kill",
@@ -38,13 +38,19 @@ RELEASE_FAULTS = (
     "bucket-outage",
 )
 """The faults that the earlier releases of an upgrade tolerate too."""
-QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node")
+DATABASE_ACTIONS = ("synchronous-failover", "lagging-failover", "dump")
+"""No fault starts during an action, so the node that wrote the entries that a failover loses is still running."""
+QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node", *DATABASE_ACTIONS)
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
 ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout", "restart-safe-nodes")
 UPGRADE_ACTIONS = ("upgrade", "rollback", "complete-upgrade")
 QUORUM_FAULTS = ("kill", "pause", "partition", "hung-disk")
 """Any two of these stop all writes. `long-outage` waits with two, while the operator reads the list of problems."""
-KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, "backlog", "upgrade", "long-outage")
+DATABASE_OUTAGES = ("stopped-standby", "stopped-primary")
+"""Each of these stops all writes, and has its own long outage. With a database, the faults of two nodes stop nothing."""
+KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, *DATABASE_OUTAGES, "backlog", "upgrade", "long-outage")
+RAFT_KINDS = tuple(kind for kind in KINDS if kind not in {*DATABASE_ACTIONS, *DATABASE_OUTAGES, "slow-dns"})
+DATABASE_KINDS = tuple(kind for kind in KINDS if kind not in {"peers-json", "stale-peers-json", "long-outage"})
 DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
 """The kinds that need a mounted disk, and therefore root."""
 PREPARATIONS = {"restore": "save-snapshot", "recover": "await-archive", "blackout": "backlog"}
@@ -66,7 +72,7 @@ class Step:
 Round = tuple[Step, ...]
 
 
-def draw_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
+def draw_schedule(seed: int, kinds: Collection[str] = RAFT_KINDS) -> list[Round]:
     """Return one round for each action in `kinds`. Each round starts and ends without a fault."""
     rng = random.Random(seed)
     rounds = []
@@ -77,10 +83,10 @@ def draw_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
     rounds = [_select_steps(steps, kinds) for steps in rounds]
     if "long-outage" in kinds:
         rounds.append(_draw_long_outage(rng, [kind for kind in QUORUM_FAULTS if kind in kinds] or QUORUM_FAULTS))
-    return rounds
+    return rounds + [_build_database_outage(kind) for kind in DATABASE_OUTAGES if kind in kinds]
 
 
-def draw_short_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round]:
+def draw_short_schedule(seed: int, kinds: Collection[str] = RAFT_KINDS) -> list[Round]:
     """Return one round that reaches the journal's syncs, both repairs and the read index. The seed selects the nodes."""
     rng = random.Random(seed)
     target, isolated, corrupt = rng.sample(ROLES, len(ROLES))
@@ -97,6 +103,19 @@ def draw_short_schedule(seed: int, kinds: Collection[str] = KINDS) -> list[Round
         ("heal", "partition", isolated),
         ("heal", "slow-link", slow),
         ("run", "blackout", target),
+    )
+    return [_select_steps([Step(*step, rng.getrandbits(32)) for step in steps], kinds)]
+
+
+def draw_short_database_schedule(seed: int, kinds: Collection[str] = DATABASE_KINDS) -> list[Round]:
+    """Return one round in which a standby misses a lagging failover, and another node then reloads the database."""
+    rng = random.Random(seed)
+    isolated, target = rng.sample(ROLES[1:], 2)
+    steps = (
+        ("inject", "partition", isolated),
+        ("run", "lagging-failover", target),
+        ("heal", "partition", isolated),
+        ("run", "replace-node", target),
     )
     return [_select_steps([Step(*step, rng.getrandbits(32)) for step in steps], kinds)]
 
@@ -133,6 +152,10 @@ def _draw_long_outage(rng: random.Random, kinds: Sequence[str]) -> Round:
     deck = _deal(rng, kinds)
     faults = [Step("inject", kind, role, rng.getrandbits(32)) for role, kind in zip(victims, deck, strict=False)]
     return (*faults, Step("run", "long-outage", survivor), *(Step("heal", fault.kind, fault.role) for fault in faults))
+
+
+def _build_database_outage(kind: str) -> Round:
+    return (Step("inject", kind, "leader"), Step("run", "long-outage", "leader"), Step("heal", kind, "leader"))
 
 
 def _draw_round(rng: random.Random, action: str, outages: Sequence[str], degradations: Iterator[str]) -> Round:

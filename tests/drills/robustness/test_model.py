@@ -244,3 +244,10 @@ def test_run_with_too_few_acknowledged_requests_fails(sufficient_record):
 def test_run_fails_if_a_limited_quantity_was_never_measured(sufficient_record, changes, message):
     with expect(f"{message} was measured"):
         model.check_coverage(replace(sufficient_record, **changes), 1)
+
+
+@pytest.mark.parametrize(("count", "message"), [(6, "n1 had 6 database connections"), (0, "of n1 was measured")])
+def test_node_with_too_many_or_no_database_connections_is_a_violation(count, message):
+    model.check_connections({"n0": 5, "n1": 1})
+    with pytest.raises(Violation, match=message):
+        model.check_connections({"n0": 5, "n1": count})

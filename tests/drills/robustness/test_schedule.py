@@ -1,35 +1,59 @@
 """A schedule depends only on its seed, covers everything, and demands only what the cluster promises."""
 
+from functools import partial
+
 import pytest
 from drills.robustness.schedule import (
+    DATABASE_KINDS,
+    DATABASE_OUTAGES,
     DISK_KINDS,
     IMPAIRMENTS,
-    KINDS,
     OUTAGES,
     QUORUM_ACTIONS,
     QUORUM_FAULTS,
+    RAFT_KINDS,
     RELEASE_FAULTS,
     UPGRADE_ACTIONS,
     draw_schedule,
+    draw_short_database_schedule,
     draw_short_schedule,
 )
+from drills.robustness.storages import STORAGES
 
 SEEDS = range(50)
 
 
 def test_seed_determines_the_schedule():
-    assert draw_schedule(1) == draw_schedule(1, set(KINDS)) != draw_schedule(2)
+    assert draw_schedule(1) == draw_schedule(1, set(RAFT_KINDS)) != draw_schedule(2)
 
 
-def test_each_seed_has_every_fault_and_action():
+@pytest.mark.parametrize("storage", STORAGES.values(), ids=STORAGES)
+def test_each_seed_has_every_fault_and_action(storage):
     for seed in SEEDS:
-        assert {step.kind for steps in draw_schedule(seed) for step in steps} >= set(KINDS)
+        assert {step.kind for steps in draw_schedule(seed, storage.kinds) for step in steps} >= set(storage.kinds)
+
+
+@pytest.mark.parametrize("storage", STORAGES.values(), ids=STORAGES)
+def test_storage_has_a_method_for_each_kind_that_it_draws(storage):
+    for name in (kind.replace("-", "_") for kind in storage.kinds if kind != "long-outage"):
+        assert hasattr(storage.faults, f"inject_{name}") or hasattr(storage.actions, f"run_{name}")
+
+
+def test_lagging_failover_follows_the_complete_upgrade():
+    for seed in SEEDS:
+        kinds = [step.kind for steps in draw_schedule(seed, DATABASE_KINDS) for step in steps]
+        assert kinds.index("complete-upgrade") < kinds.index("lagging-failover")
+
+
+def test_short_database_schedule_is_one_round_with_a_lagging_failover():
+    (steps,) = draw_short_database_schedule(1)
+    assert "lagging-failover" in {step.kind for step in steps}
 
 
 @pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule])
 def test_kinds_that_need_root_can_be_left_out(draw):
     kinds = {step.kind for steps in draw(1) for step in steps}
-    remaining = {step.kind for steps in draw(1, set(KINDS) - DISK_KINDS) for step in steps}
+    remaining = {step.kind for steps in draw(1, set(RAFT_KINDS) - DISK_KINDS) for step in steps}
     assert remaining == kinds - DISK_KINDS - {"backlog"} != kinds
 
 
@@ -50,7 +74,7 @@ def test_upgrade_has_only_faults_that_the_earlier_release_tolerates():
             assert {step.kind for step in steps if step.verb == "inject"} <= set(RELEASE_FAULTS)
 
 
-@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule])
+@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule, partial(draw_schedule, kinds=DATABASE_KINDS)])
 def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw):
     overlaps = set()
     for steps in (steps for seed in SEEDS for steps in draw(seed)):
@@ -64,6 +88,8 @@ def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw)
                 faults.add((step.kind, step.role))
             elif step.verb == "heal":
                 faults.remove((step.kind, step.role))
+            elif any(kind in DATABASE_OUTAGES for kind, _ in faults):
+                assert (step.kind, down) == ("long-outage", [])
             else:
                 assert step.role not in down
                 assert len(down) == 2 if step.kind == "long-outage" else len(down) <= (step.kind in QUORUM_ACTIONS)

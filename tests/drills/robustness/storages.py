@@ -1,0 +1,41 @@
+"""The storages that a run can use, and what differs between them."""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+
+from drills.robustness.actions import Actions
+from drills.robustness.faults import Faults
+from drills.robustness.postgresql.actions import DatabaseActions
+from drills.robustness.postgresql.faults import DatabaseFaults
+from drills.robustness.postgresql.site import DatabaseSite
+from drills.robustness.schedule import (
+    DATABASE_KINDS,
+    RAFT_KINDS,
+    Round,
+    draw_short_database_schedule,
+    draw_short_schedule,
+)
+from drills.robustness.site import Site
+
+
+@dataclass(frozen=True)
+class Storage:
+    site: type[Site]
+    faults: type[Faults]
+    actions: type[Actions]
+    kinds: Sequence[str]
+    draw_short_schedule: Callable[[int, Collection[str]], list[Round]]
+    programs: Sequence[str]
+
+
+STORAGES = {
+    "raft": Storage(Site, Faults, Actions, RAFT_KINDS, draw_short_schedule, ["haproxy"]),
+    "postgresql": Storage(
+        DatabaseSite,
+        DatabaseFaults,
+        DatabaseActions,
+        DATABASE_KINDS,
+        draw_short_database_schedule,
+        ["haproxy", "postgres"],
+    ),
+}
