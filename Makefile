@@ -293,7 +293,7 @@ spelling: $(READY)
 	@$(BIN)/codespell
 
 .PHONY: ci
-ci: ## Run the gate, some stages (ARGS="check ui") or the long ones (ARGS=long); it calls `make stage` for their tests
+ci: ## Run the gate, ARGS=release, ARGS=sweep or some stages (ARGS="check ui"); it calls `make stage` for their tests
 	@env -u ARGS -u MAKEFLAGS .ci/run $(ARGS)
 
 .PHONY: clean

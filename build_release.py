@@ -31,10 +31,17 @@ def find_obstacle(project: Path, version: str) -> str:
     return ""
 
 
+def require_release_run(project: Path) -> None:
+    """Exit unless every group of `.ci/run release` has passed on the current commit."""
+    if missing := run(project / ".ci/run", "missing").split():
+        raise SystemExit(f"these have not passed on this commit: {', '.join(missing)}. Run `.ci/run release` first")
+
+
 def declare_release(version: str) -> None:
     """Record the data of the current commit, and write the version and its source hash to `build_version.py`."""
     if obstacle := find_obstacle(PROJECT, version):
         raise SystemExit(obstacle)
+    require_release_run(PROJECT)
     print(run(sys.executable, "tests/vectors/make_release.py", version, "HEAD"), end="")
     run(sys.executable, "tests/support/suites/sdk_names.py")
     path = Path(build_version.__file__)

@@ -17,11 +17,12 @@ from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.harness.faults.pauses import gc_disabled
-from support.pytest_plugins import key_ownership, parts, request_observer, skips, stages, teardown_timeout
+from support.pytest_plugins import key_ownership, parts, request_observer, scopes, skips, stages, teardown_timeout
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.credential_checks import CredentialChecks
 from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
+from support.pytest_plugins.sweep_progress import SweepProgress
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.debian import PROGRAMS, fetch
@@ -54,19 +55,23 @@ urllib.request.install_opener(urllib.request.build_opener(urllib.request.ProxyHa
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    for plugin in (parts, skips, stages):
+    for plugin in (parts, skips, stages, scopes):
         pluginmanager.register(plugin)
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
     parser.addoption("--in-process", action="store_true", help="skip a test when it starts a foreground process")
     parser.addoption("--real-exec", action="store_true", help="do not fork `strongroom` from a preloaded parent")
+    parser.addoption("--progress", metavar="FILE", help="omit the tests in FILE, and append those that pass")
+    parser.addoption("--deadline", type=float, help="with --progress: start no test after this Unix time")
     parser.addoption("--costs", metavar="FILE", help="append each test's CPU time to FILE; list the costliest files")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     tracker = ProcessTracker(config)
     config.pluginmanager.register(tracker)
+    if config.option.progress:
+        config.pluginmanager.register(SweepProgress(config))
     if config.option.costs:
         config.pluginmanager.register(CostReport(config, tracker))
     if sys.platform == "linux" and not config.option.real_exec:

@@ -6,7 +6,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 3 * * 1" # the long stages, weekly
+    - cron: "17 3 * * 1" # the release run and the sweep, weekly
 
 permissions:
   contents: read
@@ -17,6 +17,10 @@ concurrency:
 
 jobs:
   run:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(github.event_name == 'schedule' && '["release", "sweep"]' || '[""]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 120 }}
     container:
@@ -44,9 +48,18 @@ jobs:
           cache: false
       - uses: dtolnay/rust-toolchain@stable
         if: github.event_name == 'schedule'
-      - name: Run the gate
-        if: github.event_name != 'schedule'
-        run: .ci/run
-      - name: Run the long stages
-        if: github.event_name == 'schedule'
-        run: .ci/run long
+      - name: Restore the progress of the sweep
+        if: matrix.command == 'sweep'
+        uses: actions/cache/restore@v4
+        with:
+          path: run/sweep
+          key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: sweep-
+      - name: Run the tests
+        run: .ci/run ${{ matrix.command }} ${{ matrix.command == 'sweep' && '300' || '' }}
+      - name: Save the progress of the sweep
+        if: always() && matrix.command == 'sweep'
+        uses: actions/cache/save@v4
+        with:
+          path: run/sweep
+          key: sweep-${{ github.run_id }}-${{ github.run_attempt }}

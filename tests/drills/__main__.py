@@ -84,11 +84,12 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     size = parser.add_mutually_exclusive_group()
     size.add_argument("--short", action="store_true", help="inject only a few faults in each drill")
     size.add_argument("--rest", action="store_true", help="run what --short omits, apart from the overload drills")
+    parser.add_argument("--except", dest="omitted", nargs="+", default=(), metavar="DRILL", help="omit these drills")
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--storage", choices=("raft", *DATABASES), default="raft", help="the storage type")
     parser.add_argument("--json", type=Path, help="write the figures to this file too")
     options = parser.parse_args(arguments)
-    unknown = set(options.drill) - set(DRILLS)
+    unknown = {*options.drill, *options.omitted} - set(DRILLS)
     if unknown:
         parser.error(f"no drill is called {', '.join(sorted(unknown))}")
     possible = list_possible_drills(options.storage) if options.storage in DATABASES else set(RAFT_DRILLS)
@@ -101,6 +102,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
         and (plan.short or not options.short)
         and not (options.rest and (plan.short or not plan.rest))
     ]
+    options.drill = [name for name in options.drill if name not in options.omitted]
     if idle := [name for name in options.drill if count_rounds(name, options) < 1 or options.minutes <= 0]:
         parser.error(f"{', '.join(idle)} would inject no fault: set --times and --minutes above 0")
     return options

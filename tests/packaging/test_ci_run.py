@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 from drills.__main__ import DRILLS, parse_options
+from support.pytest_plugins.scopes import GATE_STAGES, SWEEP_STAGES
 from support.pytest_plugins.stages import ANY, RULES, STAGES, TESTS
+
+from build_release import require_release_run
 
 pytestmark = pytest.mark.integration
 
@@ -35,14 +38,24 @@ def pytest_configure(config):
 """
 
 
+def commit_all(directory):
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    for words in (["init"], ["add", "."], [*identity, "commit", "--message=test"]):
+        subprocess.run(["git", *words], cwd=directory, capture_output=True, check=True)
+
+
 def run_ci(directory, make, *stages, **variables):
-    shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
+    if not (directory / ".ci").exists():
+        shutil.copytree(Path(__file__).parents[2] / ".ci", directory / ".ci")
+        (directory / "apt-get").symlink_to(shutil.which("true"))  # so that no stage installs a program
+        (directory / "build_version.py").write_text('RELEASE = "1.0.0"\n')
+        (directory / ".gitignore").write_text("/make\n/run\n")
+        commit_all(directory)
     (directory / "make").write_text(make)
     (directory / "make").chmod(0o755)
-    (directory / "apt-get").symlink_to(shutil.which("true"))  # so that no stage installs a program
     environment = {"PATH": f"{directory}:{os.environ['PATH']}", **variables}
     command = [directory / ".ci" / "run", *stages]
-    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, start_new_session=True)
 
 
 @pytest.mark.parametrize(("broken", "verdict"), [("", "passed only on a rerun"), ("a.py::test_two", "failed")])
@@ -98,19 +111,81 @@ def test_stages_fail_if_their_lane_exits_before_they_complete(tmp_path):
     assert result.stdout.endswith(" s: instructions site\n")
 
 
+def list_calls(directory, *arguments, script="true"):
+    """Return the exit code, and the arguments of each call of `make` by a stage. `script` decides each call's result."""
+    result = run_ci(directory, f'#!/bin/sh\necho "make $*"\n{script}\n', *arguments)
+    return result.returncode, re.findall(r"(?m)^(?:\[\w+\] )?make (?!install$)(.*)", result.stdout)
+
+
 @pytest.fixture(scope="module")
 def make_calls(tmp_path_factory):
-    """Return the arguments of each call of `make` by the gate and the long stages."""
-    calls = tmp_path_factory.mktemp("calls") / "make"
-    for stages in ((), ("long",)):
-        directory = tmp_path_factory.mktemp("ci")
-        assert run_ci(directory, f'#!/bin/sh\necho "$*" >> {calls}\n', *stages).returncode == 0
-    return calls.read_text().splitlines()
+    """Return the calls of `make` by each command."""
+    calls = {}
+    for command in ("", "release", "sweep", "long"):
+        code, calls[command] = list_calls(tmp_path_factory.mktemp("ci"), *command.split())
+        assert code == 0
+    return calls
 
 
-def test_every_test_belongs_to_a_stage_that_ci_runs(make_calls):
+def test_every_test_belongs_to_one_of_the_three_commands(make_calls):
+    def list_stages(command, option=""):
+        return sorted(re.findall(rf"--stage=(\w+){option}", "\n".join(make_calls[command])))
+
+    long_stages = sorted(set(STAGES) - GATE_STAGES)
     assert (RULES[-1].matches, RULES[-1].paths) == (ANY, "")
-    assert sorted(re.findall(r"--stage=(\w+)", " ".join(make_calls))) == sorted(STAGES)
+    assert list_stages("") == sorted(GATE_STAGES)
+    assert set(make_calls[""]) < set(make_calls["release"])
+    assert sorted({*list_stages("release", " --scope=release"), *SWEEP_STAGES}) == long_stages
+    assert list_stages("sweep", " --scope=sweep") == list_stages("long") == long_stages
+    assert not list_stages("long", " --scope")
+
+
+def test_every_other_command_of_a_long_stage_belongs_to_the_release_or_the_sweep(make_calls):
+    calls = {re.sub(r" ?--seed \d+", "", call) for call in make_calls["release"] + make_calls["sweep"]}
+    assert {call for call in make_calls["long"] if "--stage" not in call} <= calls
+
+
+def test_release_continues_with_what_has_not_passed_on_the_same_commit(tmp_path, make_calls):
+    assert list_calls(tmp_path, "release", script='case "$*" in *mysql*) exit 1 ;; esac')[0] == 1
+    with pytest.raises(SystemExit, match=r"this commit: cluster\."):
+        require_release_run(tmp_path)
+    assert list_calls(tmp_path, "release") == (0, ["drill ARGS=--storage mysql kill-leader --times 2"])
+    require_release_run(tmp_path)
+    assert "failed in this or an earlier run: drills" in run_ci(tmp_path, FAKE_MAKE, "release").stdout
+    (tmp_path / "source").touch()
+    assert list_calls(tmp_path, "release") == (2, [])
+    commit_all(tmp_path)
+    with pytest.raises(SystemExit, match="gate, cluster, integrations, hosts, overload"):
+        require_release_run(tmp_path)
+    assert sorted(list_calls(tmp_path, "release")[1]) == sorted(make_calls["release"])
+
+
+def test_interrupted_release_continues_with_the_interrupted_stage(tmp_path):
+    list_calls(tmp_path, "release", script='test "$2" != ARGS=overload || kill -KILL 0')
+    assert list_calls(tmp_path, "release") == (0, ["drill ARGS=overload"])
+
+
+def test_results_are_discarded_if_the_checkout_changes_during_a_release(tmp_path):
+    assert list_calls(tmp_path, "release", script='test "$1" != demo || touch source')[0] == 2
+    (tmp_path / "source").unlink()
+    assert "promises" in list_calls(tmp_path, "release")[1]
+
+
+@pytest.mark.parametrize(("broken", "missing"), [("", ""), ("a.py::test_two", "gate\n")])
+def test_stage_with_a_failed_test_counts_for_a_release_only_after_its_reruns(tmp_path, broken, missing):
+    make = FLAKY_MAKE.replace('test "$1" = stage', 'echo "$*" | grep -q stage=interop')
+    for _ in range(2):
+        run_ci(tmp_path, make, "release", BROKEN=broken)
+        assert run_ci(tmp_path, make, "missing").stdout == missing
+
+
+def test_sweep_starts_with_the_named_stage_and_begins_again_only_when_all_has_passed(tmp_path, make_calls):
+    assert list_calls(tmp_path, "sweep", "0") == (0, [])
+    code, calls = list_calls(tmp_path, "sweep", "pki", script='test "$1" != full-pki')
+    assert (code, calls[0], len(calls)) == (1, "full-pki", len(make_calls["sweep"]))
+    assert run_ci(tmp_path, FAKE_MAKE, "sweep", "0").stdout.endswith("continues with: pki\n")
+    assert list_calls(tmp_path, "sweep") == (0, ["full-pki"])
+    assert len(list_calls(tmp_path, "sweep")[1]) == len(calls)
 
 
 def test_every_path_of_a_stage_exists():
@@ -118,7 +193,8 @@ def test_every_path_of_a_stage_exists():
 
 
 def test_every_drill_belongs_to_a_stage_that_ci_runs(make_calls):
-    arguments = [call.removeprefix("drill ARGS=").split() for call in make_calls if call.startswith("drill ")]
+    calls = make_calls["release"] + make_calls["sweep"]
+    arguments = [call.removeprefix("drill ARGS=").split() for call in calls if call.startswith("drill ")]
     assert {name for each in arguments for name in parse_options(each).drill} == set(DRILLS)
 
 

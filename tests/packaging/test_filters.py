@@ -8,7 +8,7 @@ FILTER = re.compile(r"""-k ("[^"]+"|'[^']+'|\w+)""")
 
 
 def test_every_name_in_a_filter_is_part_of_a_test_name():
-    scripts = "".join((PROJECT / name).read_text() for name in ("Makefile", "tests/full.mk", ".ci/run"))
+    scripts = "".join((PROJECT / name).read_text() for name in ("Makefile", "tests/full.mk", ".ci/stages.sh"))
     # Words without an underscore are operators, or the IDs of parameters.
     fragments = set(re.findall(r"\w+_\w+", " ".join(FILTER.findall(scripts))))
     sources = "".join(module.read_text() for module in (PROJECT / "tests").rglob("*.py"))

@@ -1,0 +1,117 @@
+"""A pytest plugin that divides the tests of the long stages between a release and the sweep (`--scope`).
+
+The cases of a test that differ only in their environment have one *behavior*. A release runs one of them, unless the
+gate already does. It prefers Raft and the latest earlier release, and otherwise the seed decides. The sweep runs the rest.
+"""
+
+import hashlib
+from collections import defaultdict
+from typing import NamedTuple
+
+import pytest
+from support.pytest_plugins.stages import TESTS, find_stage
+from support.servers.released import RELEASE_COMMITS
+
+GATE_STAGES = {"unit", "integration", "conformance", "interop", "ui", "site"}
+SWEEP_STAGES = {"reference", "robustness", "fuzz"}
+"""The tests of tests, and the long runs of the fuzzers."""
+
+SWEEP_FILES = {
+    "interop/test_database_postgresql.py",
+    "interop/test_mysql_storage.py",
+    "interop/test_postgresql_storage.py",
+}
+"""These repeat other files' tests on further versions of a database."""
+
+ROTATED_FILES = ()
+"""The most expensive files. A release runs one in `ROTATION` of them."""
+ROTATION = 4
+
+STORAGES = {"raft", "file", "postgres", "postgresql", "mysql", "mariadb"}
+STORAGE_PARAMETERS = {
+    "storage",
+    "storage_name",
+    "database",
+    "database_server",
+    "site",
+    "stage",
+    "cluster",
+    "shared_cluster",
+}
+SEED_PARAMETERS = {"seed", "run", "batch"}
+RELEASE_AGES = {name: -number for number, names in enumerate(RELEASE_COMMITS.items(), 1) for name in names}
+PREFERENCES = {"raft": -2, "postgres": -1, "postgresql": -1} | RELEASE_AGES
+
+
+class Case(NamedTuple):
+    behavior: tuple[object, ...]
+    environment: tuple[str, ...]
+
+
+def is_environment(name: str, value: object) -> bool:
+    """Return whether a parameter names a storage, an earlier release, a takeover's source and target, or a seed."""
+    if isinstance(value, str):
+        is_release = name == "commit" or (name == "release" and value in RELEASE_COMMITS)
+        return is_release or (name in STORAGE_PARAMETERS and value in STORAGES)
+    return (name == "server" and isinstance(value, tuple)) or (name in SEED_PARAMETERS and type(value) is int)
+
+
+def describe_case(item: pytest.Item) -> Case:
+    behavior: list[object] = [item.nodeid.partition("[")[0]]
+    environment = []
+    for name, value in item.callspec.params.items() if hasattr(item, "callspec") else ():
+        if is_environment(name, value):
+            environment.append(str(value))
+        else:
+            behavior.append(repr(value) if isinstance(value, str | int | float) else id(value))
+    return Case(tuple(behavior) if environment else (item.nodeid,), tuple(environment))
+
+
+def rank_environment(environment: tuple[str, ...], seed: int) -> list[tuple[int, bytes]]:
+    """Order environments alike for all tests, so that they share their servers."""
+    return [(PREFERENCES.get(name, 0), hashlib.sha256(f"{seed} {name}".encode()).digest()) for name in environment]
+
+
+def select_release(items: list[pytest.Item], seed: int) -> set[pytest.Item]:
+    """Return the tests that a release runs, in the gate or in a long stage."""
+    omitted_files = SWEEP_FILES | set(ROTATED_FILES) - set(ROTATED_FILES[seed % ROTATION :: ROTATION])
+    behaviors = defaultdict(list)
+    selected = set()
+    for item in items:
+        stage = find_stage(item)
+        if stage in GATE_STAGES:
+            selected.add(item)
+        elif stage in SWEEP_STAGES or item.path.relative_to(TESTS).as_posix() in omitted_files:
+            continue
+        behaviors[describe_case(item).behavior].append(item)
+    for cases in behaviors.values():
+        if selected.isdisjoint(cases):
+            selected.add(
+                min(cases, key=lambda item: (rank_environment(describe_case(item).environment, seed), item.nodeid))
+            )
+    return selected
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--scope", choices=("release", "sweep"), help="select the tests of one command of .ci/run")
+    parser.addoption("--scope-seed", type=int, default=0, help="the seed that selects a release's environments")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
+    """Decide from all tests, whatever other options deselect, so that a test has the same scope in every run."""
+    if not config.option.scope:
+        return (yield)
+    all_items = list(items)
+    yield  # other hooks add markers
+    release = select_release(all_items, config.option.scope_seed)
+    is_release = config.option.scope == "release"
+    config.hook.pytest_deselected(items=[item for item in items if (item in release) != is_release])
+    items[:] = [item for item in items if (item in release) == is_release]
+    return None
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Accept a stage whose tests all belong to the other scope, or have passed before."""
+    if session.config.option.scope and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
