@@ -99,17 +99,17 @@ class Traffic:
         """Give each node a writer and a reader with an open connection, so that every fault hits both."""
         site = self._site
 
-        def wait_for_connections(count: int) -> None:
-            site.wait(lambda: site.balancer.count_connections() == [count] * 3, f"each node has {count} connections")
+        def reconnect_evenly() -> bool:
+            for endpoint in self._kept:
+                endpoint.close()
+            site.wait(lambda: site.balancer.count_connections() == [0] * 3, "no node has a connection")
+            for endpoint in self._kept:
+                endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to each node in turn, unless one has only just returned
+            return site.balancer.count_connections() == [2] * 3
 
         site.wait(lambda: len(site.balancer.count_connections()) == 3, "the load balancer uses all nodes")
         with self.paused():
-            for endpoint in self._kept:
-                endpoint.close()
-            wait_for_connections(0)
-            for endpoint in self._kept:
-                endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to each node in turn
-            wait_for_connections(2)
+            site.wait(reconnect_evenly, "each node has two connections")
 
     def wait_until_served(self, after_seconds: float = 0.0) -> None:
         """Wait for new writes, and until each client of the load balancer is served at least `after_seconds` from now."""
