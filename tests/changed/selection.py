@@ -1,28 +1,23 @@
 """Choose the test files for a set of changed files."""
 
+import re
 from collections.abc import Collection
 from pathlib import Path
 
 from support.changes import TESTS, find_importing_tests, find_own_tests, find_package_tests, is_test_file
 
-# These compare the whole tree with a table or a convention, so that almost any change can break them.
-PINNED_TABLES = {
-    Path("tests/compat/test_struct_fields.py"),
-    Path("tests/node/core/test_declarations.py"),
-    Path("tests/node/core/test_route_treatment.py"),
-    Path("tests/node/core/test_sudo.py"),
-    Path("tests/node/sdk/test_released_names.py"),
-    Path("tests/node/system/test_access_declarations.py"),
-    Path("tests/packaging/test_filters.py"),
-    Path("tests/packaging/test_reference.py"),
-    Path("tests/packaging/test_tidy.py"),
-}
+PINNED_TABLE_MARK = re.compile(r"^(?:@|pytestmark = (?:\[[^]]*)?)pytest\.mark\.pinned_table\b", re.MULTILINE)
+
+
+def find_pinned_tables() -> set[Path]:
+    """Return the test files with the marker `pinned_table`. Collecting all tests instead would take a minute."""
+    return {path for path in TESTS.rglob("test_*.py") if PINNED_TABLE_MARK.search(path.read_text())}
 
 
 def select_tests(paths: Collection[Path]) -> tuple[set[Path], set[Path]]:
     """Return the nearest test files, which run whole, and the related ones, whose tests may start no process."""
     nearest = {path for path in paths if is_test_file(path) and path.exists()}
-    related = PINNED_TABLES | find_importing_tests(paths)
+    related = find_pinned_tables() | find_importing_tests(paths)
     for path in paths:
         if own_tests := find_own_tests(path):
             nearest |= own_tests

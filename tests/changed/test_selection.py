@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
-from changed.selection import PINNED_TABLES, select_tests
+from changed.selection import find_pinned_tables, select_tests
 
+PROJECT = Path(__file__).parents[2]
 TEST_FILES = {
     "node/core/test_router.py": "",
     "node/core/test_router_limits.py": "",
@@ -43,8 +44,32 @@ def test_change_selects_the_tests_that_mirror_or_import_it(tmp_path, monkeypatch
     for name, source in TEST_FILES.items():
         Path("tests", name).parent.mkdir(parents=True, exist_ok=True)
         Path("tests", name).write_text(source)
-    assert select_tests([Path(changed)]) == (to_paths(nearest), to_paths(related) | PINNED_TABLES)
+    assert select_tests([Path(changed)]) == (to_paths(nearest), to_paths(related))
 
 
-def test_pinned_tables_exist():
-    assert not [path for path in PINNED_TABLES if not (Path(__file__).parents[2] / path).exists()]
+@pytest.mark.parametrize(
+    ("source", "is_selected"),
+    [
+        ("pytestmark = pytest.mark.pinned_table", True),
+        ("pytestmark = [\n    pytest.mark.integration,\n    pytest.mark.pinned_table,\n]", True),
+        ("@pytest.mark.pinned_table\ndef test(): ...", True),
+        ("pytestmark = [pytest.mark.integration]\nTEXT = 'pytest.mark.pinned_table'", False),
+    ],
+)
+def test_any_change_selects_a_file_that_is_marked_as_a_pinned_table(tmp_path, monkeypatch, source, is_selected):
+    monkeypatch.chdir(tmp_path)
+    path = Path("tests/test_table.py")
+    path.parent.mkdir()
+    path.write_text(source)
+    assert select_tests([Path("README.md")]) == (set(), {path} if is_selected else set())
+
+
+@pytest.mark.integration
+def test_tables_that_a_new_role_field_must_extend_are_pinned(monkeypatch):
+    monkeypatch.chdir(PROJECT)
+    assert find_pinned_tables() >= {
+        Path("tests/compat/test_struct_fields.py"),
+        Path("tests/node/core/approvals/test_safe_fields.py"),
+        Path("tests/node/handback/test_layouts.py"),
+        Path("tests/packaging/test_reference.py"),
+    }

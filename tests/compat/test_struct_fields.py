@@ -16,6 +16,8 @@ import pytest
 
 from strongroom_node.sdk.request import Request
 
+pytestmark = pytest.mark.pinned_table
+
 PINNED = Path(__file__).parents[1] / "vectors" / "struct_fields.txt"
 PACKAGES = ("strongroom_storage", "strongroom_cluster", "strongroom_node")
 NEVER_ENCODED = (Request,)

@@ -3,6 +3,10 @@
 import re
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.pinned_table
+
 PROJECT = Path(__file__).resolve().parents[2]
 FILTER = re.compile(r"""-k ("[^"]+"|'[^']+'|\w+)""")
 

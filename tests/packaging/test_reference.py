@@ -24,6 +24,8 @@ from strongroom_node.registration.agent import create_consul_agent
 from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 
+pytestmark = pytest.mark.pinned_table
+
 
 @pytest.mark.integration
 def test_generated_pages_are_current() -> None:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.pinned_table
+
 PROJECT = Path(__file__).resolve().parents[2]
 PACKAGES = {
     "storage": PROJECT / "storage" / "strongroom_storage",

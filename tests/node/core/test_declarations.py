@@ -12,6 +12,8 @@ from strongroom_node.sdk.fields import Text
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.response import EncodedResponse, Response
 
+pytestmark = pytest.mark.pinned_table
+
 ROOT = "X-Vault-Token: root"
 
 

@@ -6,12 +6,15 @@ them the route needs. A changed row is a change of behaviour.
 
 from pathlib import Path
 
+import pytest
 from support.harness.routes import list_declarations
 
 from strongroom_node.core.hold import is_rejected_on_hold
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.request import Operation
 from strongroom_node.sdk.treatment import OnSecondary
+
+pytestmark = pytest.mark.pinned_table
 
 PINNED = Path(__file__).parents[2] / "vectors" / "route_treatment.txt"
 

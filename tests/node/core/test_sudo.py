@@ -5,6 +5,8 @@ import pytest
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.request import Operation
 
+pytestmark = pytest.mark.pinned_table
+
 PROTECTED = [
     ("list", "auth/token/accessors/"),
     ("read", "sys/audit"),

@@ -12,6 +12,8 @@ from strongroom_node.handback.converters import registry
 from strongroom_node.handback.layout import LAYOUTS, Layout, iter_changes
 from strongroom_node.takeover.errors import Omitted
 
+pytestmark = pytest.mark.pinned_table
+
 PINNED_STRUCTS = Path(__file__).parents[2] / "vectors/struct_fields.txt"
 
 

@@ -15,6 +15,8 @@ from support.suites.sdk_names import SDK_DIRECTORY, list_current_definitions, re
 from strongroom_node.sdk import api
 from strongroom_node.sdk.deprecation import MOVED_MODULES
 
+pytestmark = pytest.mark.pinned_table
+
 PROJECT = Path(__file__).parents[3]
 GUIDE = PROJECT / "docs" / "writing-an-engine.md"
 DEFINITIONS_BY_MODULE = read_released_definitions()

@@ -5,6 +5,8 @@ import pytest
 from strongroom_node.sdk.request import Operation
 from strongroom_node.system.paths import PATHS
 
+pytestmark = pytest.mark.pinned_table
+
 UNAUTHENTICATED = """
     decode-token:update generate-root/attempt:read,update,patch,delete,list,scan
     generate-root/update:read,update,patch,delete,list,scan internal/specs/openapi:read,update internal/ui/mounts:read

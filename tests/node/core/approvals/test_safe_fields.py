@@ -16,6 +16,8 @@ from strongroom_node.sdk.fields import AnyValue, Ignored, KeyValue, Map, Placeho
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 
+pytestmark = pytest.mark.pinned_table
+
 HIDDEN_FIELDS = {
     "auth/approle": "alias_metadata metadata role_id",
     "auth/aws": "access_key alias_metadata external_id",
