@@ -10,7 +10,8 @@ from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
 from strongroom_node.backup.snapshots import downloads
-from strongroom_node.backup.snapshots.verdict import BAD, Verdict
+from strongroom_node.backup.snapshots.schedule import RETRY_BACKOFF
+from strongroom_node.backup.snapshots.verdict import BAD, NOT_VERIFIED, Verdict
 from strongroom_node.ha.node_status import encode_echo
 from strongroom_node.runtime.problems.backups import PENDING_CHECK_SECONDS_MAX
 from strongroom_storage.errors import LogFull
@@ -112,9 +113,10 @@ async def test_missing_retained_snapshot_is_a_defect_until_it_is_copied_back(nod
     assert list_problems(node) == {}
 
 
-async def test_snapshot_is_listed_if_its_verification_fails_or_takes_an_hour(node, monkeypatch):
+@pytest.mark.parametrize("result", [BAD, NOT_VERIFIED])
+async def test_snapshot_is_listed_if_its_verification_fails_or_takes_an_hour(node, monkeypatch, result):
     async def reject(*_arguments):
-        return Verdict(result=BAD, error="a record is corrupt")
+        return Verdict(result=result, error="a record is corrupt")
 
     await node.take_snapshot()
     node.clock.advance(HOUR)
@@ -126,7 +128,7 @@ async def test_snapshot_is_listed_if_its_verification_fails_or_takes_an_hour(nod
         patch.setattr(VERIFY, reject)
         await node.cluster.snapshot_services.auto_snapshots.verify_snapshot("daily")
     assert "a record is corrupt" in list_problems(node)["backup_unverified"]
-    await node.settle()
+    await node.settle(RETRY_BACKOFF.initial_seconds if result == NOT_VERIFIED else 0)
     assert "backup_unverified" not in list_problems(node)
 
 
