@@ -60,7 +60,11 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
-    parser.addoption("--in-process", action="store_true", help="skip a test when it starts a foreground process")
+    parser.addoption(
+        "--in-process",
+        action="store_true",
+        help="skip a test when it starts a foreground process other than dev_server",
+    )
     parser.addoption("--real-exec", action="store_true", help="do not fork `strongroom` from a preloaded parent")
     parser.addoption("--progress", metavar="FILE", help="omit the tests in FILE, and append those that pass")
     parser.addoption("--deadline", type=float, help="with --progress: start no test after this Unix time")

@@ -33,6 +33,16 @@ def stopped_by_process():
     yield
     start()
 
+@pytest.fixture(scope="session")
+def dev_server():
+    start()
+
+def test_process_after_dev_server(dev_server):
+    start()
+
+def test_dev_server(dev_server):
+    pass
+
 def test_function():
     start()
 
@@ -67,13 +77,13 @@ async def test_task():
 
 
 @pytest.mark.integration
-def test_foreground_process_skips_its_test_and_a_background_process_runs(tmp_path):
+def test_foreground_process_skips_its_test_but_the_dev_server_and_a_background_process_run(tmp_path):
     (tmp_path / "conftest.py").write_text(CONFTEST)
     (tmp_path / "test_sample.py").write_text(TESTS)
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = [sys.executable, "-m", "pytest", "-v", "-p", "pytest_asyncio.plugin", "--asyncio-mode=auto"]
     result = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert dict(re.findall(r"::test_(\w+) ([A-Z]+)", result.stdout)) == {
-        **dict.fromkeys(("function", "coroutine", "fixture"), "SKIPPED"),
-        **dict.fromkeys(("teardown", "thread", "callback", "task"), "PASSED"),
+        **dict.fromkeys(("function", "coroutine", "fixture", "process_after_dev_server"), "SKIPPED"),
+        **dict.fromkeys(("dev_server", "teardown", "thread", "callback", "task"), "PASSED"),
     }, result.stdout

@@ -11,6 +11,8 @@ TEST_FILES = {
     "node/core/test_router_limits.py": "",
     "node/core/test_logins.py": "from support.harness.node import running_node",
     "node/engines/test_totp.py": "",
+    "node/system/test_lock.py": "",
+    "cluster/test_lock.py": "",
     "node/http/test_module.py": "from strongroom_node.core import (\n    logins,\n    router,\n)",
     "node/http/test_name.py": "def test():\n    from strongroom_node.core.router import Router",
     "node/http/test_other.py": "from strongroom_node.core.router_cache import Cache",
@@ -31,6 +33,8 @@ def to_paths(names):
         ),
         ("node/strongroom_node/core/new.py", "", "core/test_router.py core/test_router_limits.py core/test_logins.py"),
         ("node/strongroom_node/engines/totp/keys.py", "", "engines/test_totp.py"),
+        ("node/strongroom_node/engines/totp/lock.py", "", "engines/test_totp.py system/test_lock.py"),
+        ("node/strongroom_node/ui/lock.js", "", ""),
         ("tests/node/core/test_logins.py", "core/test_logins.py", ""),
         ("tests/node/core/test_deleted.py", "", ""),
         ("tests/node/engines/conftest.py", "", "engines/test_totp.py"),
@@ -73,3 +77,19 @@ def test_tables_that_a_new_role_field_must_extend_are_pinned(monkeypatch):
         Path("tests/node/handback/test_layouts.py"),
         Path("tests/packaging/test_reference.py"),
     }
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("module", "test_file"),
+    [
+        ("ha/roll_lock.py", "system/cluster/test_roll_lock.py"),
+        ("agent/proxy/write_effects.py", "agent/proxy/test_outage.py"),
+        ("runtime/problems/backups.py", "problems/test_backups.py"),
+    ],
+)
+def test_module_without_a_mirrored_test_selects_the_file_that_covers_it(monkeypatch, module, test_file):
+    monkeypatch.chdir(PROJECT)
+    path = Path("node/strongroom_node", module)
+    assert path.exists()
+    assert Path("tests/node", test_file) in set.union(*select_tests([path]))

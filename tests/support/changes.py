@@ -84,6 +84,12 @@ def find_own_tests(path: Path) -> set[Path]:
     return next((_list_named_tests(mirror) for mirror in _walk_mirrors(path)), set())
 
 
+def find_same_name_tests(path: Path) -> set[Path]:
+    """Return the test files with a module's name anywhere in its layer, such as those of the route that uses it."""
+    layer = find_layer(path)
+    return set((TESTS / layer).rglob(f"test_{path.name}")) if layer else set()
+
+
 def find_package_tests(path: Path) -> set[Path]:
     """Return the test files of the nearest package around a file that has any."""
     for mirror in list(_walk_mirrors(path))[1:]:

@@ -12,6 +12,9 @@ import pytest
 from drills.history import Violation
 
 PROCESS_EVENTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
+UNSKIPPED_FIXTURE = "dev_server"
+"""`--in-process` allows this fixture's process: it starts only once, and most tests of the agent and the CLI need it."""
+
 CACHE_KEY = "process_tracker/final_failures"
 
 
@@ -58,9 +61,14 @@ class ProcessTracker:
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
         before = self.started
+        is_exempt = self._is_skipping and fixturedef.argname == UNSKIPPED_FIXTURE
+        if is_exempt:
+            self._is_skipping = False
         try:
             return (yield)
         finally:
+            if is_exempt:
+                self._is_skipping = True
             if self.started > before and fixturedef.scope != "function":
                 self._process_fixtures.add(fixturedef.argname)
 
