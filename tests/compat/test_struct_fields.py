@@ -2,18 +2,26 @@
 
 msgspec ignores unknown fields, so a renamed field loses its data without an error. `vectors/struct_fields.txt` therefore
 pins each struct's encoding and field names, and the values of the enums that structs contain.
+
+For the same reason, an older node silently drops a new field, even one that restricts access. So each name that a
+released type gains declares its storage format (`name@8`), or that an older node may ignore it (`name@ignorable`).
 """
 
 import dataclasses
 import enum
 import importlib
+import json
 import pkgutil
 import typing
 from pathlib import Path
 
 import msgspec
 import pytest
+from support.harness.node import running_node
 
+import build_version
+from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Request
 
 pytestmark = pytest.mark.pinned_table
@@ -21,6 +29,45 @@ pytestmark = pytest.mark.pinned_table
 PINNED = Path(__file__).parents[1] / "vectors" / "struct_fields.txt"
 PACKAGES = ("strongroom_storage", "strongroom_cluster", "strongroom_node")
 NEVER_ENCODED = (Request,)
+RELEASES = PINNED.with_name("releases")
+IGNORABLE = "ignorable"
+
+RENAMED_TYPES: dict[str, str | None] = {}
+"""The current name of each released type that has moved, or None if it was removed."""
+
+QUOTA = "sys/quotas/rate-limit/q"
+FIELD_WRITES = {
+    "strongroom_node.quotas.bucket.RateLimit.group_by": [(QUOTA, {"rate": 100, "group_by": "none"})],
+    "strongroom_node.quotas.bucket.RateLimit.secondary_rate": [
+        (QUOTA, {"rate": 100, "group_by": "entity_then_ip", "secondary_rate": 50})
+    ],
+}
+"""The requests for each field that declares a format. The last one stores the field, and the others prepare it."""
+
+
+def parse_rows(text):
+    rows = [line.split() for line in text.splitlines() if not line.startswith("#")]
+    return {name: shape for name, *shape in rows}
+
+
+ROWS = parse_rows(PINNED.read_text())
+FIELD_FORMATS = {
+    f"{name}.{field}": int(declaration)
+    for name, shape in ROWS.items()
+    for field, _, declaration in (word.partition("@") for word in shape)
+    if declaration.isdigit()
+}
+
+
+def list_undeclared_fields(rows, field_counts, storage_format):
+    """Return the fields that a release's types have gained, unless they are ignorable or have a later format."""
+    declarations = {IGNORABLE, *map(str, range(storage_format + 1, LATEST_FORMAT + 1))}
+    return [
+        f"{name}.{field}"
+        for name, count in field_counts.items()
+        for field in rows[name][1 + count :]
+        if field.partition("@")[2] not in declarations
+    ]
 
 
 def find_structs():
@@ -70,8 +117,7 @@ def shapes():
 
 @pytest.fixture(scope="module")
 def pinned():
-    rows = [line.split() for line in PINNED.read_text().splitlines() if not line.startswith("#")]
-    return {name: shape for name, *shape in rows}
+    return {name: [word.partition("@")[0] for word in shape] for name, shape in ROWS.items()}
 
 
 @pytest.mark.integration
@@ -82,5 +128,61 @@ def test_fields_listed_in_the_struct_fields_file_keep_their_names_and_order(shap
 
 @pytest.mark.integration
 def test_every_struct_and_field_is_listed_in_the_struct_fields_file(shapes, pinned):
-    lines = [" ".join([name, *shape]) for name, shape in shapes.items() if len(pinned.get(name, [])) < len(shape)]
+    lines = [
+        " ".join([name, *ROWS.get(name, []), *unlisted])
+        for name, shape in shapes.items()
+        if (unlisted := shape[len(pinned.get(name, [])) :])
+    ]
     assert not lines, f"add to {PINNED.name}:\n" + "\n".join(lines)
+
+
+@pytest.mark.parametrize(
+    "version", sorted({build_version.RELEASE, *(path.parent.name for path in RELEASES.glob("*/structs.json"))})
+)
+def test_field_that_a_released_struct_gains_has_a_later_format_or_is_ignorable(version):
+    release = json.loads((RELEASES / version / "structs.json").read_text())
+    field_counts = {RENAMED_TYPES.get(name, name): count for name, count in release["field_counts"].items()}
+    field_counts.pop(None, None)
+    assert not field_counts.keys() - ROWS.keys(), "add these to RENAMED_TYPES"
+    assert not list_undeclared_fields(ROWS, field_counts, release["storage_format"]), (
+        f"{version} drops these fields. In {PINNED.name}, append @{IGNORABLE} if that is harmless, "
+        f"or else @N, where {release['storage_format']} < N <= LATEST_FORMAT"
+    )
+
+
+@pytest.mark.parametrize(
+    ("field", "is_declared"),
+    [
+        ("denied", False),
+        ("denied@ignorable", True),
+        ("denied@other", False),
+        (f"denied@{LATEST_FORMAT - 1}", False),
+        (f"denied@{LATEST_FORMAT}", True),
+        (f"denied@{LATEST_FORMAT + 1}", False),
+    ],
+)
+def test_declared_format_must_exist_and_be_later_than_that_of_the_release(field, is_declared):
+    rows = parse_rows(f"Role map allowed {field}\nUnreleased map name")
+    assert list_undeclared_fields(rows, {"Role": 1}, LATEST_FORMAT - 1) == ([] if is_declared else [f"Role.{field}"])
+
+
+def test_every_field_with_a_format_has_a_write():
+    assert FIELD_WRITES.keys() == FIELD_FORMATS.keys(), "add the requests that store the field to FIELD_WRITES"
+
+
+@pytest.mark.parametrize("field", FIELD_WRITES)
+async def test_field_is_rejected_under_the_previous_format_and_stored_under_its_own(field, monkeypatch):
+    *preparations, (path, data) = FIELD_WRITES[field]
+    field_format = FIELD_FORMATS[field]
+    async with running_node() as node:
+        barrier = node.core.store.barrier
+        monkeypatch.setattr(barrier, "is_format_readable", lambda number: number < field_format)
+        for other_path, other_data in preparations:
+            await node.request("update", other_path, **other_data)
+        epoch = barrier.backend.epoch
+        with pytest.raises(BadRequest, match=f"requires storage format {field_format},"):
+            await node.request("update", path, **data)
+        assert barrier.backend.epoch == epoch, "the rejected request has changed the store"
+        monkeypatch.setattr(barrier, "is_format_readable", lambda number: number <= field_format)
+        await node.request("update", path, **data)
+        assert barrier.backend.epoch != epoch

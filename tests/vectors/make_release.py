@@ -1,7 +1,8 @@
 """Record a release for `tests/compat/test_releases.py`: `python tests/vectors/make_release.py VERSION COMMIT`.
 
 The commit's own code runs as a Raft node, from the repository's history. `releases/VERSION/` receives its data
-directory, a snapshot, its responses to reads, and its interfaces. The keys and tokens open only this data.
+directory, a snapshot, its responses to reads, its interfaces, and the number of fields of each struct. The keys and
+tokens open only this data.
 """
 
 import json
@@ -19,6 +20,8 @@ from joserfc import jwt
 from joserfc.jwk import ECKey
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
+
+import re
 
 from support.fakes.passkey import SoftwarePasskey
 from support.samples.stored import CERTIFICATE, KEY, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
@@ -180,6 +183,20 @@ def list_local_interfaces(source):
     return interfaces.parse_interfaces(text)
 
 
+def record_structs(commit, output):
+    """Record the storage format and the fields that a release reads, for `tests/compat/test_struct_fields.py`."""
+
+    def read_file(path):
+        return subprocess.check_output(["git", "show", f"{commit}:{path}"], cwd=released.PROJECT, text=True)
+
+    latest_format = re.search(r"\nLATEST_FORMAT: Final = (\d+)", read_file("cluster/strongroom_cluster/formats.py"))[1]
+    lines = read_file("tests/vectors/struct_fields.txt").splitlines()
+    rows = [line.split() for line in lines if not line.startswith("#")]
+    field_counts = {name: len(fields) for name, _encoding, *fields in rows}
+    recording = {"storage_format": int(latest_format), "field_counts": field_counts}
+    (output / "structs.json").write_text(json.dumps(recording, indent=0) + "\n")
+
+
 def remove_owner(member):
     member.uid = member.gid = 0
     member.uname = member.gname = ""
@@ -200,6 +217,7 @@ def record(commit, work, output):
     output.mkdir(parents=True)
     (output / "responses.json").write_text(f'{header[:-1]}, "reads": [\n{lines}\n]}}\n')  # one line per read
     (output / "interfaces.txt").write_text(listing)
+    record_structs(commit, output)
     (output / "state.snap").write_bytes(snapshot)
     with tarfile.open(output / "data.tar.xz", "w:xz") as archive:
         archive.add(work / "server/data", "data", filter=remove_owner)
