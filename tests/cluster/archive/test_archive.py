@@ -5,11 +5,11 @@ import hashlib
 import io
 import json
 import tarfile
-import time
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.harness.faults.pauses import counted_calls
 
 from strongroom_cluster.archive import layout, reader, tar
 from strongroom_cluster.archive.layout import ArchiveOrigin
@@ -327,14 +327,12 @@ def test_tar_header_supports_a_state_above_eight_gigabytes():
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("without_gc")
 def test_gzip_bomb_is_bounded():
     bomb = gzip.compress(bytes(200 << 20), 9)
     assert len(bomb) < 1 << 20
-    start_time = time.thread_time()
-    with pytest.raises(ArchiveInvalid, match="after the end"):
+    with counted_calls() as calls, pytest.raises(ArchiveInvalid, match="after the end"):
         read_archive(bomb)
-    assert time.thread_time() - start_time < 1
+    assert 0 < calls.by_name["decompress"] < 10  # the whole bomb has 800 steps of the size that is checked below
     largest = 0
 
     class RecordingTarReader(TarReader):

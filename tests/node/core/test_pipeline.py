@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls
 
 from strongroom_node.sdk import errors
 from strongroom_node.sdk.engine import Engine, EngineType, SecretType
@@ -557,9 +557,9 @@ async def test_write_fails_if_its_mount_is_upgraded_or_disabled_during_the_reque
 async def test_long_policy_is_compiled_without_stalling_the_event_loop(node):
     await node.policy("long", "".join(f'path "a/{n}" {{ capabilities = ["read"] }}\n' for n in range(15_000)))
     token = await node.token("long")
-    with pauses() as stalls:
+    with counted_calls() as calls:
         assert isinstance(await node.expect_error("read", "secret/data/x", token), errors.PolicyDenied)
-    assert stalls.longest < 0.1  # compiling it in one step takes 0.3 s
+    assert calls.most_per_iteration < BLOCKING_CALLS_MAX
 
 
 async def test_unauthenticated_path_ignores_a_token_outside_its_cidrs_or_of_a_disabled_entity(node):

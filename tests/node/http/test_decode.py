@@ -196,7 +196,7 @@ HOSTILE = {
 @pytest.mark.parametrize("body", HOSTILE.values(), ids=HOSTILE)
 @pytest.mark.usefixtures("without_gc")
 def test_pathological_bodies_are_rejected_in_linear_time(body):
-    """8 MiB in well under a second of CPU; anything quadratic would take hours."""
+    """8 MiB in well under a second of CPU; anything quadratic would take hours. The scans are native code."""
     before = time.thread_time()
     assert get_error_status(decode_body, body, "", LIMITS) == 400
     assert time.thread_time() - before < 2
@@ -207,6 +207,7 @@ def test_pathological_bodies_are_rejected_in_linear_time(body):
 )
 @pytest.mark.usefixtures("without_gc")
 async def test_path_of_64_kib_is_rejected_quickly(path):
+    """Needs a clock: the HTTP parser and the regular expressions are native code."""
     async with edge() as node:
         client = await node.connect()
         before = time.thread_time()

@@ -54,7 +54,7 @@ WORST_FORMS = {
 
 
 def measure_decoding(body, content_type):
-    """Return the CPU time of the fastest of several attempts."""
+    """Return the CPU time of the fastest of several attempts. The decoder is native code, with no calls to count."""
     durations = []
     for _ in range(9):
         before = time.thread_time()

@@ -34,6 +34,7 @@ def test_placeholder_matches_any_nonempty_part_of_a_segment(pattern, path, match
 
 @pytest.mark.usefixtures("without_gc")
 def test_matching_cost_is_linear_in_the_path_length():
+    """Needs a clock: backtracking happens inside one native call."""
     denial = WildcardDenial(f"secret/{PLACEHOLDER}-{PLACEHOLDER}-{PLACEHOLDER}/z")
 
     def measure_seconds(length):

@@ -29,6 +29,8 @@ def build_repeated_rules(number):
 )
 @pytest.mark.usefixtures("without_gc")
 def test_compile_cost_is_linear_in_the_number_of_parameters(build, number):
+    """Needs a clock: copying or searching a sequence for each parameter adds no function calls."""
+
     def measure_seconds(count):
         text, costs = build(count), []
         for _ in range(3):

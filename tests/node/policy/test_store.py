@@ -3,7 +3,7 @@ import re
 
 import pytest
 from support.harness.clocks import FakeClock
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls
 
 from strongroom_cluster.store import open_store
 from strongroom_node.policy.parse import PolicyInvalid
@@ -151,14 +151,14 @@ async def test_unparsable_stored_policy_fails_acl_compilation(policies, barrier)
 @pytest.mark.integration
 async def test_large_policy_is_compiled_off_the_event_loop(policies, barrier):
     text = "".join(f'path "secret/data/{n}/*" {{ capabilities = ["read"] }}\n' for n in range(15_000))
-    with pauses() as measured:
+    with counted_calls() as calls:
         await policies.write("long", text)
         for reader in (policies, PolicyStore(barrier)):  # as on another node
             with pytest.raises(PolicyNotCompiled):
                 reader.get_acl(("long",), inline=False)
             await asyncio.gather(*(reader.precompile(("long",)) for _ in range(5)))
             assert reader.get_acl(("long",), inline=False).capabilities("secret/data/7/a") == ["read"]
-    assert measured.longest < 0.1  # at 20 us or more per rule, compiling inline would take 0.3 s
+    assert calls.most_per_iteration < BLOCKING_CALLS_MAX
     await policies.write("other", READ_A)
     assert policies.get_acl(("long",), inline=False).capabilities("a") == ["deny"]
 

@@ -56,6 +56,8 @@ def test_trailing_newline_is_not_ignored_when_matching_a_path():
 
 @pytest.mark.usefixtures("without_gc")
 def test_matching_a_huge_path_is_linear():
+    """Needs a clock: backtracking happens inside one native call."""
+
     def seconds(size):
         start = time.thread_time()
         for _ in range(20):

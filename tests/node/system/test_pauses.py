@@ -9,7 +9,7 @@ import re
 import socket
 
 import pytest
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls, pauses
 from support.harness.node import running_node
 
 from strongroom_node.sdk import fields
@@ -110,6 +110,7 @@ def offline(monkeypatch):
 
 @pytest.mark.usefixtures("offline")
 async def test_no_request_blocks_the_event_loop_for_long(monkeypatch):
+    """Needs a clock: a single native call, such as a key generation or a regular expression, can block the loop."""
     monkeypatch.setattr(profiles, "PROFILE_SECONDS_DEFAULT", 1)  # `pauses` uses a core while the request waits
     async with running_node() as node:
         core = node.core
@@ -140,11 +141,12 @@ async def test_no_request_blocks_the_event_loop_for_long(monkeypatch):
 async def test_paths_with_many_segments_in_a_body_do_not_block_the_event_loop(path, data):
     async with running_node() as node:
         token = (await node.request("update", "auth/token/create", policies=["default"])).auth.client_token
-        with pauses() as stalls:
+        with counted_calls() as calls:
             response = await node.request("update", path, token, **data)
             if response.stream is not None:
                 assert [chunk async for chunk in response.stream.pieces]
-        assert stalls.longest < SECONDS_MAX
+        assert calls.most_per_iteration < BLOCKING_CALLS_MAX
+        assert calls.total < 1000 * len(data["paths"])  # less than one call for each segment
 
 
 async def test_checking_capabilities_of_a_thousand_paths_does_not_block_the_event_loop():
@@ -152,11 +154,11 @@ async def test_checking_capabilities_of_a_thousand_paths_does_not_block_the_even
     async with running_node() as node:
         await node.policy("deep", rules + 'path "sys/capabilities-self" { capabilities = ["update"] }')
         token = await node.token("deep")
-        with pauses() as stalls:
+        with counted_calls() as calls:
             await node.request(
                 "update", "sys/capabilities-self", token, paths=["a/" * 60 + str(n) for n in range(1000)]
             )
-        assert stalls.longest < SECONDS_MAX
+        assert calls.most_per_iteration < BLOCKING_CALLS_MAX
 
 
 async def test_long_policy_is_not_recompiled_for_a_request_to_a_case_insensitive_path():
@@ -170,9 +172,9 @@ async def test_long_policy_is_not_recompiled_for_a_request_to_a_case_insensitive
         token = await node.token("long")
         await node.request("read", "sys/mounts", token)
         for path in ("auth/up/users", "sys/policy"):
-            with pauses() as stalls:
+            with counted_calls() as calls:
                 assert isinstance(await node.expect_error("read", f"{path}/boss", token), PolicyDenied)
-            assert stalls.longest < SECONDS_MAX / 3
+            assert calls.most_per_iteration < BLOCKING_CALLS_MAX / 3
 
 
 @pytest.mark.parametrize(
@@ -194,9 +196,9 @@ async def test_long_policy_is_compiled_off_the_event_loop_on_paths_without_an_ac
             token, data = "root", {**data, "token": token}
         if path == "sys/internal/specs/openapi":
             await node.request(operation, path)  # to load its modules
-        with pauses() as stalls:
+        with counted_calls() as calls:
             response = await node.request(operation, path, token, **data)
             if response.stream is not None:
                 chunks = [chunk async for chunk in response.stream.pieces]
-        assert stalls.longest < SECONDS_MAX
+        assert calls.most_per_iteration < BLOCKING_CALLS_MAX
         assert chunks is None or b"permission" not in b"".join(chunks)

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls
 from support.harness.node import running_node
 
 from strongroom_node.core import token_support
@@ -29,10 +29,10 @@ async def test_huge_policy_list_is_rejected_without_blocking_the_event_loop(node
     """Each policy name would be matched against the role's globs and looked up."""
     await node.request("update", "auth/token/roles/r", disallowed_policies_glob=["admin*", "*-admin", "ops-*"])
     policies = [f"team-{number}" for number in range(100_000)]
-    with pauses() as measured:
+    with counted_calls() as calls:
         error = await node.expect_error("update", "auth/token/create/r", policies=policies)
     assert error.messages[0].endswith('"policies": value exceeds the limit of 10000 items')
-    assert measured.longest < 0.15
+    assert calls.most_per_iteration < BLOCKING_CALLS_MAX
 
 
 async def test_renew_accessor_neither_reveals_nor_creates_a_token(node):
@@ -191,9 +191,9 @@ async def test_accessor_list_is_paginated(node):
 async def test_listing_many_accessors_yields_to_the_event_loop(node):
     draft = TokenEntry(key="", policies=("default",), path="auth/token/create", creation_time=node.now())
     await asyncio.gather(*(node.core.components.tokens.create(draft) for _ in range(8_000)))
-    with pauses() as measured:
+    with counted_calls() as calls:
         assert len((await node.request("list", "auth/token/accessors")).data["keys"]) > 8_000
-    assert measured.longest < 0.1  # without yielding, the list takes at least 0.2 s
+    assert calls.most_per_iteration < BLOCKING_CALLS_MAX
 
 
 async def test_listing_accessors_needs_sudo(node):

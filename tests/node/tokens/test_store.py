@@ -1,9 +1,9 @@
 import asyncio
-import time
 
 import pytest
 from msgspec.structs import replace
 from support.harness.due_work import revoke_all_due
+from support.harness.faults.pauses import counted_calls
 
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.tokens.record import LAST_USE, encode_entry
@@ -186,22 +186,13 @@ async def test_accessor_pages_omit_expired_tokens(harness):
     assert len(listed) == 7
 
 
-@pytest.mark.usefixtures("without_gc")
 async def test_cached_token_lookup_is_fast(harness):
-    token, _ = await harness.token()
-    lookup = harness.tokens.lookup
-    for _ in range(100):
-        lookup(token)
-    best = min(_measure_seconds(lookup, token) for _ in range(5))
-    # Typically 2 us. The limit only catches a lookup that decrypts or decodes.
-    assert best < 40e-6
-
-
-def _measure_seconds(lookup, token):
-    start = time.thread_time()
-    for _ in range(200):
-        lookup(token)
-    return (time.thread_time() - start) / 200
+    token, entry = await harness.token()
+    harness.tokens.lookup(token)
+    with counted_calls() as calls:
+        assert harness.tokens.lookup(token) == entry
+    assert not [name for name in calls.by_name if "decrypt" in name or "decode" in name]
+    assert calls.total < 30
 
 
 async def change_stored_entry(harness, entry, **changes):

@@ -1,11 +1,10 @@
 """Merge patch: the examples of RFC 7386, and a plain implementation as the oracle."""
 
-import time
-
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.harness.faults.pauses import counted_calls
 
 from strongroom_node.engines.kv.body import DEPTH_MAX
 from strongroom_node.engines.kv.merge_patch import merge_patch
@@ -73,15 +72,11 @@ def test_merge_patch_preserves_number_formatting():
     assert merged == b'{"a":1.10,"b":1E400,"c":123456789012345678901234567890,"d":[0.10],"e":2.50}'
 
 
-@pytest.mark.usefixtures("without_gc")
 def test_merge_patch_cost_does_not_grow_with_depth():
-    def measure_seconds(depth):
+    def count_passes(depth):
         target, patch = (b'{"a":' * depth + value + b"}" * depth for value in (b'"%s"' % (b"x" * 300_000), b"1"))
-        costs = []
-        for _ in range(5):
-            start = time.thread_time()
+        with counted_calls() as calls:
             merge_patch(target, patch)
-            costs.append(time.thread_time() - start)
-        return min(costs)
+        return calls.by_name["decode"], calls.by_name["encode"]
 
-    assert measure_seconds(DEPTH_MAX - 1) < 20 * measure_seconds(1)
+    assert count_passes(DEPTH_MAX - 1) == count_passes(1) == (2, 1)

@@ -1,10 +1,9 @@
 """The SSH CA key: generation, import and validation."""
 
-import time
-
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from support.samples.composite_key import generate_composite_key
 
 from strongroom_node.engines.ssh import issuer_store, keypair
 from strongroom_node.sdk.errors import BadRequest
@@ -82,7 +81,6 @@ def corrupt_rsa_key(key):
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("without_gc")
 async def test_rsa_key_is_validated_without_the_slow_prime_check(ssh):
     key = rsa.generate_private_key(65537, 2048)
     good = encode_key_pair(key)
@@ -91,13 +89,7 @@ async def test_rsa_key_is_validated_without_the_slow_prime_check(ssh):
             "update", "config/ca", {**good, "private_key": keypair.encode_private_key(corrupt_rsa_key(key))}
         )
     assert await ssh.request("update", "config/ca", {**good, "generate_signing_key": False}) is None
-    costs = []
-    for parse in (lambda text: load_pem_private_key(text.encode(), None), keypair.parse_private_key):
-        start = time.thread_time()
-        for _ in range(3):
-            parse(good["private_key"])
-        costs.append(time.thread_time() - start)
-    assert costs[1] < costs[0] / 4
+    assert keypair.parse_private_key(keypair.encode_private_key(generate_composite_key())).key_size == 2048
 
 
 async def test_unsupported_feature_is_rejected_with_an_error_that_names_it(ssh):

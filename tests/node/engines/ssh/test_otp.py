@@ -2,12 +2,12 @@
 
 import asyncio
 import hashlib
-import time
 
 import pytest
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import counted_calls
 from support.harness.node import running_node
 
+from strongroom_node.sdk.concurrency import pacing
 from strongroom_node.sdk.errors import BadRequest
 
 
@@ -155,12 +155,11 @@ async def test_recreated_role_does_not_inherit_zeroaddress(ssh, role):
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("without_gc")
-async def test_lookup_over_many_roles_yields_to_the_event_loop(ssh):
+async def test_lookup_over_many_roles_yields_to_the_event_loop(ssh, monkeypatch):
+    monkeypatch.setattr(pacing, "SLICE_SECONDS", float("inf"))  # counting is slow, and would end the slices early
     for number in range(100):
         blocks = ",".join(f"10.{number}.{block}.0/24" for block in range(50))
         await ssh.request("update", f"roles/r{number}", {"key_type": "otp", "default_user": "u", "cidr_list": blocks})
-    start = time.thread_time()
-    with pauses() as measured:
+    with counted_calls() as calls:
         assert await ssh.body("update", "lookup", {"ip": "10.7.1.1"}) == {"roles": ["r7"]}
-    assert measured.longest < (time.thread_time() - start) / 4
+    assert calls.most_per_iteration < calls.total / 4

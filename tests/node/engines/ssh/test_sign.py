@@ -2,16 +2,15 @@
 
 import shutil
 import subprocess
-import time
 from base64 import b64encode
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_public_identity
-from support.harness.faults.pauses import pauses
+from support.harness.faults.pauses import BLOCKING_CALLS_MAX, counted_calls
 from support.harness.node import running_node
 
-from strongroom_node.engines.ssh import keypair
+from strongroom_node.engines.ssh import keypair, sign
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
@@ -203,21 +202,32 @@ async def test_principal_count_and_certificate_size_are_limited(ssh, role):
     await expect_rejection(ssh, "16384 bytes in total", extensions={"a@b": "x" * 20_000})
 
 
-@pytest.mark.usefixtures("without_gc")
-async def test_principal_check_is_fast_with_many_allowed_names(ssh, role):
+class CountedName(str):
+    """A name whose comparisons are function calls, so that a search through a list counts as work."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other):
+        return super().__eq__(other)
+
+
+async def test_principal_check_is_fast_with_many_allowed_names(ssh, role, monkeypatch):
     names = [f"n{number}" for number in range(5000)]
     host = {"allow_host_certificates": True, "allow_subdomains": True, "allowed_domains": ",".join(names)}
     await role(allowed_users=",".join(names), **host)
+    split = sign.split_comma_list
+    monkeypatch.setattr(sign, "split_comma_list", lambda text: [*map(CountedName, split(text))])
     costs = []
     for count in (1, 256):
-        start = time.thread_time()
-        await sign_key(ssh, valid_principals=",".join(names[-count:]))
-        await sign_key(ssh, cert_type="host", valid_principals=",".join(f"a.b.{name}" for name in names[-count:]))
-        costs.append(time.thread_time() - start)
-    assert costs[1] < costs[0] + 0.05
-    with pauses() as measured:
+        with counted_calls(is_background_counted=False) as calls:
+            await sign_key(ssh, valid_principals=",".join(names[-count:]))
+            await sign_key(ssh, cert_type="host", valid_principals=",".join(f"a.b.{name}" for name in names[-count:]))
+        costs.append(calls.total)
+    assert costs[1] < costs[0] + 100 * 256  # a search would take thousands of calls for each principal
+    with counted_calls() as calls:
         await expect_rejection(ssh, "at most 256 principals", valid_principals=",".join(names[-2000:]))
-    assert measured.longest < 0.05
+    assert calls.most_per_iteration < BLOCKING_CALLS_MAX
 
 
 @pytest.mark.integration

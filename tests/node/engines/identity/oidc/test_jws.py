@@ -1,10 +1,9 @@
 """JWS signing keys."""
 
-import time
-from collections.abc import Callable
-
 import pytest
-from cryptography.hazmat.primitives.serialization import load_der_private_key
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from msgspec.structs import replace
+from support.samples.composite_key import generate_composite_key
 
 from strongroom_node.engines.identity.oidc import jws
 
@@ -19,17 +18,8 @@ def test_generated_key_signs_tokens_that_its_public_key_verifies(algorithm: str)
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("without_gc")
 def test_loading_an_rsa_key_skips_the_slow_prime_validation() -> None:
     """The library holds the GIL while it tests the primes, long enough for the active node to lose leadership."""
     key_pair = jws.generate_key_pair("RS256")
-
-    def measure_cpu_seconds(work: Callable[[], object]) -> float:
-        start = time.thread_time()
-        work()
-        return time.thread_time() - start
-
-    validating_seconds = min(
-        measure_cpu_seconds(lambda: load_der_private_key(key_pair.private, None)) for _ in range(3)
-    )
-    assert min(measure_cpu_seconds(lambda: jws.load_private_key(key_pair)) for _ in range(3)) < validating_seconds / 4
+    composite = generate_composite_key().private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+    assert jws.load_private_key(replace(key_pair, private=composite)).is_private
