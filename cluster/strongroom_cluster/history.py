@@ -99,6 +99,8 @@ class LogHistory:
     def __init__(self, machine: StateMachine, read_stored: StoredEntryReader = _read_nothing) -> None:
         self.keep_bytes = 0
         """The number of log bytes that compaction must retain, beyond what recovery needs."""
+        self.is_archived: Callable[[int], bool] = lambda _index: True
+        """Returns whether every log archive has the entries up to an index. The node layer sets this."""
         self.last_write: CommittedEntry | None = None
         """The last applied entry with a command. Reset to None if retention is toggled or the state is replaced."""
         self._machine = machine

@@ -5,11 +5,12 @@ where the retired keys would open it.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import structlog
 
+from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
 from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.local_copy import LocalCopy
@@ -18,6 +19,7 @@ from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, 
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.history import LogHistory
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("strongroom.database")
@@ -50,12 +52,12 @@ class LogCompactor:
         database: DatabaseConnector,
         local_copy: LocalCopy,
         snapshots: DatabaseSnapshots,
+        history: LogHistory,
         get_term: Callable[[], int],
         log_bytes_min: int = LOG_BYTES_MIN,
         trailing_entries: int = TRAILING_ENTRIES,
     ) -> None:
-        self.get_history_retention_bytes: Callable[[], int] = lambda: 0
-        """Returns how many bytes of the log must be retained for `LogHistory`."""
+        self._history = history
         self._database = database
         self._local_copy = local_copy
         self._snapshots = snapshots
@@ -79,14 +81,14 @@ class LogCompactor:
             0 if self._snapshot_applied_bytes is None else self._local_copy.applied_bytes - self._snapshot_applied_bytes
         )
 
-    async def run(self) -> None:
+    async def run(self, propose: Callable[[bytes], Awaitable[int]]) -> None:
         """Check periodically whether to compact, until `stop` is called or leadership is lost."""
         self._is_stopping = False
         self._snapshot_applied_bytes = None
         while not self._is_stopping and self._get_term():
             delay = _POLL_INTERVAL_SECONDS
             try:
-                await self._compact_if_due()
+                await self._compact_if_due(propose)
             except LogUnreadable as error:
                 _log.warning("log compaction failed", reason=str(error))  # the follower fails too, and stops the node
                 return
@@ -115,18 +117,18 @@ class LogCompactor:
             raise DatabaseUnreachable("this node no longer leads")
         return self._session
 
-    async def _compact_if_due(self) -> None:
+    async def _compact_if_due(self, propose: Callable[[bytes], Awaitable[int]]) -> None:
         session = await self._ensure_session()
-        if self._snapshot_applied_bytes is None or self._inspected_term != self._get_term():
-            await self._inspect_log(session)
+        await self._inspect_log_if_changed(session)
         if self._missing_row_count:
             self._database.incidents.record(Incident.LOG_INCOMPLETE, f"{self._missing_row_count} rows")
         rekey_index = self._local_copy.find_rekey_index()
-        # This follows the snapshot by one poll, so that the standbys and the log's readers have passed the rekey.
-        if self._purged_index < rekey_index <= self._snapshot_index and not self._missing_row_count:
+        is_required = self._missing_row_count > 0 or rekey_index > self._snapshot_index
+        # This follows the snapshot by one poll, so that the standbys and other sites have passed the rekey.
+        if not is_required and self._purged_index < rekey_index and self._history.is_archived(rekey_index):
             await self._purge_history(session, rekey_index)
         is_due = is_snapshot_due(self.log_bytes, self._local_copy.backend.size_bytes(), self._log_bytes_min)
-        is_due = is_due or self._missing_row_count > 0 or rekey_index > self._snapshot_index
+        is_due = is_due or is_required
         # Make room before an upload: a former leader may have left parts, and a standby's feedback may have kept the
         # last vacuum from freeing anything.
         if self._snapshots.has_obsolete_parts or (is_due and not self._is_postponed):
@@ -134,12 +136,19 @@ class LogCompactor:
             await self._reclaim_space(session)
         if is_due:
             await self._compact(await self._ensure_session())
+        # MySQL restores the log's table before the snapshots'. A snapshot at the last index would hide that meanwhile.
+        if is_required and self._snapshot_index == self._local_copy.position.index:
+            await propose(encode_write([]))
 
-    async def _inspect_log(self, session: DatabaseSession) -> None:
-        """Measure and check the log, once in each term. A failover of the database may have undone a compaction."""
+    async def _inspect_log_if_changed(self, session: DatabaseSession) -> None:
+        """Measure and check the log in each term, and whenever a restore or a failover has replaced its snapshot."""
         term = self._get_term()
         latest_snapshot = await session.find_latest_snapshot()
-        self._snapshot_index = 0 if latest_snapshot is None else latest_snapshot.log_index
+        snapshot_index = 0 if latest_snapshot is None else latest_snapshot.log_index
+        if (term, snapshot_index) == (self._inspected_term, self._snapshot_index):
+            return
+        self._inspected_term = 0
+        self._snapshot_index = snapshot_index
         self._purged_index = 0
         applied_bytes = self._local_copy.applied_bytes
         applied_index = self._local_copy.position.index
@@ -151,7 +160,7 @@ class LogCompactor:
         self._inspected_term = term
 
     async def _purge_history(self, session: DatabaseSession, index: int) -> None:
-        """Delete every entry and snapshot from before an index, even those retained for `LogHistory`."""
+        """Delete every entry and snapshot from before an index, even those retained for a second site."""
         await self._snapshots.delete_obsolete(session)
         while await session.delete_entries(self._get_term(), index - 1):
             pass
@@ -184,7 +193,7 @@ class LogCompactor:
 
     async def _delete_entries(self, session: DatabaseSession, snapshot_index: int) -> None:
         """Delete the entries that the snapshot covers, except those retained for other nodes or for `LogHistory`."""
-        history_bytes = self.get_history_retention_bytes()
+        history_bytes = self._history.keep_bytes
         keep_bytes = max(history_bytes, self._log_bytes_min)
         last_index = await find_compactable_index(session, self._local_copy.position.index, keep_bytes)
         if not history_bytes:

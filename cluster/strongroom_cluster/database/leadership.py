@@ -17,7 +17,7 @@ from strongroom_cluster.database.port import (
     EntryStatus,
     StoredSnapshot,
 )
-from strongroom_cluster.database.verifier import Check, LogVerifier
+from strongroom_cluster.database.verifier import LogVerifier
 from strongroom_cluster.errors import ProposalTimedOut
 
 _log = structlog.get_logger("strongroom.database")
@@ -60,6 +60,10 @@ class LeaderLease:
     def open_term(self) -> int:
         """Return the term in which this node could acknowledge a write without reconnecting, or 0."""
         return self.term if self.is_connected or self._is_appending else 0
+
+    def uses(self, session: DatabaseSession) -> bool:
+        """Return whether the term belongs to a session."""
+        return session is self._session
 
     async def acquire(self, session: DatabaseSession, leader_row: LeaderRow) -> bool:
         """Start a term on the verified session that has read the leader row, unless that row has changed.
@@ -197,7 +201,7 @@ class LeaderLease:
         """Open a session, and continue the leadership in it if possible. Return it with the leader row's term."""
         session = await self._database.open_unverified()
         try:
-            row = (await self._verifier.compare(session, Check.PEERS)).row
+            row = (await self._verifier.compare(session)).row
             is_holder = row.holder == self._node_id and self.term >= self._verifier.highest_term
             if is_holder and (term := await session.advance_term(self.term)):
                 self.term = term

@@ -98,7 +98,7 @@ class LocalCopy(LiveStore):
     def find_rekey_index(self) -> int:
         """Return the index of the last change to a record of the seal or of the key shares, or 0.
 
-        Each new root key changes one of them. The keyring does not count, because it also stores usage counters.
+        Each new root key, including the first, changes one. The keyring does not count: it also has usage counters.
         """
         index = 0
         for prefix in set(BOOTSTRAP_PREFIXES) - {KEYRING_KEY}:

@@ -55,6 +55,7 @@ REJECTED_CAMPAIGN_DELAY_SECONDS: Final = 1.0
 STARTUP_REPAIR_SECONDS: Final = 3.0
 """How long a starting node that is ahead of the database waits for a running one to append the missing entries."""
 
+_SEPARATION_RETRY_SECONDS: Final = 30.0  # long, because reads wait for each login
 _APPLY_TIMEOUT_SECONDS: Final = 1.0
 _OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error message differs
 _Readers = list["asyncio.Future[int | None]"]
@@ -125,6 +126,7 @@ class DatabaseLog(NotifyingLog):
         )
         self._may_lead = False
         self._no_campaign_until = 0.0
+        self._separation_due_at = 0.0
         self._leader_absence = (0, 0.0)  # the leader's term, and since when its database session has been gone
         self._stall_notice = StallNotice()
         self._lease_holder = ""  # the node that the leader row names, even if its lease has expired
@@ -258,9 +260,14 @@ class DatabaseLog(NotifyingLog):
         """Return whether a node uses this database, or None if the database does not respond."""
         return await self._follower.is_node_connected(node_id)
 
-    def exchange_positions(self, peer_position: LogPosition | None) -> LogPosition:
-        """Record a member's position, and return this node's."""
-        return self.verifier.exchange_positions(peer_position, self._leader_lease.open_term)
+    def record_peer_position(self, peer: str, position: LogPosition) -> None:
+        """Record a member's position."""
+        if self.verifier.record_position(peer, position):
+            self.verifier.require(Check.OWN_COPY)
+
+    def report_position(self) -> LogPosition:
+        """Return this node's position, on which a peer may then rely."""
+        return self.verifier.report_position(self._leader_lease.open_term)
 
     # Lifecycle
 
@@ -332,10 +339,12 @@ class DatabaseLog(NotifyingLog):
             poll_due_at = time.monotonic() + RENEW_INTERVAL_SECONDS
             try:
                 await self._run_iteration(readers)
+                await self._separate_sessions()
                 self.is_blocked_by_full_disk = False
                 self._log_recovery()
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
-                self.verifier.require(Check.PEERS)  # the tables may be missing because of a restore
+                if isinstance(error, DatabaseRejected):  # the tables may be missing because of a restore
+                    self.verifier.require(Check.PEERS)
                 self.outage_cause = Incident.UNREACHABLE if isinstance(error, ProposalTimedOut) else error.incident
                 self._log_outage(str(error))
                 resolve_readers(readers, None)
@@ -437,19 +446,23 @@ class DatabaseLog(NotifyingLog):
         _log.info("leadership acquired", node=self._node_id, term=term, index=index)
         self._notifier.set_state(LeadershipState.ACTIVE)
         self._set_leader(self._node_id)
-        await self._separate_sessions(session)
+        self._separation_due_at = 0.0
 
-    async def _separate_sessions(self, shared_session: DatabaseSession) -> None:
+    async def _separate_sessions(self) -> None:
         """Give reads their own session. If logins fail, as after a change of the password, they share the lease's."""
-        if self._follower.session is shared_session:
+        session = self._follower.session
+        if session is not None and self._leader_lease.uses(session) and time.monotonic() >= self._separation_due_at:
+            self._separation_due_at = time.monotonic() + _SEPARATION_RETRY_SECONDS
             with suppress(DatabaseUnreachable, DatabaseRejected):
                 await self._follower.open_session()
-                if not self._leader_lease.term:  # it was released meanwhile, and left the session open
-                    shared_session.terminate()
+                if not self._leader_lease.uses(session):  # it was released meanwhile, and left the session open
+                    session.terminate()
 
     async def _serve_as_leader(self) -> None:
         """Append proposals until leadership is lost or given up."""
-        compaction_task = asyncio.get_running_loop().create_task(self._compactor.run(), name="database compaction")
+        compaction_task = asyncio.get_running_loop().create_task(
+            self._compactor.run(self.propose), name="database compaction"
+        )
         try:
             await self._appends.run()
         except StoreFull as error:

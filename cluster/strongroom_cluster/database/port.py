@@ -100,6 +100,10 @@ class DatabaseSession(Protocol):
         """Return whether the connection is open."""
 
     @property
+    def server_id(self) -> str:
+        """Return a value that differs on another server, and after a restart of this one. Requires `register`."""
+
+    @property
     def durability_risks(self) -> Sequence[str]:
         """Return a warning for each setting of the server that can lose acknowledged writes."""
 

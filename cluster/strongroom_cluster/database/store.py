@@ -13,6 +13,7 @@ from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadab
 from strongroom_cluster.database.divergence import describe_remedies
 from strongroom_cluster.database.handover import DatabaseHandover
 from strongroom_cluster.database.history import DatabaseReader
+from strongroom_cluster.database.incidents import IncidentLog
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import AHEAD_FILE, LocalCopy, open_backend
 from strongroom_cluster.database.log import DatabaseLog
@@ -23,7 +24,7 @@ from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.database.verifier import Check, LogVerifier
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import Condition
@@ -85,6 +86,8 @@ class DatabaseStore:
         handle_forwarded: ForwardHandler,
         clock: Callable[[], float],
         snapshots: DatabaseSnapshots,
+        reader: DatabaseReader,
+        history: LogHistory,
     ) -> None:
         self.settings = settings
         self.format_limit = LATEST_FORMAT
@@ -108,20 +111,18 @@ class DatabaseStore:
         self.refresh_addresses: Callable[[], None] = lambda: None
         """Makes the node layer set them now."""
         guard = IdentityGuard(settings.node_id, lambda: self.stored_addresses, shared_log=log)
-        self.incidents = database.incidents
         # The guard admits only nodes that use this database, so every connected peer is a member.
         self.peer_connections = PeerConnections(
             settings.host, settings.port, None, handle_forwarded, lambda _node: True, log, guard
         )
         self.on_replaced = copy.on_replaced
         self.traces = copy.machine.traces  # track the log entries of the requests that this node has forwarded
-        self._reader = DatabaseReader(database)
-        self.history = LogHistory(copy.machine, self._reader)
+        self._reader = reader
+        self.history = history
         self._files = files
         self._copy = copy
         self._database = database
         self._snapshots = snapshots
-        (self.directory / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
         self.restorer = DatabaseRestorer(self.directory / STAGED_DIRECTORY, files.backend, database, snapshots, log)
         self._is_closed = False
         self.quarantine = copy.quarantine
@@ -141,6 +142,7 @@ class DatabaseStore:
         self.log.verifier.query_peers = self._query_peer_positions
         self.on_replaced.append(self.group_commit.reject_stale_writes)
         self.log.watch_leader(self._connect_to_leader)
+        self.log.after_apply(self._record_format)
         self.quarantine.on_change.append(self.handover.check_requested.set)
 
     def set_format_limit(self, limit: int) -> None:
@@ -154,16 +156,28 @@ class DatabaseStore:
                 "" if leader == self.settings.node_id else leader, self.log.leader_address
             )
 
-    async def _query_peer_positions(self) -> list[LogPosition]:
+    async def _query_peer_positions(self) -> dict[str, LogPosition | None]:
         """Exchange positions with the reachable nodes. A sealed node lacks a certificate, but serves nothing."""
         if not self.peer_connections.is_open:
-            return []
+            return {}
         with suppress(StorageError):  # the last known addresses remain
             self.refresh_addresses()
-        query = partial(self.peer_connections.identity_guard.query, position=self.log.exchange_positions(None))
+        query = partial(self.peer_connections.identity_guard.query, position=self.log.report_position())
         peers = {name: address for name, address in self.stored_addresses.items() if name != self.settings.node_id}
         reports = await asyncio.gather(*map(query, peers, peers.values()))
-        return [report.position for report in reports if report is not None and report.position is not None]
+        return {peer: report.position for peer, report in zip(peers, reports, strict=True) if report is not None}
+
+    def _record_format(self, _index: int) -> None:
+        """Keep the storage format beside the copy, so that tables which are recovered from it exclude older nodes."""
+        directory = self._files.store_directory
+        if self._database.format > max(directory.format, FORMAT_LIMIT_MIN):
+            with suppress(OSError):  # the next entry retries
+                directory.raise_format(self._database.format)
+
+    @property
+    def incidents(self) -> IncidentLog:
+        """Return what has recently gone wrong with the database."""
+        return self._database.incidents
 
     @property
     def shared_backend(self) -> LMDBBackend:
@@ -299,6 +313,7 @@ def open_database_store(
     """
     directory = StoreDirectory(path / settings.dialect.name)  # separate from another storage's files
     try:
+        (directory.path / STAGED_DIRECTORY).mkdir(mode=0o700, exist_ok=True)
         backend = open_backend(directory)
     except BaseException:
         directory.unlock()
@@ -308,8 +323,10 @@ def open_database_store(
     verifier = LogVerifier(database, copy, str(directory.path))
     leader_lease = LeaderLease(database, verifier, settings.node_id, settings.address)
     snapshots = DatabaseSnapshots(database, lambda: leader_lease.term)
+    reader = DatabaseReader(database)
+    history = LogHistory(copy.machine, reader)
     compactor = LogCompactor(
-        database, copy, snapshots, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
+        database, copy, snapshots, history, lambda: leader_lease.term, settings.log_bytes_min, settings.trailing_entries
     )
 
     load_lock = asyncio.Lock()
@@ -335,8 +352,6 @@ def open_database_store(
                 copy.replace(draft.file, is_restored=session is None).unlink(missing_ok=True)
 
     log = DatabaseLog(database, copy, verifier, leader_lease, settings.node_id, on_failure, load_snapshot, compactor)
-    store = DatabaseStore(
-        settings, StoreFiles(directory, copy), copy, database, log, handle_forwarded, clock, snapshots
+    return DatabaseStore(
+        settings, StoreFiles(directory, copy), copy, database, log, handle_forwarded, clock, snapshots, reader, history
     )
-    compactor.get_history_retention_bytes = lambda: store.history.keep_bytes
-    return store

@@ -1,13 +1,13 @@
 """Verify that the database has every entry that a node has applied, and append lost entries again.
 
-A failover closes every session, and a restore replaces the tables or shortens the log. After either, this node uses the
+A failover changes the server, and a restore replaces the tables or shortens the log. After either, this node uses the
 log only once it has compared it with its own copy and with its peers. DESIGN.md has the safety argument.
 """
 
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from enum import IntEnum
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
@@ -41,16 +41,21 @@ class Check(IntEnum):
     PEERS = 2
 
 
-async def _query_no_peers() -> Sequence[LogPosition]:
-    return ()
+class _AwaitedPosition(NamedTuple):
+    position: LogPosition
+    since: float  # when the peer first reported that it is ahead, in monotonic seconds
+
+
+async def _query_no_peers() -> Mapping[str, LogPosition | None]:
+    return {}
 
 
 class LogVerifier:
     """Decides whether this node may use the log. `directory` names the local copy in messages."""
 
     def __init__(self, database: DatabaseConnector, copy: LocalCopy, directory: str) -> None:
-        self.query_peers: Callable[[], Awaitable[Sequence[LogPosition]]] = _query_no_peers
-        """Exchanges positions with the reachable peers."""
+        self.query_peers: Callable[[], Awaitable[Mapping[str, LogPosition | None]]] = _query_no_peers
+        """Exchanges positions with the reachable peers. A node of another cluster, or of 0.7.0, reports None."""
         self.divergence = ""
         """Why an operator must choose between the database and a node's copy, or ""."""
         self.highest_term = 0
@@ -64,8 +69,10 @@ class LogVerifier:
         self._directory = directory
         self._due_check = Check.PEERS
         self._last_row: LeaderRow | None = None  # the latest row of a log that had all of this node's entries
+        self._server_id = ""  # of the server that sent that row
         self._accepted_at = 0.0
-        self._awaited: list[tuple[LogPosition, float]] = []  # the peers' positions, each with its time of arrival
+        self._awaited: dict[str, _AwaitedPosition] = {}  # by peer
+        self._queried_at = 0.0
         self._is_superseded = False
 
     def require(self, check: Check) -> None:
@@ -92,23 +99,29 @@ class LogVerifier:
 
         Raises DatabaseDiverged, DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        # A node that was paused may have missed both a write and the restore that removed it.
-        check = Check.PEERS if time.monotonic() > self._accepted_at + LEASE_SECONDS else self._due_check
-        if not check:
+        check = self._due_check
+        if not check and not self._was_paused():
             return
         self._due_check = Check.NONE  # a check that is required meanwhile stays due
         try:
             await self._restore_own_entries(session)
+            if self.divergence and time.monotonic() > self._queried_at + PEER_REPAIR_SECONDS:
+                await self._exchange_positions()  # the awaited peer may turn out to belong to another cluster
             extent = await self.compare(session, check)
             if extent.row.format < self._database.format:  # otherwise an older release could join, and misread records
                 await session.repair_leader_row(extent.row, extent.row.term, self._database.format)
             self._copy.record_history_id(extent.history_id)
         except BaseException:
-            self.require(Check.PEERS)
+            self.require(max(check, Check.OWN_COPY))
             raise
         self._last_row = extent.row
+        self._server_id = session.server_id
         self._accepted_at = time.monotonic()
         self.divergence = ""
+
+    def _was_paused(self) -> bool:
+        """Return whether this node may have missed both a write and the restore that removed it."""
+        return time.monotonic() > self._accepted_at + LEASE_SECONDS
 
     # This node's entries
 
@@ -120,6 +133,7 @@ class LogVerifier:
             extent = await session.read_extent(position.index)
             if not (reason := describe_divergence(position, extent)):
                 break
+            self.require(Check.PEERS)
             entries = []
             if self._last_row is not None and extent.history_id == position.history_id:
                 entries = self._copy.retained.select_missing(extent, self._last_row, session.batch_bytes_max)
@@ -150,55 +164,61 @@ class LogVerifier:
 
     # The peers' entries
 
-    async def compare(self, session: DatabaseSession, check: Check) -> LogExtent:
+    async def compare(self, session: DatabaseSession, check: Check = Check.OWN_COPY) -> LogExtent:
         """Return the log's extent if no node is known to be ahead. Raises like `verify_if_due`, but repairs nothing."""
         extent = await self._compare_with_known_positions(session)
-        # The row in a recent dump still names a live leader.
-        is_confirmed = extent.has_established_leader and not may_be_restored(extent.row, self._last_row or extent.row)
-        if check is Check.PEERS and not is_confirmed:
-            peers = await self.query_peers()
-            for peer in peers:
-                self._record_position(peer)
+        is_restored = may_be_restored(extent.row, self._last_row or extent.row)  # a recent dump names a live leader
+        may_have_gone_back = check is Check.PEERS or session.server_id != self._server_id or self._was_paused()
+        if is_restored or (may_have_gone_back and not extent.has_established_leader):
+            peers = await self._exchange_positions()
             extent = await self._compare_with_known_positions(session)
-            if any(is_peer_leading_elsewhere(peer, extent) for peer in peers):
-                raise DatabaseUnreachable(
-                    "another node is still active, on a connection that this server does not have"
-                )
+            for peer, position in peers.items():
+                if position is not None and is_peer_leading_elsewhere(position, extent):
+                    raise DatabaseUnreachable(f'node "{peer}" is still active, on a connection to another server')
         return extent
+
+    async def _exchange_positions(self) -> Mapping[str, LogPosition | None]:
+        peers = await self.query_peers()
+        self._queried_at = time.monotonic()
+        for peer, position in peers.items():
+            if position is not None:
+                self.record_position(peer, position)
+            elif self.divergence:
+                self._awaited.pop(peer, None)
+        return peers
 
     async def _compare_with_known_positions(self, session: DatabaseSession) -> LogExtent:
         """Keep waiting for a peer's entries even after that peer has stopped, because it has them on its disk."""
-        awaited = list(self._awaited)
+        known_before_query = dict(self._awaited)
         extent = await self._database.read_matching_extent(session)
         self.highest_term = max(self.highest_term, extent.row.term, extent.last_term)
-        ahead = [item for item in awaited if is_peer_ahead(item[0], extent)]
-        self._awaited = [item for item in self._awaited if item in ahead or item not in awaited]
-        if not ahead:
-            return extent
-        peer, received_at = ahead[0]
-        reason = f"another node has applied entry {peer.index}, which the database lacks"
-        if time.monotonic() < received_at + PEER_REPAIR_SECONDS:
-            raise DatabaseDiverged(f"{reason}; waiting for that node to append it again")
-        self.divergence = reason
-        remedies = describe_remedies("that node's local copy")
-        raise DatabaseDiverged(f"{reason}. {remedies}")
+        for peer, awaited in known_before_query.items():
+            if is_peer_ahead(awaited.position, extent):
+                reason = f'node "{peer}" has applied entry {awaited.position.index}, which the database lacks'
+                if time.monotonic() < awaited.since + PEER_REPAIR_SECONDS:
+                    raise DatabaseDiverged(f"{reason}; waiting for that node to append it again")
+                self.divergence = reason
+                remedies = describe_remedies("that node's local copy")
+                raise DatabaseDiverged(f"{reason}. {remedies}")
+            if self._awaited.get(peer) is awaited:
+                del self._awaited[peer]
+        return extent
 
-    def _record_position(self, peer: LogPosition) -> bool:
-        """Record a peer's position, and return whether it is later than all known ones."""
+    def record_position(self, peer: str, position: LogPosition) -> bool:
+        """Record a peer's position, and return whether the log must be compared with it."""
         own = self._copy.position
-        if peer.history_id != own.history_id:
+        if position.history_id != own.history_id:
             return False
-        self.highest_term = max(self.highest_term, peer.highest_term)
-        latest = self._awaited[-1][0] if self._awaited else own
-        is_later = (peer.term, peer.index) > (latest.term, latest.index)
+        self.highest_term = max(self.highest_term, position.highest_term)
+        awaited = self._awaited.get(peer)
+        known = own if awaited is None else awaited.position
+        is_later = (position.term, position.index) > (known.term, known.index)
         if is_later:
-            self._awaited[1:] = [(peer, time.monotonic())]  # the first remains, so a busy peer cannot delay the report
+            self._awaited[peer] = _AwaitedPosition(position, time.monotonic() if awaited is None else awaited.since)
         return is_later
 
-    def exchange_positions(self, peer: LogPosition | None, leading_term: int) -> LogPosition:
-        """Record the position in a peer's query, and return this node's."""
-        if peer is not None and self._record_position(peer):
-            self.require(Check.OWN_COPY)
+    def report_position(self, leading_term: int) -> LogPosition:
+        """Return this node's position for a peer."""
         self.report_count += 1
         own = self._copy.position
         if self._is_superseded:  # this node alone is out of service, and must not stop the others

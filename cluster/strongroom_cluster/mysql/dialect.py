@@ -10,10 +10,11 @@ from strongroom_cluster.mysql.node_lock import NodeLock
 from strongroom_cluster.mysql.schema import Tables
 from strongroom_cluster.mysql.session import MySQLSession
 
-# A thread that writes to its client is behind a broken link, which says nothing about the server.
+# A thread that writes to its client is behind a broken link, and one that waits for a table notices the disconnect.
 _LIST_RUNNING_STATEMENTS: Final = (
     "SELECT id, time, state FROM information_schema.processlist"
     " WHERE command = 'Query' AND state NOT IN ('Writing to net', 'Sending to client')"
+    " AND state <> 'Waiting for table metadata lock'"
 )
 
 

@@ -55,6 +55,7 @@ class MySQLSession:
     _registration: NodeRegistration  # set by `register`
 
     def __init__(self, connection: MySQLConnection, tables: Tables, node_lock: NodeLock, node_id: str) -> None:
+        self.server_id = ""
         self._connection = connection
         self._query, self._execute = connection.query, connection.execute
         self._tables = tables
@@ -115,7 +116,10 @@ class MySQLSession:
     async def register(self, node_format: int) -> None:
         """Derive the lock names from the log's random ID, and verify that the session can commit."""
         tables = self._tables
-        (history_id,) = await self._read_from_leader_row("history")
+        # The upper bits of UUID_SHORT hold the second in which the server started.
+        history_id, self.server_id = await self._read_from_leader_row(
+            "history, CONCAT_WS(' ', @@hostname, @@port, @@server_id, UUID_SHORT() >> 24)"
+        )
         self._registration = NodeRegistration(
             quote_node_id_hash(self._node_id), node_format, tables.derive_lock_names(history_id)
         )

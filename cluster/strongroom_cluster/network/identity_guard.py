@@ -61,8 +61,11 @@ class SharedLog(Protocol):
     async def is_node_connected(self, node_id: str) -> bool | None:
         """Return whether a node with this ID uses this node's database, or None if the database does not respond."""
 
-    def exchange_positions(self, peer_position: LogPosition | None) -> LogPosition:
-        """Record a member's position, and return this node's."""
+    def record_peer_position(self, peer: str, position: LogPosition) -> None:
+        """Record a member's position."""
+
+    def report_position(self) -> LogPosition:
+        """Return this node's position, on which a peer may then rely."""
 
 
 class IdentityGuard:
@@ -154,7 +157,9 @@ class IdentityGuard:
         if transport.is_closing():
             return False
         if verdict.is_accepted:
-            self._accepted[peer] = fingerprint
+            # A sealed member holds its lock in the database, but cannot contest a copy with its ID.
+            if self._shared_log is None or verdict is Verdict.CONFIRMED or peer not in self._get_addresses():
+                self._accepted[peer] = fingerprint
             self._track_connection(transport, peer, fingerprint)
         elif verdict.is_copy:
             self._report_duplicate(peer, verdict, remote_address)
@@ -328,14 +333,17 @@ class IdentityGuard:
         """
         if position is None or self._shared_log is None:
             return None
-        if self._accepted.get(peer) == fingerprint:
-            return self._shared_log.exchange_positions(position)
-        is_connected, verdict = await asyncio.gather(
-            self._shared_log.is_node_connected(peer), self._judge(peer, fingerprint)
-        )
-        if is_connected is False or verdict.is_copy:
-            return None
-        return self._shared_log.exchange_positions(position if is_connected and verdict is Verdict.CONFIRMED else None)
+        is_member = self._accepted.get(peer) == fingerprint
+        if not is_member:
+            is_connected, verdict = await asyncio.gather(
+                self._shared_log.is_node_connected(peer), self._judge(peer, fingerprint)
+            )
+            if is_connected is False or verdict.is_copy:
+                return None
+            is_member = bool(is_connected) and verdict is Verdict.CONFIRMED
+        if is_member:
+            self._shared_log.record_peer_position(peer, position)
+        return self._shared_log.report_position()
 
 
 async def _connect(address: str, context: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -27,7 +27,7 @@ _SETTINGS: Final = {
     "default_transaction_isolation": "read committed",
     "client_min_messages": "warning",
     "statement_timeout": "0",
-    "lock_timeout": "0",
+    "lock_timeout": f"{QUERY_TIMEOUT_SECONDS + 0.5}s",  # ends a waiting statement soon after its client has left
     "idle_session_timeout": "0",
     "tcp_keepalives_idle": "5",
     "tcp_keepalives_interval": "2",
@@ -119,6 +119,7 @@ class PostgresqlConnection:
         """
         try:
             async with asyncio.timeout(CREATE_TABLES_TIMEOUT_SECONDS), self._connection.transaction():
+                await self._connection.execute("SET LOCAL lock_timeout = 0")
                 await self._connection.execute("SELECT pg_advisory_xact_lock($1)", lock_key)
                 if not await self._connection.fetch(exists_query, *arguments):
                     await self._connection.execute(script)

@@ -12,11 +12,12 @@ from strongroom_cluster.postgresql.session import PostgresqlSession, SessionCont
 from strongroom_storage.crypto.entropy import random_bytes
 
 # By the application name, this also finds the backends of the node's earlier processes. One that waits for its client
-# is behind a broken link, which says nothing about the server.
+# is behind a broken link, and one that waits for a lock has a timeout.
 _FIND_ABANDONED_BACKENDS: Final = (
     "SELECT wait_event FROM pg_stat_get_activity(NULL) WHERE application_name = current_setting('application_name')"
     " AND datid = (SELECT datid FROM pg_stat_get_activity(pg_backend_pid())) AND pid <> ALL ($1::int[])"
-    " AND state = 'active' AND wait_event_type <> 'Client' AND query_start < now() - $2::int * interval '1 second'"
+    " AND state = 'active' AND wait_event_type NOT IN ('Client', 'Lock')"
+    " AND query_start < now() - $2::int * interval '1 second'"
 )
 
 

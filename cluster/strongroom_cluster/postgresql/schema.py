@@ -98,6 +98,7 @@ class Statements:
 _VERIFY_PRIMARY: Final = "pg_logical_emit_message(true, 'strongroom', '')"
 _IS_LEADER_CONNECTED: Final = (
     "EXISTS (SELECT FROM pg_stat_get_activity(nullif({row}.backend, 0)) AS s WHERE {row}.backend <> 0"
+    " AND s.datid = (SELECT oid FROM pg_database WHERE datname = current_database())"  # not that of a copy's original
     " AND (s.backend_start IS NULL OR s.backend_start = {row}.started))"
 )
 _LAST_INDEX: Final = "greatest((SELECT max(index) FROM {log}), (SELECT max(index) FROM {states}), 0)"
@@ -143,7 +144,7 @@ _TEMPLATES: Final = Statements(
         " ORDER BY array_position($1::text[], schemaname::text) LIMIT 1"
     ),
     register=(
-        "SELECT current_setting('synchronous_standby_names') AS standbys,"
+        "SELECT current_setting('synchronous_standby_names') AS standbys, pg_postmaster_start_time() AS started,"
         f" pg_advisory_lock_shared({_FORMAT_LOCK_CLASS_ID << 32} + $1::int) AS format_lock FROM {{lead}}"
     ),
     # PostgreSQL 13 lacks the setting.

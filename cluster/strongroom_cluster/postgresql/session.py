@@ -59,6 +59,7 @@ class PostgresqlSession:
         self, connection: PostgresqlConnection, context: SessionContext, node_id: str, durability_risks: Sequence[str]
     ) -> None:
         self.durability_risks = durability_risks
+        self.server_id = ""
         self._connection = connection
         self._query = connection.query
         self._context = context
@@ -103,6 +104,7 @@ class PostgresqlSession:
     async def register(self, node_format: int) -> None:
         """Publish this node's storage format as an advisory lock, and verify that the session can commit."""
         row = self._require_one_row(await self._query(self._sql.register, node_format))
+        self.server_id = str(row["started"])  # in microseconds
         if row["standbys"]:  # the server's synchronous_standby_names setting
             await self._run_verifying_query(self._sql.verify_primary)
 

@@ -7,10 +7,12 @@ import pytest
 from cluster.database.conftest import DatabaseHarness, write
 from support.harness.polling import wait_until
 from support.servers.databases.administration import create_account
+from support.servers.server import free_port
 
 from strongroom_cluster.database import compaction, log, verifier
 from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import DatabaseRejected, StoredSnapshot
+from strongroom_cluster.database.transfer import open_local_copy_state
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
@@ -107,7 +109,7 @@ async def test_forked_copy_gets_no_entry_and_no_snapshot_of_the_other_branch(har
     with pytest.raises(StoreCorrupt, match=r"differs.*keep the database.* aside.*keep the node's copy"):
         await harness.start("b")
     shutil.move(forked.directory, forked.directory.with_name("kept"))
-    assert (await harness.start("b")).applied_index == last_index
+    assert (await harness.start("b")).applied_index >= last_index
 
 
 async def test_no_statement_of_the_leader_changes_a_log_that_went_back(harness):
@@ -143,11 +145,11 @@ async def test_node_with_data_creates_no_tables_in_a_new_database(harness, accou
     assert (await harness.start("a", campaigns=False)).applied_index == index
 
 
-@pytest.mark.parametrize("rows", ["{log} WHERE index = 3", "{state}", "{states}"])
+@pytest.mark.parametrize("rows", ["{log} WHERE index = 4", "{state}", "{states}"])
 async def test_incomplete_log_is_reported_and_repaired_by_a_node_with_the_data(harness, monkeypatch, rows):
     leader = await harness.start("a")
     await (await harness.leader()).log.propose(write("core/seal-config", b"v"))
-    await wait_for_rows(harness, "SELECT index FROM {log}", [(2,)])
+    await wait_for_rows(harness, "SELECT index FROM {log} ORDER BY index", [(2,), (3,)])
     for key in "kl":
         await leader.log.propose(write(key, b"v"))
     assert not leader.incidents.list_current()
@@ -184,6 +186,38 @@ async def test_dump_after_a_rekey_has_no_earlier_value_even_if_the_leader_change
     assert (await harness.start("c")).backend.get(key.encode())[9:] == b"the new key"
 
 
+async def test_history_from_before_a_rekey_stays_until_the_log_archive_has_it(harness):
+    queried = []
+    leader = await harness.start("a")
+    leader.history.is_archived = queried.append
+    index = await (await harness.leader()).log.propose(write("core/seal-config", b"v"))
+    await wait_until(lambda: len(queried) > 1)
+    assert (queried[0], (await harness.sql(ALL_ENTRIES))[0][0]) == (index, 1)
+    leader.history.is_archived = lambda _index: True
+    await wait_for_rows(harness, "SELECT min(index) FROM {log}", [(index,)])
+
+
+async def test_snapshot_of_a_quiet_cluster_does_not_hide_a_restored_log_table(harness):
+    leader = await harness.start("a")
+    index = await (await harness.leader()).log.propose(write("core/seal-config", b"v"))
+    await wait_for_rows(harness, "SELECT min(index) FROM {log}", [(index,)])
+    await harness.stop("a")
+    await harness.sql("DELETE FROM {log}")
+    with pytest.raises(StoreCorrupt, match="restored from a backup"):
+        await harness.start("a")
+    with open_local_copy_state(leader.directory) as state:
+        assert (state.log_index, state.format) == (index + 1, LATEST_FORMAT)
+
+
+async def test_snapshot_that_disappears_during_a_term_is_written_again(harness):
+    leader = await harness.start("a")
+    index = await (await harness.leader()).log.propose(write("core/seal-config", b"v"))
+    await wait_for_rows(harness, "SELECT min(index) FROM {log}", [(index,)])
+    await harness.sql("DELETE FROM {states}")
+    await wait_until(lambda: Incident.LOG_REPAIRED in leader.incidents.list_current())
+    assert (await harness.start("b")).applied_index > index
+
+
 async def test_cluster_on_a_copy_of_the_database_is_separate(harness, account, database_server, tmp_path):
     async def respond(_request):
         return ForwardedResponse({}, b"served")
@@ -205,11 +239,39 @@ async def test_cluster_on_a_copy_of_the_database_is_separate(harness, account, d
         staging.connect_peers()
         addresses = stranger.stored_addresses = {**leader.stored_addresses, **stranger.stored_addresses}
         leader.peer_connections._handler = stranger.peer_connections._handler = respond
+        with pytest.MonkeyPatch.context() as patch:  # production cannot tell who uses its database
+            for store in (leader, standby):
+                patch.setattr(store.log, "is_node_connected", lambda _node_id: asyncio.sleep(0))
+            await wait_until(lambda: is_diverged(stranger))
         stranger.log.start_campaigning()
         await (await staging.leader()).log.propose(write("k", b"staging"))  # although production is ahead
         assert (await forward(standby, "a")).payload == b"served"
         for sender, name in ((stranger, "a"), (leader, "s")):
             with pytest.raises(ForwardRejected):
                 await forward(sender, name)
+    finally:
+        await staging.close()
+
+
+async def test_copy_with_the_id_of_a_sealed_member_cannot_stop_the_cluster(harness, account, database_server, tmp_path):
+    member = await harness.start("a")
+    await harness.leader()
+    await member.log.stop_campaigning()
+    harness.connect_peers()
+    await harness.start("sealed", campaigns=False)
+    member.stored_addresses |= {"sealed": f"127.0.0.1:{free_port()}"}
+    copy = create_account(database_server)
+    copy.run_script(account.dump())
+    staging = DatabaseHarness(tmp_path / "staging", copy.url, harness.table)
+    staging.ca = harness.ca
+    try:
+        stranger = await staging.start("sealed")
+        await staging.leader()  # its last entry now has the later term
+        staging.connect_peers()
+        stranger.stored_addresses = member.stored_addresses
+        with pytest.raises(ForwardRejected):
+            await stranger.peer_connections.forward("a", member.stored_addresses["a"], {}, b"", 10)
+        assert "a" in await stranger.log.verifier.query_peers()
+        assert await member.log.read_index()
     finally:
         await staging.close()

@@ -35,7 +35,7 @@ class FakeDatabase:
     async def read_leader_row(self, **_options):
         return LeaderRow(self.term, self.holder, "a:1", 0.0, False, 0)
 
-    async def compare(self, _session, _check):
+    async def compare(self, _session):
         return SimpleNamespace(row=await self.read_leader_row())
 
     def terminate(self):

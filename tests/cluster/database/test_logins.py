@@ -5,11 +5,12 @@ import asyncio
 import pytest
 from cluster.database.conftest import DatabaseHarness, write
 from support.harness.polling import wait_until
+from support.servers.databases.administration import PASSWORD
 from support.servers.relay import Relay
 
-from strongroom_cluster.database import connector
+from strongroom_cluster.database import connector, log, verifier
 from strongroom_cluster.database.incidents import Incident
-from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable
+from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalDiskFull
 
 
@@ -94,3 +95,41 @@ async def test_full_database_is_named_by_its_leader_and_by_a_candidate(harness, 
         await wait_until(lambda: standby.log.outage_cause is Incident.DISK_FULL)
     await wait_until(lambda: standby.log.is_active and standby.log.outage_cause is None)
     assert not standby.incidents.list_current()
+
+
+async def test_reads_get_their_own_session_once_logins_succeed_again(harness, account, monkeypatch):
+    monkeypatch.setattr(log, "_SEPARATION_RETRY_SECONDS", 0)
+    store = await harness.start("a", campaigns=False)
+    shared_session = store.log._follower.session
+    account.set_password("another-password")
+    store.log.start_campaigning()
+    await (await harness.leader()).log.read_index()
+    account.set_password(PASSWORD)
+    await wait_until(lambda: store.log._follower.session is not shared_session)
+    assert shared_session.is_open
+
+
+async def test_dropped_connections_to_the_same_server_wait_for_no_peer(harness, account, monkeypatch):
+    monkeypatch.setattr(verifier, "LEASE_SECONDS", 3600)
+    leader = await harness.start("a")
+    await (await harness.leader()).log.read_index()
+    term = leader.log.active_term
+    leader.log.verifier.query_peers = None
+    account.cut_sessions()
+    await leader.log.propose(write("k", b"v"))
+    assert (leader.log.active_term, harness.failures) == (term, [])
+
+
+async def test_node_restarts_and_writes_while_its_former_compaction_waits_for_a_table(harness, account, monkeypatch):
+    is_counting = asyncio.Event()
+    harness.wrap_operation(monkeypatch, "count_missing_rows", lambda _session, count: is_counting.set() or count())
+    store = await harness.start("a", campaigns=False)
+    async with account.lock_table(f"{harness.table}_state"):
+        store.log.start_campaigning()
+        await is_counting.wait()
+        await asyncio.sleep(ABANDONED_SECONDS)
+        await harness.stop("a")
+        await harness.start("a")
+        assert await (await harness.leader()).log.propose(write("k", b"v"))
+        await harness.stop("a")
+        await wait_until(lambda: account.count_connections() == 0)

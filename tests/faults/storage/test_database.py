@@ -180,7 +180,8 @@ def test_replaced_and_removed_nodes_leave_the_members_but_a_stopped_one_stays(tm
         wait_for(lambda: former_id not in list_members(cluster))
 
 
-def test_staging_copy_finds_no_audit_record_of_production(tmp_path, account, database_server):
+@pytest.mark.parametrize("reuses_id", [False, True])
+def test_staging_copy_finds_no_audit_record_of_production(tmp_path, account, database_server, reuses_id):
     def find_secret(cluster):
         result = run_cli(cluster, cluster.leader(), "audit", "find", "-format=json", "cubbyhole/*")
         assert result.stdout, result.stderr
@@ -195,14 +196,18 @@ def test_staging_copy_finds_no_audit_record_of_production(tmp_path, account, dat
         cluster.bootstrap()
         leader = cluster.leader()
         wait_for(lambda: len(list_members(cluster)) == 2)
-        copy, _ = create_copy(cluster, database_server, account.dump())
+        copy, copy_account = create_copy(cluster, database_server, account.dump())
+        if reuses_id:
+            (node_id,) = (name for name, address in list_members(cluster).items() if address != leader.address)
+            copy.storage = format_stanza(copy_account.url, node_id=node_id)
         cluster.root(leader, "PUT", SECRET, {"k": "v"})
         wait_for(lambda: find_secret(cluster))
         with closing(copy):
             declare_device(copy["n0"])
             start_and_unseal(copy, copy["n0"])
-            assert not find_secret(copy)
             wait_for(lambda: list(list_members(copy).values()) == [copy["n0"].address])
+            cluster.root(cluster.standbys()[0], "PUT", "sys/seal")  # it holds its lock, but can contest no copy
+            assert not find_secret(copy)
             assert len(list_members(cluster)) == 2
 
 
@@ -228,3 +233,35 @@ def test_dump_from_after_a_rekey_cannot_be_cut_back_to_the_retired_keys(tmp_path
         with closing(copy):
             copy.start(copy["n0"])
             assert not copy["n0"].request("GET", "sys/init").body["initialized"]
+
+
+def test_rekey_during_an_outage_of_the_log_archive_leaves_no_gap(tmp_path, postgres):
+    def query(sql):
+        time.sleep(0.2)
+        return int(account.run_script(sql.format(TABLE).encode()))
+
+    account = create_account(postgres)
+    bucket = tmp_path / "bucket"
+    bucket.mkdir()
+    extra = f'snapshot_dirs = ["{bucket}"]\n'
+    with running_database_cluster(tmp_path, account.url, 1, extra=extra) as cluster:
+        node = cluster.leader()
+        schedule = {"interval": "24h", "path_prefix": str(bucket), "storage_type": "local", "local_max_space": 1 << 30}
+        cluster.root(node, "PUT", "sys/storage/raft/snapshot-auto/config/daily", schedule | {"archive_log": True})
+        wait_for(lambda: "log archive timeline started" in node.log)
+        bucket.rename(tmp_path / "unreachable")
+        bucket.touch()
+        cluster.root(node, "PUT", SECRET, {"k": "v"})
+        index = query("SELECT max(index) FROM {}_log")
+        rekey = cluster.root(node, "PUT", "sys/rekey-recovery-key/init", {"secret_shares": 1, "secret_threshold": 1})
+        share = {"key": cluster.recovery_shares[0], "nonce": rekey.body["nonce"]}
+        cluster.root(node, "PUT", "sys/rekey-recovery-key/update", share)
+        wait_for(lambda: query("SELECT coalesce(max(index), 0) FROM {}_states") > index)
+        for _ in range(2):  # a new leader would delete the history at once
+            cluster.stop(node)
+            start_and_unseal(cluster, node)
+        assert query("SELECT min(index) FROM {}_log") <= index
+        bucket.unlink()
+        (tmp_path / "unreachable").rename(bucket)
+        wait_for(lambda: query("SELECT min(index) FROM {}_log") > index, seconds=90)
+        assert "has a gap" not in node.log

@@ -41,6 +41,7 @@ class ModelDatabase:
         self.rng = rng
         self.commits = [(0.0, Tables())]
         self.sessions = []
+        self.server_id = 1
 
     @property
     def tables(self):
@@ -49,8 +50,9 @@ class ModelDatabase:
     def commit(self, **changes):
         self.commits.append((time.monotonic(), replace(self.tables, **changes)))
 
-    def go_back(self, seconds):
-        self.commits = [commit for commit in self.commits if commit[0] <= time.monotonic() - seconds]
+    def promote_replica(self, lag_seconds):
+        self.server_id += 1
+        self.commits = [commit for commit in self.commits if commit[0] <= time.monotonic() - lag_seconds]
 
     def cut_sessions(self, node_id=None):
         """End sessions on the server. A response that is on its way still arrives."""
@@ -116,6 +118,7 @@ class ModelSession:
     def __init__(self, database, node_id):
         self.database = database
         self.node_id = node_id
+        self.server_id = str(database.server_id)
         self.lock = asyncio.Lock()
         self.is_open = self.exists = True
 

@@ -89,16 +89,17 @@ class RollbackWorld:
             self._highest_term = term
 
     async def _query_peers(self, name):
-        position = self._stores[name].log.exchange_positions(None)
+        position = self._stores[name].log.report_position()
 
         async def query(peer):
             await self._database.delay()
-            response = self._stores[peer].log.exchange_positions(position)
+            self._stores[peer].log.record_peer_position(name, position)
+            response = self._stores[peer].log.report_position()
             await self._database.delay()
-            return response
+            return peer, response
 
         peers = [peer for peer in self._stores if peer != name and self._partitioned.isdisjoint({name, peer})]
-        return await asyncio.gather(*map(query, peers))
+        return dict(await asyncio.gather(*map(query, peers)))
 
     # Clients
 
@@ -179,7 +180,7 @@ class RollbackWorld:
             )
         ):
             lag_seconds /= 2
-        self._database.go_back(lag_seconds)
+        self._database.promote_replica(lag_seconds)
         for name in NODES:
             self._disconnect(name, self._rng.choice([0, 0.1, 1, 7]) * self._rng.random())
 
@@ -198,7 +199,7 @@ class RollbackWorld:
 
     async def _promote_old_replica(self):
         await asyncio.sleep(ROLLBACK_SECONDS_MAX + 10)
-        self._database.go_back(ROLLBACK_SECONDS_MAX + 5)
+        self._database.promote_replica(ROLLBACK_SECONDS_MAX + 5)
         self._database.cut_sessions()
         await self._require_standstill()
 
@@ -218,7 +219,7 @@ class RollbackWorld:
         await self._wait_until_served(lost)
         self._has_forked = True
         self._partitioned.add(lost)
-        self._database.go_back(time.monotonic() - lagging_since)
+        self._database.promote_replica(time.monotonic() - lagging_since)
         self._disconnect(lost, float("inf"))
         await asyncio.sleep(1)
         keys = self._list_keys(lost)
@@ -228,6 +229,7 @@ class RollbackWorld:
         self._partitioned.clear()
         self._disconnect(lost, 0)
         await asyncio.sleep(10)
+        self._database.promote_replica(0)
         self._database.cut_sessions()
         await self._wait_until_served(others)
         assert not await self._try_read(lost), "the forked node serves"

@@ -66,6 +66,7 @@ class LogArchiveService:
         self._prune_requested = asyncio.Event()
         schedules.watch(self._on_schedule_changed)
         schedules.add_to_archive.append(self._add_snapshot)
+        history.is_archived = self._is_archived
 
     # Status
 
@@ -76,6 +77,13 @@ class LogArchiveService:
     def get_progress(self, name: str) -> "ArchiveProgress | None":
         """Return the end of the timeline that a schedule with `archive_log` writes, if there is one."""
         return self._get_archiver(name).progress
+
+    def _is_archived(self, index: int) -> bool:
+        """Return whether each timeline that can be continued has reached an index."""
+        if self._barrier.is_sealed:
+            return False
+        ends = map(self.get_progress, self._list_intervals())
+        return all(progress is None or progress.segment.last_index >= index for progress in ends)
 
     def has_old_seals(self, name: str) -> bool:
         """Return whether the current seals and key holders have not reached a schedule's archive yet."""

@@ -201,21 +201,23 @@ class DatabaseCoordination:
         echo_age_seconds = self._node_records.measure_echo_age(node_id)
         return echo_age_seconds is not None and echo_age_seconds < 10 * ECHO_INTERVAL_SECONDS
 
-    async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:  # noqa: ARG002
+    async def store_record(self, node_id: str, record: NodeRecord, *, has_moved: bool) -> None:
         """Store a node's record, which has its only address. A restore would lose a standby's change."""
         if node_id != self._member.node_id and self.is_restore_in_progress:
             return
-        await self._delete_replaced_nodes(node_id, record)
+        # A copy of the cluster may reuse the IDs, but its first active node has another address.
+        is_new = node_id not in self._node_records.all() or (has_moved and node_id == self._member.node_id)
+        await self._delete_replaced_nodes(node_id, record, is_new=is_new)
         await self._node_records.store_record(node_id, record)
 
-    async def _delete_replaced_nodes(self, node_id: str, record: NodeRecord) -> None:
+    async def _delete_replaced_nodes(self, node_id: str, record: NodeRecord, *, is_new: bool) -> None:
         """Delete the stopped nodes if this one is new, or has their address.
 
         They are its former containers, or the members of the cluster whose database was copied. A node that has merely
         stopped stays listed, so that it is reported and holds the format back.
         """
         records = self._node_records.all()
-        is_new = records.pop(node_id, None) is None
+        records.pop(node_id, None)
         for other_id, other in records.items():
             if (is_new or other.cluster_endpoint == record.cluster_endpoint) and await self._has_stopped(other_id):
                 await self._node_records.delete_record(other_id)

@@ -2,9 +2,10 @@
 
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from uuid import uuid4
 
+import asyncpg
 from support.harness.polling import wait_for
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.mariadb import running_mariadb
@@ -69,6 +70,15 @@ class PostgresAccount:
         yield
         self.run_script(b"DROP FUNCTION fill CASCADE")
 
+    @asynccontextmanager
+    async def lock_table(self, table: str):
+        connection = await asyncpg.connect(self.server.url, database=self.name)
+        try:
+            await connection.execute(f"BEGIN; LOCK TABLE {table}")
+            yield
+        finally:
+            await connection.close()
+
 
 class MySQLAccount:
     """A new database, and a user of the same name with the privileges of grants.sql."""
@@ -111,6 +121,12 @@ class MySQLAccount:
         )
         yield
         self.server.sql(f"DROP TRIGGER {self.name}.fill")
+
+    @asynccontextmanager
+    async def lock_table(self, table: str):
+        with self.server.connect() as connection, connection.cursor() as cursor:
+            cursor.execute(f"LOCK TABLES {self.name}.{table} WRITE")
+            yield
 
 
 def create_account(server: Postgres | MySQLServer) -> PostgresAccount | MySQLAccount:
