@@ -338,7 +338,8 @@ class Cluster:
         """Start and unseal all nodes, and initialize the first. With Raft, wait until all are voters."""
         first, *others = self
         if self.storage != "raft":  # no join is needed
-            with ThreadPoolExecutor() as threads:
+            # An OpenBao node exits if another creates the table at the same time.
+            with ThreadPoolExecutor(1 if self.binary.name == "bao" else None) as threads:
                 list(threads.map(self.start, self))
             self.initialise(first)
             for node in others:
