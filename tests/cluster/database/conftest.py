@@ -72,6 +72,7 @@ class DatabaseHarness:
             store.stored_addresses = addresses
 
     async def stop(self, name: str) -> None:
+        self.stores[name].set_isolated(is_isolated=False)
         await self.stores.pop(name).close()
 
     async def leader(self) -> DatabaseStore:

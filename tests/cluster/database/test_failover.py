@@ -7,20 +7,21 @@ from types import SimpleNamespace
 import pytest
 from cluster.database.conftest import DatabaseHarness, write
 from support.harness.polling import wait_until
-from support.servers.databases.administration import MariaDBPair, PostgresPair, create_account
+from support.servers.databases.administration import MariaDBPair, MySQLPair, PostgresPair, create_account
 from support.servers.relay import Relay
 
 from strongroom_cluster.database.incidents import Incident
-from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS
+from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS, TERM_STEP_MAX
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.network.identity import LogPosition
 
 pytestmark = pytest.mark.integration
 
 ALL_ENTRIES = "SELECT index, term, data FROM {log} ORDER BY index"
 
 
-@pytest.fixture(params=[PostgresPair, MariaDBPair])
+@pytest.fixture(params=[PostgresPair, MariaDBPair, pytest.param(MySQLPair, marks=pytest.mark.interop)])
 async def site(request, tmp_path):
     with ExitStack() as closing:
         pair = request.param(closing)
@@ -28,8 +29,6 @@ async def site(request, tmp_path):
         async with Relay(pair.primary.port) as proxy:
             nodes = DatabaseHarness(tmp_path, account.url.replace(pair.primary.address, proxy.address))
             yield SimpleNamespace(pair=pair, account=account, proxy=proxy, nodes=nodes)
-            for store in nodes.stores.values():
-                store.set_isolated(is_isolated=False)
             await nodes.close()
 
 
@@ -86,3 +85,19 @@ async def test_node_adds_no_connections_while_the_synchronous_replica_is_down(si
     await wait_until(lambda: not store.log.is_active)
     await asyncio.to_thread(site.pair.start_replication)
     assert await (await site.nodes.leader()).log.propose(write("k", b"v"))
+
+
+async def test_candidate_waits_for_a_leader_on_another_server_and_then_exceeds_its_term(harness):
+    async def query_peers():
+        return {"b": LogPosition(store.log.report_position().history_id, 0, 0, lost_term, leading_term)}
+
+    leading_term = lost_term = 10 * TERM_STEP_MAX
+    store = await harness.start("a", campaigns=False)
+    store.log.verifier.query_peers = query_peers
+    harness.connect_peers()
+    store.log.start_campaigning()
+    with pytest.raises(ProposalRejected):
+        await store.log.read_index()
+    assert not await harness.sql(ALL_ENTRIES)
+    leading_term = 0
+    assert (await harness.leader()).log.active_term > lost_term

@@ -9,19 +9,21 @@ import asyncpg
 from support.harness.polling import wait_for
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.mariadb import running_mariadb
+from support.servers.databases.mysql import running_mysql
 from support.servers.databases.mysql_server import MySQLServer
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.databases.standby import run_statements, running_standby
+from support.servers.debian import package
 
 PASSWORD = "first-password"
 
 
 def run_program(server, name: str, *arguments: str, text: bytes = b"") -> bytes:
-    """Run a client from the server's package, and return its output."""
-    package = server._server
-    program = package.program.parents[1] / "bin" / name
+    """Run a client of a server, and return its output. MySQL's package has none, so MariaDB's serve for both."""
+    clients = server._server if isinstance(server, Postgres) else package("mariadb")
+    program = clients.program.parents[1] / "bin" / name
     result = subprocess.run(
-        [program, *arguments], input=text, env=package.environment, capture_output=True, check=False
+        [program, *arguments], input=text, env=clients.environment, capture_output=True, check=False
     )
     assert not result.returncode, result.stderr
     return result.stdout
@@ -87,7 +89,9 @@ class MySQLAccount:
         self.server = server
         self.name = name = f"vault{uuid4().hex[:16]}"
         self.url = f"mysql://{name}:{PASSWORD}@{server.address}/{name}?plaintext_connection_allowed=true"
-        self._login = ["--no-defaults", "-h127.0.0.1", f"-P{server.port}", f"-u{ADMIN}", f"-p{ADMIN_PASSWORD}", name]
+        plugins = [f"--plugin-dir={path}" for path in package("mariadb").root.glob("usr/lib/*/libmariadb3/plugin")]
+        self._login = ["--no-defaults", *plugins]
+        self._login += ["-h127.0.0.1", f"-P{server.port}", f"-u{ADMIN}", f"-p{ADMIN_PASSWORD}", name]
         server.sql(
             f"CREATE DATABASE {name}",
             f"CREATE USER {name} IDENTIFIED BY '{PASSWORD}'",
@@ -195,3 +199,23 @@ class MariaDBPair:
         """Promote the replica, after `stop_replication`."""
         self.primary.crash()
         self.replica.sql("SET GLOBAL read_only = OFF")
+
+
+class MySQLPair(MariaDBPair):
+    def __init__(self, closing: ExitStack) -> None:
+        plugins = "--plugin-load-add=semisync_source.so;semisync_replica.so"
+        self.primary = closing.enter_context(running_mysql("--server-id=1", "--log-bin=binlog", plugins))
+        closing.callback(self.primary.crash)
+        options = ["--server-id=2", "--read-only", plugins, "--rpl-semi-sync-replica-enabled=ON"]
+        self.replica = closing.enter_context(running_mysql(*options))
+        self.primary.sql(
+            "SET GLOBAL rpl_semi_sync_source_enabled = ON, GLOBAL rpl_semi_sync_source_timeout = 4294967295"
+        )
+        self.replica.sql(
+            f"CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = {self.primary.port},"
+            f" SOURCE_USER = '{ADMIN}', SOURCE_PASSWORD = '{ADMIN_PASSWORD}'",
+            "START REPLICA",
+        )
+
+    def make_asynchronous(self) -> None:
+        self.primary.sql("SET GLOBAL rpl_semi_sync_source_enabled = OFF")
