@@ -135,7 +135,7 @@ class DatabaseFollower:
             raise
         self.session = session
         self._diverged_since = inf
-        self._verifier.require(Check.OWN_COPY)
+        self._verifier.schedule(Check.OWN_COPY)
         return session
 
     async def is_node_connected(self, node_id: str) -> bool | None:

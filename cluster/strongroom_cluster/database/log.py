@@ -263,7 +263,7 @@ class DatabaseLog(NotifyingLog):
     def record_peer_position(self, peer: str, position: LogPosition) -> None:
         """Record a member's position."""
         if self.verifier.record_position(peer, position):
-            self.verifier.require(Check.OWN_COPY)
+            self.verifier.schedule(Check.OWN_COPY)
 
     def report_position(self) -> LogPosition:
         """Return this node's position, on which a peer may then rely."""
@@ -344,7 +344,7 @@ class DatabaseLog(NotifyingLog):
                 self._log_recovery()
             except (DatabaseUnreachable, DatabaseRejected, ProposalTimedOut) as error:
                 if isinstance(error, DatabaseRejected):  # the tables may be missing because of a restore
-                    self.verifier.require(Check.PEERS)
+                    self.verifier.schedule(Check.PEERS)
                 self.outage_cause = Incident.UNREACHABLE if isinstance(error, ProposalTimedOut) else error.incident
                 self._log_outage(str(error))
                 resolve_readers(readers, None)

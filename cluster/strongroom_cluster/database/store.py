@@ -251,7 +251,7 @@ class DatabaseStore:
             self.peer_connections.apply_credentials(credentials)
         else:
             self.peer_connections.open(credentials)
-            self.log.verifier.require(Check.PEERS)
+            self.log.verifier.schedule(Check.PEERS)
             self._connect_to_leader(self.log.leader)
 
     def set_isolated(self, *, is_isolated: bool) -> None:

@@ -75,7 +75,7 @@ class LogVerifier:
         self._queried_at = 0.0
         self._is_superseded = False
 
-    def require(self, check: Check) -> None:
+    def schedule(self, check: Check) -> None:
         """Accept no further row until `verify_if_due` has made a check."""
         self._due_check = max(self._due_check, check)
 
@@ -83,9 +83,9 @@ class LogVerifier:
         """Return whether a row continues the verified log. `applied_index` is from before the query."""
         last_row = self._last_row
         if last_row is None or row.last_index < applied_index or may_be_restored(row, last_row):
-            self.require(Check.PEERS)
+            self.schedule(Check.PEERS)
         elif row.term != last_row.term:
-            self.require(Check.OWN_COPY if row.term > last_row.term else Check.PEERS)
+            self.schedule(Check.OWN_COPY if row.term > last_row.term else Check.PEERS)
         if self._due_check:
             return False
         self._database.record_format(row.format)
@@ -102,7 +102,7 @@ class LogVerifier:
         check = self._due_check
         if not check and not self._was_paused():
             return
-        self._due_check = Check.NONE  # a check that is required meanwhile stays due
+        self._due_check = Check.NONE  # a check that is scheduled meanwhile stays due
         try:
             await self._restore_own_entries(session)
             if self.divergence and time.monotonic() > self._queried_at + PEER_REPAIR_SECONDS:
@@ -112,7 +112,7 @@ class LogVerifier:
                 await session.repair_leader_row(extent.row, extent.row.term, self._database.format)
             self._copy.record_history_id(extent.history_id)
         except BaseException:
-            self.require(max(check, Check.OWN_COPY))
+            self.schedule(max(check, Check.OWN_COPY))
             raise
         self._last_row = extent.row
         self._server_id = session.server_id
@@ -133,7 +133,7 @@ class LogVerifier:
             extent = await session.read_extent(position.index)
             if not (reason := describe_divergence(position, extent)):
                 break
-            self.require(Check.PEERS)
+            self.schedule(Check.PEERS)
             entries = []
             if self._last_row is not None and extent.history_id == position.history_id:
                 entries = self._copy.retained.select_missing(extent, self._last_row, session.batch_bytes_max)

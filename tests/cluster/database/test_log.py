@@ -34,7 +34,7 @@ class FakeDatabase:
     async def verify_if_due(self, _session):
         pass
 
-    def require(self, _check):
+    def schedule(self, _check):
         pass
 
     def accept(self, _row, _index):

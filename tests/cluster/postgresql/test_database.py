@@ -203,3 +203,10 @@ async def test_connected_node_of_an_older_release_blocks_the_format_upgrade(
     finally:
         cluster.close()
     await upgrade_format(harness, ["new"])
+
+
+async def test_second_leader_row_from_a_dump_that_was_loaded_over_the_tables_is_reported(harness: DatabaseHarness):
+    await harness.start("a", campaigns=False)
+    await harness.sql("INSERT INTO {lead} SELECT 5, holder, address, renewed, 0, NULL, history, format FROM {lead}")
+    with pytest.raises(StorageError, match="exists more than once"):
+        await harness.start("b")

@@ -1,0 +1,143 @@
+"""When a node compares the log with its copy and its peers, and whose position it trusts. No server runs."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from sim.rollbacks.database import ModelDatabase, ModelDialect
+from support.servers.server import free_port
+
+from strongroom_cluster.database import verifier as verifier_module
+from strongroom_cluster.database.local_copy import NOOP_ENTRY
+from strongroom_cluster.database.port import DatabaseDiverged, DatabaseUnreachable, LogEntry
+from strongroom_cluster.database.store import DatabaseSettings, open_database_store
+from strongroom_cluster.database.transfer import open_local_copy_state
+from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_cluster.network import peer_connections
+from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.replicas.quarantine import MARKER_FILE
+from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
+from strongroom_storage.errors import StorageError
+
+LOG = tuple(LogEntry(index, 7, NOOP_ENTRY) for index in (1, 2))
+AHEAD = LogPosition("history", 3, 7)
+
+
+def returning(value):
+    async def call(*_arguments):
+        return value
+
+    return call
+
+
+@pytest.fixture
+async def node(tmp_path, monkeypatch):
+    """Yield a standby that has applied `LOG`, and polls only on request."""
+    monkeypatch.setattr(verifier_module, "LEASE_SECONDS", 3600)
+    monkeypatch.setattr(verifier_module, "PEER_REPAIR_SECONDS", 3600)
+    database = ModelDatabase(rng=None)
+    database.delay = returning(None)
+    database.commit(log=LOG, term=7, renewed_at=100.0)
+    stores = []
+
+    def create_store(name):
+        settings = DatabaseSettings(name, "127.0.0.1", 0, "", ModelDialect(database))
+        handler = returning(ForwardedResponse({}, b""))
+        stores.append(open_database_store(tmp_path / str(len(stores)), settings, handle_forwarded=handler))
+        return stores[-1]
+
+    store = create_store("a")
+    poll = store.log._follower.apply_new_entries
+    await poll()
+    yield SimpleNamespace(database=database, store=store, verifier=store.log.verifier, poll=poll, create=create_store)
+    for store in stores:
+        await store.close()
+
+
+@pytest.mark.parametrize("occasion", [{"table_id": 2}, {"renewed_at": 99.0}, {"term": 6}, {"log": LOG[:1]}, "pause"])
+async def test_node_waits_for_a_peer_that_is_ahead_only_after_an_occasion_for_a_loss(node, monkeypatch, occasion):
+    node.verifier.query_peers = returning({"b": AHEAD})
+    await node.poll()
+    with monkeypatch.context() as patch:
+        if occasion == "pause":
+            patch.setattr(verifier_module, "LEASE_SECONDS", -1)
+        else:
+            node.database.commit(**occasion)
+        with pytest.raises(DatabaseDiverged, match="waiting for that node"):
+            await node.poll()
+    assert not node.verifier.divergence
+    node.verifier.query_peers = returning({})
+    monkeypatch.setattr(verifier_module, "PEER_REPAIR_SECONDS", -1)
+    with pytest.raises(DatabaseDiverged, match=r'node "b" has applied entry 3.*To keep the database'):
+        await node.poll()
+
+
+async def test_node_waits_for_a_leader_on_another_server_but_ignores_another_log(node):
+    node.database.commit(table_id=2)
+    node.verifier.query_peers = returning({"b": LogPosition("history", 2, 7, leading_term=7)})
+    with pytest.raises(DatabaseUnreachable, match="still active"):
+        await node.poll()
+    node.verifier.query_peers = returning({"b": LogPosition("another", 9, 9, 9, 9)})
+    await node.poll()
+    assert node.verifier.highest_term == 7
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_recreated"),
+    [({"log": (LOG[0], LogEntry(2, 8, NOOP_ENTRY)), "term": 8}, False), ({"log": LOG[:1]}, True)],
+    ids=["fork", "restore"],
+)
+async def test_forked_or_restored_log_is_left_unchanged(node, changes, is_recreated):
+    tables = replace(node.database.tables, **changes)
+    node.database.commit(**changes)
+    node.database.sessions[0].is_log_table_recreated = returning(is_recreated)
+    with pytest.raises(DatabaseDiverged):
+        await node.poll()
+    assert node.database.tables == tables
+
+
+@pytest.mark.parametrize(
+    ("holds_lock", "at_address", "is_admitted", "gets_position", "is_trusted"),
+    [
+        (True, "peer", True, True, True),
+        (True, "nothing", True, True, False),
+        (True, "original", False, False, False),
+        (None, "peer", False, True, False),
+        (False, "peer", False, False, False),
+    ],
+)
+async def test_peer_is_trusted_only_with_its_lock_and_at_its_address(
+    node, monkeypatch, holds_lock, at_address, is_admitted, gets_position, is_trusted
+):
+    monkeypatch.setattr(peer_connections.ReporterSupervisor, "start", lambda _supervisor: None)
+    ca = generate_ca()
+    stores = {"a": node.store, "peer": node.create("b"), "original": node.create("b")}
+    addresses = {"nothing": f"127.0.0.1:{free_port()}"}
+    for name, store in stores.items():
+        store.connect(issue_node_certificate(ca, store.settings.node_id))
+        store.peer_connections.identity_guard.timeout_seconds = 30
+        addresses[name] = f"127.0.0.1:{store.peer_connections.port}"
+    recorded = {}
+    node.store.stored_addresses = {"b": addresses[at_address]}
+    node.store.log.is_node_connected = returning(holds_lock)
+    node.store.log.record_peer_position = recorded.__setitem__
+    peer = stores["peer"].peer_connections
+    assert await peer.probe("a", addresses["a"], {}, 30) == is_admitted
+    assert (await peer.identity_guard.query("a", addresses["a"])).position is None
+    report = await peer.identity_guard.query("a", addresses["a"], position=AHEAD)
+    assert (report.position is not None, recorded == {"b": AHEAD}) == (gets_position, is_trusted)
+
+
+@pytest.mark.parametrize("fault", ["running", "quarantined", "corrupt"])
+async def test_unusable_local_copy_is_not_exported_and_stays_in_place(node, fault):
+    directory = node.store.directory
+    file = directory / "store/data.mdb"
+    if fault != "running":
+        await node.store.close()
+    if fault == "quarantined":
+        (directory / MARKER_FILE).touch()
+    if fault == "corrupt":
+        file.write_bytes(file.read_bytes().replace(b"history", b"histOry"))
+    with pytest.raises(StorageError), open_local_copy_state(directory):
+        pass
+    assert file.exists()
