@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from strongroom_cluster.database.decision import RENEW_INTERVAL_SECONDS
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import COMMAND_PREFIX, LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.errors import ProposalDiskFull, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.stats import ObservationRing
 
 APPEND_ATTEMPTS_MAX: Final = 3

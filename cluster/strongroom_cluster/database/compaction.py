@@ -12,13 +12,13 @@ import structlog
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.local_copy import LocalCopy
 from strongroom_cluster.database.log_size import find_compactable_index, measure_log_bytes
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.history import LogHistory
 from strongroom_storage.errors import StorageError
 

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 import structlog
 
 from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, describe_divergence
-from strongroom_cluster.database.incidents import Incident, IncidentLog
 from strongroom_cluster.database.port import (
     DatabaseDialect,
     DatabaseDiverged,
@@ -22,6 +21,7 @@ from strongroom_cluster.database.port import (
 )
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.formats import LATEST_FORMAT, OLDEST_FORMAT
+from strongroom_cluster.health.incidents import Incident, IncidentLog
 
 _log = structlog.get_logger("strongroom.database")
 

@@ -8,7 +8,6 @@ import structlog
 
 from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseConnector
 from strongroom_cluster.database.decision import LeaderRow
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
     DatabaseRejected,
@@ -19,6 +18,7 @@ from strongroom_cluster.database.port import (
 )
 from strongroom_cluster.database.verifier import LogVerifier
 from strongroom_cluster.errors import ProposalTimedOut
+from strongroom_cluster.health.incidents import Incident
 
 _log = structlog.get_logger("strongroom.database")
 

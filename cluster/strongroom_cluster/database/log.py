@@ -20,7 +20,6 @@ from strongroom_cluster.database.decision import (
     is_leadership_free,
 )
 from strongroom_cluster.database.follower import DatabaseFollower, resolve_readers
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import NOOP_ENTRY, LocalCopy
 from strongroom_cluster.database.port import (
@@ -33,6 +32,7 @@ from strongroom_cluster.database.port import (
 from strongroom_cluster.database.verifier import Check, LogVerifier
 from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.health.conditions import Condition, ConditionMonitor
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.membership import Members
 from strongroom_cluster.network.identity import LogPosition
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT

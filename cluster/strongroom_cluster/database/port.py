@@ -11,8 +11,8 @@ from typing import Final, NamedTuple, Protocol
 
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.divergence import LogExtent
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.errors import ClusterError
+from strongroom_cluster.health.incidents import Incident
 
 CONNECT_TIMEOUT_SECONDS: Final = 2.0
 QUERY_TIMEOUT_SECONDS: Final = 3.0

@@ -13,7 +13,6 @@ from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadab
 from strongroom_cluster.database.divergence import describe_remedies
 from strongroom_cluster.database.handover import DatabaseHandover
 from strongroom_cluster.database.history import DatabaseReader
-from strongroom_cluster.database.incidents import IncidentLog
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.local_copy import AHEAD_FILE, LocalCopy, open_backend
 from strongroom_cluster.database.log import DatabaseLog
@@ -28,6 +27,7 @@ from strongroom_cluster.formats import FORMAT_LIMIT_MIN, LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardHandler, ForwardRejected, reject_request
 from strongroom_cluster.group_commit import GroupCommit
 from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.incidents import IncidentLog
 from strongroom_cluster.history import LogHistory
 from strongroom_cluster.network.identity import LogPosition
 from strongroom_cluster.network.identity_guard import IdentityGuard

@@ -22,9 +22,9 @@ from strongroom_cluster.database.divergence import (
     is_superseded,
     may_be_restored,
 )
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.local_copy import LocalCopy
 from strongroom_cluster.database.port import DatabaseDiverged, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.network.identity import LogPosition
 
 _log = structlog.get_logger("strongroom.database")

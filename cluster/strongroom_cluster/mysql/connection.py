@@ -10,13 +10,13 @@ from typing import Any, Final
 from pymysql.constants import CLIENT
 from pymysql.err import Error
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     CONNECT_TIMEOUT_SECONDS,
     QUERY_TIMEOUT_SECONDS,
     DatabaseRejected,
     DatabaseUnreachable,
 )
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.schema import quote_text
 from strongroom_cluster.mysql.server import VARIABLES, ServerProfile, assess_server, is_off

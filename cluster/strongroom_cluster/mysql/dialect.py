@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.mysql.address import MySQLAddress
 from strongroom_cluster.mysql.connection import MySQLConnection, connect
 from strongroom_cluster.mysql.node_lock import NodeLock

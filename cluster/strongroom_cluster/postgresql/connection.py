@@ -6,7 +6,6 @@ from typing import Any, Final
 
 import asyncpg
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import (
     CONNECT_TIMEOUT_SECONDS,
     CREATE_TABLES_TIMEOUT_SECONDS,
@@ -15,6 +14,7 @@ from strongroom_cluster.database.port import (
     DatabaseUnreachable,
     DatabaseUnsupported,
 )
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.postgresql.address import DatabaseAddress
 from strongroom_cluster.postgresql.resolved_loop import ResolvedLoop
 from strongroom_cluster.stalls.timer import StallTolerantTimer

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.postgresql.address import DatabaseAddress
 from strongroom_cluster.postgresql.connection import PostgresqlConnection, connect, require_session_mode
 from strongroom_cluster.postgresql.durability import list_durability_risks

@@ -10,13 +10,13 @@ from support.servers.databases.administration import create_account
 from support.servers.server import free_port
 
 from strongroom_cluster.database import compaction, log, verifier
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import DatabaseRejected, StoredSnapshot
 from strongroom_cluster.database.transfer import open_local_copy_state
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardRejected
 from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.incidents import Incident
 from strongroom_storage.errors import StorageError, StoreCorrupt
 
 ALL_ENTRIES = "SELECT index, term FROM {log} ORDER BY index"

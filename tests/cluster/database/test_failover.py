@@ -10,10 +10,10 @@ from support.harness.polling import wait_until
 from support.servers.databases.administration import MariaDBPair, MySQLPair, PostgresPair, create_account
 from support.servers.relay import Relay
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS, TERM_STEP_MAX
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.network.identity import LogPosition
 
 pytestmark = pytest.mark.integration

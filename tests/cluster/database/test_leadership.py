@@ -7,10 +7,10 @@ import pytest
 from support.harness.polling import wait_until
 
 from strongroom_cluster.database.decision import LeaderRow
-from strongroom_cluster.database.incidents import IncidentLog
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.port import DatabaseUnreachable, EntryStatus
 from strongroom_cluster.errors import ProposalTimedOut
+from strongroom_cluster.health.incidents import IncidentLog
 
 TERM = 7
 

@@ -9,9 +9,9 @@ from support.servers.databases.administration import PASSWORD
 from support.servers.relay import Relay
 
 from strongroom_cluster.database import connector, log, verifier
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalDiskFull
+from strongroom_cluster.health.incidents import Incident
 
 
 async def test_nodes_hand_over_and_serve_after_the_password_has_changed(harness, account):

@@ -13,11 +13,11 @@ from functools import partial
 from sim.rollbacks.database import ModelDatabase, ModelDialect
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.retained import ROLLBACK_SECONDS_MAX
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.database.verifier import PEER_REPAIR_SECONDS
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
+from strongroom_cluster.health.incidents import Incident
 
 NODES = "abc"
 ROUNDS = 6

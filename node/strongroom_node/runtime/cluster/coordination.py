@@ -4,10 +4,10 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.conditions import ConditionMonitor
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.port import ClusterLog, ClusterStore, NodeLog
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.tls.credentials import NodeCredentials

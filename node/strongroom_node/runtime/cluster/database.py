@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.health.handover import NodeReport
+from strongroom_cluster.health.incidents import Incident
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.ha.node_records import NodeRecord
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS

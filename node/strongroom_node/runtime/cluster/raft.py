@@ -8,10 +8,10 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.conditions import Condition
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.backup.snapshots.restorer import RaftRestoreTarget
 from strongroom_node.core.ceremonies import SealManager

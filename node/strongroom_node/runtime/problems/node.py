@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_cluster.database.incidents import Incident
 from strongroom_cluster.health.conditions import EFFECTS, HEALTHY, Condition, Severity
+from strongroom_cluster.health.incidents import Incident
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.problems.declared import database, nodes, security
 from strongroom_node.problems.listing import order_problems
