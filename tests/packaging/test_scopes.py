@@ -45,6 +45,9 @@ def test_behavior(kind): pass
 
 @mark.parametrize("seed", [0, param(1, marks=mark.slow)])
 def test_gate(seed): pass
+
+@mark.parametrize("storage", [param("raft", marks=mark.skip), param("mysql", marks=mark.slow)])
+def test_impossible_in_the_gate(storage): pass
 """
 SWEEP = {"storage[kill-mysql]", "storage[fault1-mysql]", "upgrade[0.4.0]", "upgrade[0.5.0]", "gate[1]"}
 
@@ -67,7 +70,7 @@ def run_suite(tmp_path):
 def test_release_runs_each_behavior_once_and_the_sweep_all_other_cases(run_suite):
     assert run_suite("--scope=sweep") == (1, SWEEP)
     assert run_suite("--scope=release") == (0, run_suite()[1] - SWEEP)
-    assert run_suite("--scope=release", "-k", "storage and mysql") == (0, set())
+    assert run_suite("--scope=release", "-k", "test_storage and mysql") == (0, set())
 
 
 def test_sweep_continues_with_the_tests_that_were_postponed_or_have_failed(run_suite):

@@ -7,6 +7,7 @@ tokens open only this data.
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tarfile
@@ -20,8 +21,6 @@ from joserfc import jwt
 from joserfc.jwk import ECKey
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
-
-import re
 
 from support.fakes.passkey import SoftwarePasskey
 from support.samples.stored import CERTIFICATE, KEY, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids

@@ -16,6 +16,15 @@ RUNS = [
 ]
 
 
+def pytest_collection_modifyitems(items):
+    for item in items:
+        for key in ESTATES.keys() & {(str(item.path), fixture) for fixture in item.fixturenames}:
+            _, targets, _ = ESTATES[key]
+            _, target = item.callspec.params["server"]
+            if target not in targets:
+                item.add_marker(pytest.mark.skip("not applicable: this target cannot hold the estate"))
+
+
 @pytest.fixture(scope="session", params=RUNS)
 def server(request, tmp_path_factory):
     origin, target = request.param

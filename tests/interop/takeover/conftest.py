@@ -4,7 +4,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack
 
 import pytest
-from support.takeover.estates import ESTATES, LEGACY_ESTATES
+from support.takeover.estates import ESTATES, LEGACY_ESTATES, can_build, list_estates
 from support.takeover.servers import SOURCES, UPGRADED_SOURCE, Source, settle
 
 RUNS = [
@@ -31,24 +31,22 @@ def pytest_collection_modifyitems(items):
         name = item.path.name
         return name.startswith("test_legacy") if run[0] == UPGRADED_SOURCE else not name.startswith("test_legacy_")
 
-    items[:] = filter(is_selected, items)
     for item in items:
-        if "server" in item.fixturenames and get_run(item):
+        if "server" in item.fixturenames and (run := get_run(item)):
             item.add_marker(pytest.mark.timeout(900))  # the first test of a run waits for all its estates
+            if not is_selected(item) or not all(can_build(key, run[0]) for key in list_estates(item)):
+                item.add_marker(pytest.mark.skip("not applicable: this source cannot build the estate"))
+    items[:] = filter(is_selected, items)
 
 
 @pytest.fixture(scope="session", params=RUNS)
 def server(request, tmp_path_factory):
     name, successor = request.param
     items = [item for item in request.session.items if get_run(item) == request.param]
-    used = {(str(item.path), fixture) for item in items for fixture in item.fixturenames}
+    used = {key for item in items for key in list_estates(item)}
     with ExitStack() as stack:
         source = Source(name, tmp_path_factory.mktemp(name), stack)
-        builders = {
-            key: build
-            for key, (build, products, root_only) in sorted(ESTATES.items())
-            if key in used and source.product in products and not (root_only and source.namespace)
-        }
+        builders = {key: ESTATES[key][0] for key in sorted(used) if can_build(key, name)}
         source.estates = {key: settle(Future(), builders[key], source) for key in builders if key in LEGACY_ESTATES}
         source.upgrade()
         source.estates |= {

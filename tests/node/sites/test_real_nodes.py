@@ -22,7 +22,7 @@ pytestmark = pytest.mark.integration
 
 NAME, VALUE = "payroll-database", "correct-horse-battery"
 
-RELEASES_WITHOUT_LINK_SESSIONS = {"0.3.0": "64e7ff1", "0.4.0": "11689e01"}
+RELEASES_WITHOUT_LINK_SESSIONS = {"0.3.0": "64e7ff1", "0.4.0": "11689e0"}
 
 TLS_LISTENER = """
 listener "tcp" {{

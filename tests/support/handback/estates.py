@@ -19,8 +19,6 @@ def estate(build=None, *, targets=("vault", "openbao"), strongroom_only=False):
 
     @pytest.fixture(name=build.__name__)
     def get_result(server):
-        if key not in server.estates:
-            pytest.skip("not applicable: this target cannot hold the estate")
         return server.estates[key].result()
 
     return get_result

@@ -2,6 +2,7 @@
 
 The cases of a test that differ only in their environment have one *behavior*. A release runs one of them, unless the
 gate already does. It prefers Raft and the latest earlier release, and otherwise the seed decides. The sweep runs the rest.
+A case that cannot run in its environment needs the marker `skip`, because a later `pytest.skip` is invisible here.
 """
 
 import hashlib
@@ -53,7 +54,9 @@ def is_environment(name: str, value: object) -> bool:
     if isinstance(value, str):
         is_release = name == "commit" or (name == "release" and value in RELEASE_COMMITS)
         return is_release or (name in STORAGE_PARAMETERS and value in STORAGES)
-    return (name == "server" and isinstance(value, tuple)) or (name in SEED_PARAMETERS and type(value) is int)
+    if name == "server" and isinstance(value, tuple):
+        return "vault_upgraded" not in value  # its old records are a behavior
+    return name in SEED_PARAMETERS and type(value) is int
 
 
 def describe_case(item: pytest.Item) -> Case:
@@ -74,7 +77,7 @@ def rank_environment(environment: tuple[str, ...], seed: int) -> list[tuple[int,
 
 def select_release(items: list[pytest.Item], seed: int) -> set[pytest.Item]:
     """Return the tests that a release runs, in the gate or in a long stage."""
-    omitted_files = SWEEP_FILES | set(ROTATED_FILES) - set(ROTATED_FILES[seed % ROTATION :: ROTATION])
+    omitted_files = {*SWEEP_FILES, *ROTATED_FILES} - set(ROTATED_FILES[len(RELEASE_COMMITS) % ROTATION :: ROTATION])
     behaviors = defaultdict(list)
     selected = set()
     for item in items:
@@ -83,7 +86,8 @@ def select_release(items: list[pytest.Item], seed: int) -> set[pytest.Item]:
             selected.add(item)
         elif stage in SWEEP_STAGES or item.path.relative_to(TESTS).as_posix() in omitted_files:
             continue
-        behaviors[describe_case(item).behavior].append(item)
+        if not item.get_closest_marker("skip"):
+            behaviors[describe_case(item).behavior].append(item)
     for cases in behaviors.values():
         if selected.isdisjoint(cases):
             selected.add(

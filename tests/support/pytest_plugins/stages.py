@@ -99,6 +99,7 @@ RULES = (
     Rule("fuzz", SLOW, "fuzz compat/test_schemathesis.py"),
     Rule("faults", SLOW, "faults"),
     Rule("robustness", SLOW, "drills/robustness"),
+    Rule("robustness", select(name=lambda name: "fault_that_is_put_back" in name), "node/backup/test_invariants.py"),
     Rule("acme", SLOW, "compat/test_acme_clients.py"),
     Rule("differences", ANY, "interop/test_differences.py interop/handback"),
     Rule("terraform", INTEROP, "interop/terraform"),

@@ -20,8 +20,16 @@ def estate(build=None, *, products=("vault", "openbao"), root_only=False, legacy
 
     @pytest.fixture(name=build.__name__)
     def get_result(server):
-        if key not in server.estates:
-            pytest.skip("not applicable: this source cannot build the estate")
         return server.estates[key].result()
 
     return get_result
+
+
+def can_build(key, source_name):
+    _, products, root_only = ESTATES[key]
+    return source_name.partition("_")[0] in products and not (root_only and source_name == "openbao_namespace")
+
+
+def list_estates(item):
+    """Return the keys of the estates that a test uses."""
+    return ESTATES.keys() & {(str(item.path), fixture) for fixture in item.fixturenames}
