@@ -6,6 +6,7 @@ With a version, first declare the current commit to be that release, and record 
 import argparse
 import re
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -33,7 +34,8 @@ def find_obstacle(project: Path, version: str) -> str:
 
 def require_release_run(project: Path) -> None:
     """Exit unless every group of `.ci/run release` has passed on the current commit."""
-    if missing := run(project / ".ci/run", "missing").split():
+    # The script's standard error lists what failed before it passed.
+    if missing := subprocess.check_output([project / ".ci/run", "missing"], text=True).split():
         raise SystemExit(f"these have not passed on this commit: {', '.join(missing)}. Run `.ci/run release` first")
 
 

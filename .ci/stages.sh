@@ -95,7 +95,7 @@ stage_acme() {
 }
 
 stage_pki() {
-  make full-pki
+  in_sweep make full-pki
 }
 
 stage_fuzz() {
@@ -103,20 +103,16 @@ stage_fuzz() {
 }
 
 stage_python() {
-  run_tests full-python
+  in_sweep run_tests full-python
 }
 
 stage_packaged() {
-  if [[ $scope == release ]]; then
-    # shellcheck disable=SC2016 # make expands it
-    run_tests full-packaged 'TESTS=$(CORE_TESTS)'
-  else
-    run_tests full-packaged
-  fi
+  if [[ $scope == release ]]; then run_tests full-packaged CORE_ONLY=1; fi
+  in_sweep run_tests full-packaged
 }
 
 stage_newest() {
-  make full-newest
+  in_sweep make full-newest
 }
 
 stage_failover() {
@@ -149,6 +145,7 @@ stage_seed() {
 stage_robustness() {
   in_release make robustness ARGS="${scope:+--seed $seed}"
   in_release make robustness ARGS="--storage postgresql${scope:+ --seed $seed}"
+  if [[ $scope == release ]]; then return; fi
   make stage WORKERS=0 ARGS="$(format_selection)" # no rerun: a planted bug must be found every time
 }
 

@@ -66,13 +66,13 @@ full-python: $(READY) ## The core tests (or CORE_TESTS=...) and the demo on cond
 PACKAGED := $(VENV)/packaged
 
 .PHONY: full-packaged
-full-packaged: $(READY) ## Run the tests of `make test` on the Python and the libraries of `make package` (needs micromamba)
+full-packaged: $(READY) ## Run `make test`, or with CORE_ONLY=1 the core tests, on the Python and the libraries of `make package` (needs micromamba)
 	@rm -rf $(PACKAGED) && mkdir $(PACKAGED)
 	@tarball=$$(PYTHONPATH=tests $(BIN)/python -c 'from support.servers.package import *; print(build_package("tarball"))' | tail -1); \
 	  tar -xzf "$$tarball" -C $(PACKAGED) --strip-components=1
 	@ln -s python3 $(PACKAGED)/bin/python
 	@PIP_ROOT_USER_ACTION=ignore PATH="$(abspath $(PACKAGED))/bin:$$PATH" $(MAKE) install VENV=$(PACKAGED)
-	@$(MAKE) test VENV=$(PACKAGED)
+	@$(if $(CORE_ONLY),$(PACKAGED)/bin/pytest -m "not slow" -rs $(ARGS) $(CORE_TESTS),$(MAKE) test VENV=$(PACKAGED))
 
 # The environment is created again for each run. The second installation lifts the limits that only a test tool sets,
 # and the third our own upper bounds.

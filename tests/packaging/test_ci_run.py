@@ -145,12 +145,14 @@ def test_every_other_command_of_a_long_stage_belongs_to_the_release_or_the_sweep
     assert {call for call in make_calls["long"] if "--stage" not in call} <= calls
 
 
-def test_release_continues_with_what_has_not_passed_on_the_same_commit(tmp_path, make_calls):
+def test_release_continues_with_what_has_not_passed_on_the_same_commit(tmp_path, make_calls, capfd):
     assert list_calls(tmp_path, "release", script='case "$*" in *mysql*) exit 1 ;; esac')[0] == 1
     with pytest.raises(SystemExit, match=r"this commit: cluster\."):
         require_release_run(tmp_path)
     assert list_calls(tmp_path, "release") == (0, ["drill ARGS=--storage mysql kill-leader --times 2"])
+    capfd.readouterr()
     require_release_run(tmp_path)
+    assert "failed in this or an earlier run: drills" in capfd.readouterr().err
     assert "failed in this or an earlier run: drills" in run_ci(tmp_path, FAKE_MAKE, "release").stdout
     (tmp_path / "source").touch()
     assert list_calls(tmp_path, "release") == (2, [])
@@ -179,13 +181,28 @@ def test_stage_with_a_failed_test_counts_for_a_release_only_after_its_reruns(tmp
         assert run_ci(tmp_path, make, "missing").stdout == missing
 
 
-def test_sweep_starts_with_the_named_stage_and_begins_again_only_when_all_has_passed(tmp_path, make_calls):
+def test_sweep_starts_with_the_named_stage_and_begins_again_when_all_has_run(tmp_path, make_calls):
     assert list_calls(tmp_path, "sweep", "0") == (0, [])
     code, calls = list_calls(tmp_path, "sweep", "pki", script='test "$1" != full-pki')
     assert (code, calls[0], len(calls)) == (1, "full-pki", len(make_calls["sweep"]))
-    assert run_ci(tmp_path, FAKE_MAKE, "sweep", "0").stdout.endswith("continues with: pki\n")
-    assert list_calls(tmp_path, "sweep") == (0, ["full-pki"])
     assert len(list_calls(tmp_path, "sweep")[1]) == len(calls)
+
+
+def test_sweep_repeats_a_passed_stage_only_if_it_is_named(tmp_path):
+    list_calls(tmp_path, "sweep", script='case "$*" in *overload*) kill -KILL 0 ;; esac')
+    assert run_ci(tmp_path, FAKE_MAKE, "sweep", "0").stdout.endswith("continues with: overload\n")
+    assert list_calls(tmp_path, "sweep", "pki") == (0, ["full-pki", "drill ARGS=overload-workers overload-pools"])
+
+
+def test_pass_on_an_edited_checkout_does_not_count_after_an_interruption(tmp_path):
+    list_calls(tmp_path, "release", script="case $1 in promises) touch source ;; demo) kill -KILL 0 ;; esac")
+    (tmp_path / "source").unlink()
+    assert "promises" in list_calls(tmp_path, "release")[1]
+
+
+def test_terminated_run_terminates_its_lanes(tmp_path):
+    script = 'test "$1" != promises || { kill $(ps -o sid= -p $$); sleep 30; }'
+    assert not any("--stage=interop" in call for call in list_calls(tmp_path, script=script)[1])
 
 
 def test_every_path_of_a_stage_exists():
