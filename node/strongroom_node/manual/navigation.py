@@ -16,8 +16,6 @@ from strongroom_node.manual.sources import ROOT
 INDEX: Final = ROOT / "README.md"
 _UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "adr", ROOT / "release-notes"})
 """These pages are built because others link to them, but are in neither the navigation nor the search."""
-_MOVED_PAGE: Final = re.compile(r"# .+\n\nThis page has moved to \[.+\]\(.+\)\.\n")
-"""A page that remains only so that old links and bookmarks lead to its successor."""
 
 
 class Entry(NamedTuple):
@@ -33,14 +31,14 @@ class Entry(NamedTuple):
         return own + [page for child in self.children for page in child.list_pages()]
 
 
-def is_listed(page: Path, content: str) -> bool:
+def is_listed(page: Path) -> bool:
     """Return whether a page belongs in the navigation and the search."""
-    return page.parent not in _UNLISTED_DIRECTORIES and not _MOVED_PAGE.fullmatch(content)
+    return page.parent not in _UNLISTED_DIRECTORIES
 
 
 def build_navigation(pages: Mapping[Path, str]) -> list[Entry]:
     """Return the navigation of the pages that the first page leads to. Raises ManualInvalid."""
-    pending = {page for page, content in pages.items() if page != INDEX and is_listed(page, content)}
+    pending = {page for page in pages if page != INDEX and is_listed(page)}
     listed = set(iter_link_targets(INDEX, pages[INDEX]))
 
     def list_entries(targets: Iterable[Path]) -> tuple[Entry, ...]:
