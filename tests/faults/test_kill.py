@@ -70,6 +70,7 @@ async def kill_repeatedly(path: Path, rounds: list[int]) -> None:
         assert pairs >= len(acknowledged) >= sum(rounds[: turn + 1])
 
 
+@pytest.mark.guarantee(label="G26")
 @pytest.mark.integration
 async def test_acknowledged_writes_survive_four_crashes_with_and_without_power_loss(tmp_path: Path) -> None:
     await kill_repeatedly(tmp_path, [40, 900, 1, 1500])

@@ -167,6 +167,7 @@ def rekey(cluster: Cluster) -> None:
     cluster.shares = result["keys_base64"]
 
 
+@pytest.mark.guarantee(label="G20")
 @pytest.mark.integration
 @pytest.mark.parametrize("order", [ORDERS[0], *(pytest.param(order, marks=pytest.mark.slow) for order in ORDERS[1:])])
 def test_stolen_member_keys_grant_no_access_after_remove_rotate_and_rekey(tmp_path: Path, order: str) -> None:

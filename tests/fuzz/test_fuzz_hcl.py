@@ -25,6 +25,7 @@ def test_parser_survives_random_token_sequences(data):
     TARGET.one_input(data)
 
 
+@pytest.mark.guarantee(label="G62")
 @settings(max_examples=200, deadline=None)
 @given(st.binary(max_size=200))
 def test_parser_survives_arbitrary_bytes(data):

@@ -94,6 +94,7 @@ def assert_header_counts_only_from_the_proxy(cluster, node_port):
     assert log_in(cluster, node_port, PROXY, {"X-Client-Cert": encode_nginx(ANN.chain)}) == 400
 
 
+@pytest.mark.guarantee(label="G65")
 @pytest.mark.parametrize("has_workers", [False, True])
 def test_only_the_holder_of_a_key_logs_in_through_nginx(tmp_path, has_workers):
     binary = write_workers_only_command(tmp_path) if has_workers else BINARY

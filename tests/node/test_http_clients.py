@@ -150,6 +150,7 @@ def test_no_module_selects_tls_settings_by_the_prefix_of_an_address():
     assert find_modules(r'startswith\("https') <= HTTPS_PREFIX_CHECKS, "use is_https"
 
 
+@pytest.mark.guarantee(label="G28")
 @every_client
 @every_spelling
 async def test_redirect_to_plaintext_is_not_followed(call, scheme, secured, ca_file):
@@ -161,6 +162,7 @@ async def test_redirect_to_plaintext_is_not_followed(call, scheme, secured, ca_f
     assert (len(secured.requests), plaintext.accepted) == (5, 0)
 
 
+@pytest.mark.guarantee(label="G7")
 @every_client
 @every_spelling
 async def test_server_without_a_certificate_of_the_configured_ca_gets_no_request(call, scheme, secured, ca_file):
@@ -171,6 +173,7 @@ async def test_server_without_a_certificate_of_the_configured_ca_gets_no_request
     assert len(secured.requests) == 1
 
 
+@pytest.mark.guarantee(label="G28")
 @pytest.mark.parametrize("call", [*BUCKET_CLIENTS.values(), list_old_storage])
 async def test_redirect_of_a_bucket_to_plaintext_is_not_followed(call, secured, ca_file, monkeypatch):
     monkeypatch.setenv("AWS_CA_BUNDLE", str(ca_file))

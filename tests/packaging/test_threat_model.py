@@ -1,12 +1,15 @@
-"""Every guarantee of the threat model has a label, and every label names tests that exist."""
+"""Every guarantee of the threat model has a label, and every label is the marker of an enabled test."""
 
 import re
 from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.pinned_table
+
 PAGE = Path(__file__).parents[2] / "docs/concepts/threat-model.md"
-TESTS_HEADING = "\n## Tests of the guarantees\n"
+TESTS = Path(__file__).parents[1]
+MARKER = re.compile(r'^@pytest\.mark\.guarantee\(label="(.*)"\)$', re.MULTILINE)
 LABEL = re.compile(r"\[(G\d+)\]")
 PROMISE = re.compile(
     r"\b(cannot|never|neither|nothing|only|no|prevents|detects|proves|rejects|rejected)\b", re.IGNORECASE
@@ -58,30 +61,31 @@ def list_unlabeled_promises(text):
     return [each.strip() for each in (*cells, *filter(PROMISE.search, sentences)) if not LABEL.search(each)]
 
 
-def is_enabled_test(file, name):
-    source = file.read_text() if file.is_file() else ""
-    definitions = [block for block in source.split("\n\n\n") if f"def {name}(" in block]
-    return bool(definitions) and not re.search(r"mark\.(skip|xfail)\b", definitions[0])
+@pytest.fixture(scope="module")
+def marked_tests():
+    """Return the source of each definition that has the marker, with its decorators."""
+    sources = (file.read_text() for file in TESTS.rglob("test_*.py"))
+    blocks = (block for source in sources if "mark.guarantee" in source for block in source.split("\n\n\n"))
+    return list(filter(MARKER.search, blocks))
 
 
-def list_problems(page):
-    text, _, table = page.partition(TESTS_HEADING)
+def is_enabled_test(source):
+    return "def test_" in source and not re.search(r"mark\.(skip|xfail)\b", source)
+
+
+def list_problems(text, tests):
     promises = list_unlabeled_promises(text)
     problems = [f"no label: {each}" for each in promises if not any(part in each for part in NOT_GUARANTEES)]
     problems += [f"unused exemption: {part}" for part in NOT_GUARANTEES if not any(part in each for each in promises)]
     labels = set(LABEL.findall(text))
-    for label, cell in re.findall(r"^\| (G\d+) \|.+\|(.*)\|$", table, re.MULTILINE):
-        if label not in labels:
-            problems.append(f"unused or repeated row: {label}")
-        tests = re.findall(r"\[`(test_\w+)`\]\((.+?)\)", cell)
-        problems += [f"missing test: {name}" for name, file in tests if not is_enabled_test(PAGE.parent / file, name)]
-        if tests:
-            labels.discard(label)
-    return problems + [f"no test: {label}" for label in sorted(labels)]
+    markers = [(label, test) for test in tests for label in MARKER.findall(test)]
+    problems += [f"unknown label: {label}" for label, _ in markers if label not in labels]
+    problems += [f"disabled test: {label}" for label, test in markers if not is_enabled_test(test)]
+    return problems + [f"no test: {label}" for label in sorted(labels - {label for label, _ in markers})]
 
 
-def test_every_guarantee_names_a_test_that_exists():
-    problems = list_problems(PAGE.read_text())
+def test_every_guarantee_has_an_enabled_test(marked_tests):
+    problems = list_problems(PAGE.read_text(), marked_tests)
     assert not problems, "\n".join(problems)
 
 
@@ -91,9 +95,16 @@ def test_every_guarantee_names_a_test_that_exists():
         ("## Network\n", "## Network\nA peer cannot lie.\n", "no label: A peer cannot lie."),
         ("## Network\n", "## Network\nA peer cannot lie [G999].\n", "no test: G999"),
         ("decrypt a value [G1]", "decrypt a value", "no label: decrypt a value"),
-        ("`test_backend_stores_only_ciphertext`", "`test_backend`", "missing test: test_backend"),
-        ("| G2 |", "| G1 |", "unused or repeated row: G1"),
+        ("[G2]", "[G1]", "unknown label: G2"),
     ],
 )
-def test_guarantee_without_a_label_or_a_test_is_reported(old, new, problem):
-    assert problem in list_problems(PAGE.read_text().replace(old, new))
+def test_guarantee_without_a_label_or_a_test_is_reported(marked_tests, old, new, problem):
+    assert problem in list_problems(PAGE.read_text().replace(old, new), marked_tests)
+
+
+@pytest.mark.parametrize(
+    "definition", ["@pytest.mark.skip\ndef test_a():", "@pytest.mark.xfail\ndef test_a():", "def a():"]
+)
+def test_marker_on_a_disabled_test_is_reported(marked_tests, definition):
+    disabled_test = f'@pytest.mark.guarantee(label="G1")\n{definition}'
+    assert "disabled test: G1" in list_problems(PAGE.read_text(), [*marked_tests, disabled_test])

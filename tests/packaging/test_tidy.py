@@ -87,6 +87,7 @@ def test_no_file_has_a_marker_for_unfinished_work() -> None:
     assert not violations
 
 
+@pytest.mark.guarantee(label="G62")
 @pytest.mark.integration
 def test_no_module_imports_pickle() -> None:
     """A pickle from a disk or a wire runs code; there is none, not even in tests."""

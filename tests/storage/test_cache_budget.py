@@ -9,6 +9,7 @@ from strongroom_storage.cache_budget import CacheBudget, CacheGroup
 TENANTS = ["", "a", "b", "c", "d", "e"]
 
 
+@pytest.mark.guarantee(label="G41")
 def test_tenant_that_exceeds_its_share_evicts_only_its_own_entries():
     budget, cache = CacheBudget(400), {}
     budget.put(cache, "root", None, 400)

@@ -68,6 +68,7 @@ def test_search_reveal_compare_restore_and_logout_work_by_keyboard_alone(open_ta
     expect(tab.page.get_by_label("Token")).to_be_focused()
 
 
+@pytest.mark.guarantee(label="G50")
 @pytest.mark.parametrize("kind", ["kv-v1", "kv-v2"])
 def test_names_and_values_are_not_rendered_as_html_and_a_new_secret_overwrites_nothing(tab, api, kind):
     mount = api.mount(kind)

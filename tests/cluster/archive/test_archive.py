@@ -188,6 +188,7 @@ def test_flipped_bit_in_the_gzip_stream_is_rejected_or_harmless():
         )
 
 
+@pytest.mark.guarantee(label="G22")
 @pytest.mark.integration
 def test_flipped_bit_in_the_tar_is_rejected():
     plain = gzip.decompress(ARCHIVE)

@@ -122,6 +122,7 @@ async def test_archive_with_another_root_key_needs_force(stage):
     barrier.backend.close()
 
 
+@pytest.mark.guarantee(label="G22")
 async def test_archive_with_another_root_key_needs_a_key_term_of_the_cluster_and_a_valid_mac(stage):
     store = await create_store(root=OTHER_ROOT)
     keys = ClusterKeys(store.barrier.keys.keyring, 0)

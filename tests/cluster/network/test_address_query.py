@@ -26,6 +26,7 @@ def test_one_common_ca_suffices(own_keys, peer_keys):
     assert decrypt_report(own_keys, queries, respond(queries, peer_keys)) == REPORT
 
 
+@pytest.mark.guarantee(label="G32")
 def test_foreign_malformed_or_excess_queries_get_no_report():
     valid = encrypt_queries(KEYS, "n0")
     for queries in ([], [b""], encrypt_queries([b"other CA"], "n0"), [respond(valid)], [b""] * QUERIES_MAX + valid):

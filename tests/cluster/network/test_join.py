@@ -51,6 +51,7 @@ def test_node_with_the_join_key_receives_its_credentials_and_the_members(challen
     assert "PRIVATE" not in repr(grant)
 
 
+@pytest.mark.guarantee(label="G32")
 def test_node_with_a_different_seal_cannot_solve_a_join_challenge_or_decrypt_a_grant(
     challenger: JoinChallenger,
 ) -> None:

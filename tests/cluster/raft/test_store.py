@@ -96,6 +96,7 @@ async def test_writes_are_replicated_and_survive_a_leader_crash(cluster):
     assert all(read(restarted, number) for number in range(250))
 
 
+@pytest.mark.guarantee(label="G8")
 async def test_standby_rejects_writes_and_a_minority_serves_no_reads(cluster):
     leader = await start_cluster(cluster)
     standby = next(store for store in cluster.stores.values() if store is not leader)

@@ -76,6 +76,7 @@ def import_library_modules() -> list[types.ModuleType]:
     return [module for name, module in sys.modules.items() if name.split(".")[0] == "pysyncobj"]
 
 
+@pytest.mark.guarantee(label="G62")
 def test_pickle_functions_are_disabled_in_the_library() -> None:
     for module in import_library_modules():
         for name in ("loads", "load", "dumps", "dump"):

@@ -224,6 +224,7 @@ async def test_close_completes_while_a_dial_is_finishing(loop_iterations: int) -
     await node.listener.close()
 
 
+@pytest.mark.guarantee(label="G8")
 async def test_client_without_a_certificate_is_rejected(server) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -238,6 +239,8 @@ async def test_tls_1_2_is_rejected(server) -> None:
     await assert_rejected(server, context, build_frame(GREETING) + VOTE, "protocol")
 
 
+@pytest.mark.guarantee(label="G8")
+@pytest.mark.guarantee(label="G32")
 async def test_certificate_of_another_ca_is_rejected(server) -> None:
     await assert_rejected(
         server, create_client_context(ca=generate_ca()), build_frame(GREETING) + VOTE, "verify failed"

@@ -186,6 +186,7 @@ async def replicas(tmp_path):
         yield group
 
 
+@pytest.mark.guarantee(label="G64")
 @pytest.mark.parametrize("name", ["a", "c"])
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_only_the_corrupt_node_is_repaired_and_keeps_concurrent_writes(replicas, name, fault):
@@ -206,6 +207,7 @@ async def test_only_the_corrupt_node_is_repaired_and_keeps_concurrent_writes(rep
     assert list(replicas[name].directory.glob("corrupt/*"))
 
 
+@pytest.mark.guarantee(label="G64")
 async def test_nothing_changes_without_a_majority(replicas):
     replicas.down = {"b"}
     replicas.corrupt("c")
@@ -232,6 +234,7 @@ async def test_nodes_are_repaired_one_at_a_time(tmp_path):
         assert await replicas.check(2) == ["match"] * 5
 
 
+@pytest.mark.guarantee(label="G64")
 @pytest.mark.parametrize("fault", ["flipped value", "flipped key"])
 async def test_corrupt_majority_does_not_overwrite_the_only_good_record(replicas, fault):
     replicas.corrupt("ab", fault)
@@ -557,6 +560,7 @@ async def test_deleted_local_copy_is_reloaded_from_the_database(replicas):
     assert replicas["c"].backend.file.exists()
 
 
+@pytest.mark.guarantee(label="G64")
 async def test_node_that_fails_its_own_digest_is_quarantined_without_a_majority(replicas):
     replicas.down = {"b"}
     flip_after(replicas["c"].backend.file, KEY)

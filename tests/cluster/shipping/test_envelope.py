@@ -16,11 +16,13 @@ EAST, WEST, OTHER = (
 MESSAGE = EAST.seal(WEST.public, REQUEST, b"secret/name")
 
 
+@pytest.mark.guarantee(label="G9")
 def test_message_is_encrypted_and_the_receiver_decrypts_it():
     assert WEST.open(EAST.public, REQUEST, MESSAGE) == b"secret/name"
     assert b"secret" not in MESSAGE
 
 
+@pytest.mark.guarantee(label="G9")
 def test_every_changed_byte_and_every_truncation_is_rejected():
     for offset in range(len(MESSAGE)):
         for message in (MESSAGE[:offset], MESSAGE[:offset] + bytes([MESSAGE[offset] ^ 1]) + MESSAGE[offset + 1 :]):
@@ -50,6 +52,7 @@ def test_a_public_key_of_low_order_is_rejected():
         EAST.seal(bytes(LINK_KEYS_BYTES), REQUEST, b"")
 
 
+@pytest.mark.guarantee(label="G9")
 def test_message_that_names_the_sender_but_is_signed_by_a_third_site_is_rejected():
     forger = LinkKeys(OTHER_PRIVATE)
     forger.public = EAST.public

@@ -68,6 +68,7 @@ def test_existence_check_selects_the_capability(server, mount):
     assert [response.data["operation"] for response in responses[1:3]] == ["create", "update"]
 
 
+@pytest.mark.guarantee(label="G61")
 def test_request_reaches_the_plugin_without_the_token(server, mount):
     token, headers = create_token(server, f"{mount}/echo/*", "read", "update"), {"X-Passed": "1", "X-Other": "2"}
     response = server.request("POST", f"{mount}/echo/a/b", token, headers, value="v", extra=[1, 2.5, None])
@@ -214,6 +215,7 @@ def test_inline_login_reads_a_secret_but_is_denied_a_leased_one(server, mount):
     assert server.request("GET", f"{mount}/items/accounts/job").status == 404
 
 
+@pytest.mark.guarantee(label="G61")
 def test_plugin_login_is_capped_by_the_mount_ttl_and_cannot_create_root_tokens(server, mount):
     def log_in_with(**fields):
         server.write(f"auth/{mount}/users/bob", **fields)

@@ -85,6 +85,7 @@ async def run_audited_node(*, log_raw=False):
         yield node, audit
 
 
+@pytest.mark.guarantee(label="G31")
 @pytest.mark.parametrize("log_raw", [False, True])
 async def test_no_part_of_an_anonymous_request_makes_its_entries_large(log_raw):
     async with run_audited_node(log_raw=log_raw) as (node, audit):

@@ -97,6 +97,7 @@ async def test_invalid_token_is_recorded_only_as_a_hash(audited):
     assert "guessed" not in json.dumps(writer.entries)
 
 
+@pytest.mark.guarantee(label="G54")
 async def test_request_is_not_executed_unless_it_is_recorded(audited):
     node, writer = audited
     writer.fails_on = "request"

@@ -53,6 +53,7 @@ def test_verification_allows_a_missing_head_in_any_log_and_a_missing_tail_only_i
     assert not find_faults(LOG[:6], is_archive=True)
 
 
+@pytest.mark.guarantee(label="G19")
 @given(st.integers(0, sum(map(len, LOG)) - 1), st.integers(1, 255))
 def test_any_changed_byte_is_detected(at, change):
     data = bytearray(b"".join(LOG))
@@ -60,6 +61,7 @@ def test_any_changed_byte_is_detected(at, change):
     assert find_faults(split_lines(bytes(data)))
 
 
+@pytest.mark.guarantee(label="G19")
 @given(st.integers(0, sum(map(len, LOG)) - 1), st.integers(1, 3000))
 def test_any_deleted_range_is_detected(at, size):
     data = b"".join(LOG)
@@ -68,6 +70,7 @@ def test_any_deleted_range_is_detected(at, size):
     assert bool(find_faults(split_lines(remaining))) is not bool(beginning_only)
 
 
+@pytest.mark.guarantee(label="G19")
 @given(st.integers(0, 11), st.integers(0, 11))
 def test_swapped_and_replayed_records_are_detected(first, second):
     swapped = list(LOG)
@@ -76,6 +79,7 @@ def test_swapped_and_replayed_records_are_detected(first, second):
     assert find_faults([*LOG[: second + 1], LOG[first], *LOG[second + 1 :]])
 
 
+@pytest.mark.guarantee(label="G19")
 @pytest.mark.integration
 @given(st.integers(0, 11))
 def test_rewritten_log_tail_is_detected_by_the_hashes_stored_in_the_cluster(at):

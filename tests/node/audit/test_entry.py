@@ -203,6 +203,7 @@ TREES = st.recursive(
 )
 
 
+@pytest.mark.guarantee(label="G58")
 @pytest.mark.integration
 @given(TREES, TREES)
 def test_no_secret_is_in_any_entry(sent, returned):

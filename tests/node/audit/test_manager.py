@@ -221,6 +221,7 @@ async def test_slow_receiver_gets_no_duplicates(node, tmp_path):
     assert len(list_response_paths(data)) == 5
 
 
+@pytest.mark.guarantee(label="G54")
 async def test_operator_who_disables_a_device_is_recorded_in_the_others(node, tmp_path):
     await enable_device(node, file_path="discard")
     await enable_device(node, name="other", file_path=f"{tmp_path}/other.log")

@@ -123,6 +123,7 @@ def command(request, vault):
     return ("approval", "approve", "accessor")
 
 
+@pytest.mark.guarantee(label="G37")
 @pytest.mark.parametrize("field", ["credential", "assertion"])
 @pytest.mark.parametrize("signed_origin", [ORIGIN, "http://real.localhost:8200", "http://localhost:82000"])
 def test_assertion_reaches_only_the_server_at_whose_origin_it_was_signed(

@@ -65,6 +65,7 @@ async def log_in_with_header(node, *values, **login):
     return (await node.core.dispatcher.handle(request)).auth
 
 
+@pytest.mark.guarantee(label="G36")
 async def test_single_phase_login_accepts_only_a_valid_mfa_header(node, mfa):
     method, authenticator = mfa
     assert (await log_in_with_header(node, f"{method}:{authenticator.passcode()}")).client_token

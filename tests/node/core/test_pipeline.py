@@ -26,6 +26,7 @@ async def test_missing_token_is_reported_before_a_missing_route(node):
     assert error.messages == ('no handler for route "nosuch/x". route entry not found.',)
 
 
+@pytest.mark.guarantee(label="G10")
 async def test_valid_token_without_permission_gets_policy_denied(node):
     await node.policy("p", 'path "secret/data/mine" { capabilities = ["read"] }')
     token = await node.token("p")
@@ -56,6 +57,7 @@ async def test_sudo_is_required_in_addition_to_the_capability(node):
     assert isinstance(await node.expect_error("update", "sys/rotate", await node.token("s")), errors.PolicyDenied)
 
 
+@pytest.mark.guarantee(label="G10")
 async def test_denied_request_consumes_a_use_of_a_use_limited_token(node):
     await node.policy("p", 'path "auth/token/lookup-self" { capabilities = ["read"] }')
     token = await node.token("p", num_uses=2)
@@ -84,6 +86,7 @@ async def test_policy_change_applies_to_the_next_request(node):
     assert isinstance(await node.expect_error("read", "secret/data/x", token), errors.PolicyDenied)
 
 
+@pytest.mark.guarantee(label="G10")
 @pytest.mark.integration
 async def test_cidr_bound_token_is_rejected_from_another_address(node):
     await node.request("update", "sys/auth/up", type="userpass")
@@ -504,6 +507,7 @@ class RecordingBody:
         return self.data
 
 
+@pytest.mark.guarantee(label="G31")
 @pytest.mark.parametrize(
     ("path", "token", "read_as"),
     [
@@ -641,6 +645,7 @@ async def test_tainted_mount_serves_no_read_and_no_write_that_was_routed_before(
     assert "no handler for route" in str(await node.expect_error("read", "kv/a"))
 
 
+@pytest.mark.guarantee(label="G35")
 async def test_login_of_a_locked_out_user_does_not_reach_the_auth_method(node):
     """The auth method would consume the secret ID, or pass a guessed password on to a directory."""
     role = "auth/approle/role/r"

@@ -43,6 +43,7 @@ CASELESS = {
 }
 
 
+@pytest.mark.guarantee(label="G40")
 async def test_deny_rule_applies_to_every_case_of_a_case_insensitive_name(node):
     rules = "".join(f'path "{path.format("Boss")}" {{ capabilities = ["deny"] }} ' for path in CASELESS)
     await node.policy("all", GRANT)

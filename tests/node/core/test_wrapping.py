@@ -211,6 +211,7 @@ async def test_wrapping_jwt_is_signed_and_unwraps_from_body_or_header(node):
     assert await expect_bad_request(node, "sys/wrapping/unwrap", token=second.wrap_info.token) == INVALID_TOKEN
 
 
+@pytest.mark.guarantee(label="G20")
 async def test_jwt_with_the_signing_key_from_before_a_rekey_is_rejected(node):
     token = (await wrap_as_jwt(node, policies=["default"])).wrap_info.token
     assert await node.request("update", "sys/wrapping/lookup", token=token)

@@ -89,6 +89,7 @@ async def test_api_cannot_name_a_pkcs11_library_by_path(node, tmp_path):
     assert "unknown library alias" in str(await node.expect_error("update", f"{CONFIGS}/r", "root", config))
 
 
+@pytest.mark.guarantee(label="G55")
 async def test_patch_cannot_send_the_stored_token_to_another_address(node):
     await node.request("update", f"{CONFIGS}/r", "root", REMOTE)
     other = {"address": "http://127.0.0.1:2"}

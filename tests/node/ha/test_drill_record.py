@@ -7,6 +7,7 @@ def build_record(state="completed"):
     return DrillRecord(id="kv_1", kind="silence", fault_duration_seconds=8, node_id="n0", start_time=1000, state=state)
 
 
+@pytest.mark.guarantee(label="G56")
 @pytest.mark.parametrize(
     ("state", "now", "blocker"),
     [

@@ -96,6 +96,7 @@ def test_storage_is_written_only_with_yes_and_consent_to_each_omission(handback,
     assert {path.stat().st_mode & 0o077 for path in tmp_path.glob("out/**/*")} == {0}
 
 
+@pytest.mark.guarantee(label="G5")
 def test_no_file_holds_plaintext_while_the_command_runs(handback, shamir, tmp_path, monkeypatch):
     contents = []
 
@@ -115,6 +116,7 @@ def flip_bit(archive):
     return gzip.compress(plain)
 
 
+@pytest.mark.guarantee(label="G5")
 @pytest.mark.parametrize(
     ("change", "keys", "message"),
     [

@@ -166,6 +166,7 @@ def test_json_nesting_is_limited_to_300_levels(mark):
     assert len(decode_body(text, "", LIMITS)["a"]) > 10_000  # brackets in a string do not count
 
 
+@pytest.mark.guarantee(label="G31")
 def test_json_string_and_entry_counts_are_limited():
     limits = JSONLimits(depth=10, strings=5, entries=5)
     decode_body(b'{"a":"1","b":"2"}', "", limits)
@@ -310,6 +311,7 @@ def test_arbitrary_target_decodes_to_a_safe_path_or_is_rejected_with_400(target)
     path.encode()
 
 
+@pytest.mark.guarantee(label="G62")
 @given(st.binary(max_size=200) | st.text('{}[]",:\\ue8d0', max_size=200).map(str.encode), st.sampled_from(["", FORM]))
 def test_arbitrary_body_decodes_to_a_dict_or_is_rejected_with_400(body, content_type):
     try:

@@ -15,6 +15,7 @@ FORM = "application/x-www-form-urlencoded"
 LARGE = b'{"a":"' + b"x" * UNAUTHENTICATED_BYTES_MAX + b'"}'
 
 
+@pytest.mark.guarantee(label="G31")
 async def test_only_an_authenticated_caller_may_send_a_large_body():
     body = DeferredBody(LARGE, "", JSONLimits())
     assert await body.decode(is_authenticated=True)

@@ -13,6 +13,7 @@ HERE = (ip_network("127.0.0.0/8"),)
 ELSEWHERE = (ip_network("192.0.2.0/24"),)
 
 
+@pytest.mark.guarantee(label="G27")
 @pytest.mark.parametrize(
     ("rule", "lines", "address"),
     [

@@ -30,6 +30,7 @@ def test_every_raw_response_is_sandboxed(content_type):
     assert encoded.headers == {CSP: "sandbox", SNIFF: "nosniff"}
 
 
+@pytest.mark.guarantee(label="G61")
 @pytest.mark.parametrize("name", [CSP, CSP.lower()])
 @pytest.mark.parametrize("policy", ["sandbox allow-scripts allow-same-origin", "sandbox allow-forms", "default-src *"])
 def test_plugin_can_only_add_to_the_policy(name, policy):

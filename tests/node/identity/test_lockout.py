@@ -21,6 +21,7 @@ def userpass_mount(**rule):
     return build_mount("userpass", is_auth=True, user_lockout=rule)
 
 
+@pytest.mark.guarantee(label="G35")
 def test_five_failures_lock_the_user_for_15_minutes(clock):
     lockout = UserLockout(clock)
     for _ in range(5):

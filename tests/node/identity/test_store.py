@@ -236,6 +236,7 @@ async def test_an_alias_belongs_to_one_entity(identity):
         await run_in_transaction(identity, steal)
 
 
+@pytest.mark.guarantee(label="G18")
 async def test_name_on_another_or_a_replaced_auth_method_is_another_entity():
     entity_ids = set()
     role = {"role_id": "ann", "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1/32"}
@@ -302,6 +303,7 @@ async def test_template_context_and_entity_info_describe_the_entity(identity):
     assert identity.get_entity_info("nobody") is None
 
 
+@pytest.mark.guarantee(label="G40")
 async def test_login_that_differs_from_an_alias_only_in_case_is_denied(identity):
     """If an identity provider distinguishes `Ann` from `ann`, neither may get the other's access."""
     ann = await identity.ensure_entity(LDAP, "ann")

@@ -32,6 +32,7 @@ async def test_an_unknown_namespace_is_not_found(node):
             await request_in(node, header, "read", "kv/x")
 
 
+@pytest.mark.guarantee(label="G12")
 async def test_token_is_valid_only_in_its_own_namespace_and_descendants(node):
     for kind in ("service", "batch"):
         token = await create_token(node, "a/", type=kind)
@@ -105,6 +106,7 @@ async def test_request_about_another_token_or_lease_is_authorized_in_the_namespa
     assert not node.accounts.existing
 
 
+@pytest.mark.guarantee(label="G12")
 async def test_token_accessor_is_invalid_in_other_namespaces(node):
     accessor = (await node.request("update", "a/auth/token/create")).auth.accessor
     for prefix in ("", "b/", "a/c/"):
@@ -155,6 +157,7 @@ async def test_only_a_valid_wrapping_token_reveals_the_path_of_a_locked_namespac
         assert isinstance(await node.expect_error("update", path, "", token=f"s.guess.{node.ids['b']}"), BadRequest)
 
 
+@pytest.mark.guarantee(label="G12")
 async def test_node_level_paths_exist_only_in_the_root_namespace(node):
     for path in PATHS:
         if not path.in_namespaces:

@@ -58,6 +58,7 @@ async def run_watch(node, token, paths):
         response.stream.pieces.close()
 
 
+@pytest.mark.guarantee(label="G41")
 async def test_tenant_and_its_children_cannot_use_all_threads_or_queue_slots(node, release):
     shares = [get_parts(node, path).long_work_pool for path in ("a", "a/c")]
     threads = ENGINE_THREADS // 2

@@ -56,6 +56,7 @@ async def test_irrevocable_leases_of_descendants_are_counted_only_with_include_c
             assert response.data["lease_count"] == count
 
 
+@pytest.mark.guarantee(label="G12")
 @pytest.mark.integration
 async def test_tenant_cannot_use_the_ambient_credentials_of_the_node(node, monkeypatch, tmp_path):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIANODE")
@@ -81,6 +82,7 @@ async def test_tenant_cannot_use_the_ambient_credentials_of_the_node(node, monke
         assert field in (await node.expect_error("update", "a/database/config/db", **config)).messages[0]
 
 
+@pytest.mark.guarantee(label="G12")
 @pytest.mark.integration
 async def test_a_chroot_listener_confines_its_clients(node):
     outsider = await create_token(node, "b/")

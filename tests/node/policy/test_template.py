@@ -55,6 +55,7 @@ def test_template_parameter_renders_its_value_or_fails(selector, value):
     assert render_template(path, None, PATH_METACHARACTERS) is None
 
 
+@pytest.mark.guarantee(label="G40")
 @pytest.mark.integration
 @given(st.text(max_size=12))
 def test_entity_name_cannot_inject_wildcards_or_slashes_into_a_templated_path(name):

@@ -23,6 +23,7 @@ def run_in_child(code):
     return subprocess.run(command, capture_output=True, text=True, timeout=30, check=True).stdout.strip()
 
 
+@pytest.mark.guarantee(label="G60")
 def test_server_disables_core_dumps_before_it_is_unsealed(tmp_path):
     with running_production(tmp_path) as server:
         limits = Path(f"/proc/{server.process.pid}/limits").read_text()
@@ -37,6 +38,7 @@ def test_core_dumps_are_disabled():
     assert run_in_child(code) == "0 (0, 0)"
 
 
+@pytest.mark.guarantee(label="G60")
 def test_process_of_the_same_user_cannot_read_the_memory():
     code = """
 import ctypes, os

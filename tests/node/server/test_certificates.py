@@ -150,6 +150,7 @@ async def test_listener_certificate_includes_the_chain_for_every_issuer_type(con
     assert chain[1:] == ([] if hierarchy == "root" else [issuer]), "clients have the root already"
 
 
+@pytest.mark.guarantee(label="G30")
 async def test_listener_gets_no_certificate_from_a_path_outside_its_policy(core, config, tmp_path):
     (tmp_path / "data").mkdir()
     with capture_logs() as logs:

@@ -23,6 +23,7 @@ async def assert_rejected(pair, path, site, token, cause, **data):
     assert read_state() == before
 
 
+@pytest.mark.guarantee(label="G33")
 async def test_a_wrong_expired_revoked_or_reused_token_is_rejected(pair, monkeypatch):
     east, west = pair.east, pair.west
     await east.dr("primary/enable")
@@ -63,6 +64,7 @@ async def test_a_secondary_does_not_follow_a_foreign_cluster(pair):
     await assert_rejected(pair, "update-primary", pair.west, await pair.issue_token(foreign), "foreign cluster")
 
 
+@pytest.mark.guarantee(label="G33")
 async def test_revoked_secondary_receives_neither_later_writes_nor_the_rotated_barrier_key(pair):
     await pair.link()
     await pair.east.dr("primary/revoke-secondary", id="west")
@@ -72,6 +74,7 @@ async def test_revoked_secondary_receives_neither_later_writes_nor_the_rotated_b
     assert not any(b"later" in key for key in pair.west.read_records())
 
 
+@pytest.mark.guarantee(label="G9")
 async def test_replayed_request_is_not_executed_again(pair):
     await pair.link()
     context = pair.west.core.replication.context

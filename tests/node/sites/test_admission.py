@@ -97,6 +97,7 @@ async def test_new_token_works_on_the_secondary_immediately_in_root_and_in_a_nam
         assert (await pair.west.read(prefix + "auth/token/lookup-self", token=token))["policies"] == ["default"]
 
 
+@pytest.mark.guarantee(label="G34")
 async def test_reads_are_rejected_after_max_staleness_and_after_a_restart_until_a_pull_returns(pair):
     east, west = pair.east, pair.west
     await pair.link()
@@ -117,6 +118,7 @@ async def test_reads_are_rejected_after_max_staleness_and_after_a_restart_until_
     assert (await west.read("kv/data/a"))["data"] == {"value": "new"}
 
 
+@pytest.mark.guarantee(label="G34")
 async def test_stale_or_fenced_site_accepts_tokens_of_the_primary_only_for_failover_paths(pair, monkeypatch):
     east, west = pair.east, pair.west
     monkeypatch.setattr(admission, "INDEX_TIMEOUT_SECONDS", 0)

@@ -161,6 +161,7 @@ async def test_truncated_full_copy_is_not_installed(pair, monkeypatch):
     assert "truncated" in context.last_error
 
 
+@pytest.mark.guarantee(label="G33")
 async def test_secondary_cannot_make_the_primary_accept_a_copy_or_log_entries(pair, peer):
     await peer.send(peer.activation)
     copy_part = await peer.send(CopyRequest(b"id"))

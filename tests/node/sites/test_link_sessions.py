@@ -138,6 +138,7 @@ async def test_expired_session_is_not_used_by_the_client_and_is_rejected_by_the_
         await peer.send(Announce(), await peer.start_session())
 
 
+@pytest.mark.guarantee(label="G9")
 async def test_replayed_request_in_a_session_is_not_executed(peer):
     session = await peer.start_session()
     replay_nonce = peer.replay_nonce

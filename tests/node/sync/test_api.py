@@ -90,6 +90,7 @@ async def test_an_invalid_association_is_rejected(sync, node, mount, name, messa
     assert len(await sync.read_entries()) == 1
 
 
+@pytest.mark.guarantee(label="G55")
 @pytest.mark.parametrize(
     ("destination", "fields", "message"),
     [

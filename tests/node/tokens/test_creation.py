@@ -50,6 +50,7 @@ def test_child_inherits_from_its_parent_by_default():
     assert (entry.creation_ttl, entry.expire_time, entry.renewable, entry.display_name) == (100.0, 110.0, True, "token")
 
 
+@pytest.mark.guarantee(label="G10")
 def test_child_policies_must_be_a_subset_of_the_parents_without_sudo():
     assert draft_entry(TokenRequest(policies=("a",))).policies == ("a", "default")
     assert draft_entry(TokenRequest(policies=("A",), no_default_policy=True)).policies == ("a",)

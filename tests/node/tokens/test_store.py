@@ -10,6 +10,7 @@ from strongroom_node.tokens.record import LAST_USE, encode_entry
 from strongroom_node.tokens.ttl import GrantedTTL
 
 
+@pytest.mark.guarantee(label="G1")
 async def test_token_can_be_looked_up_but_is_never_stored_in_plaintext(harness):
     token, entry = await harness.token()
     assert token.startswith("hvs.")
@@ -201,6 +202,7 @@ async def change_stored_entry(harness, entry, **changes):
     await tx.commit()
 
 
+@pytest.mark.guarantee(label="G10")
 @pytest.mark.parametrize("state", ["expired", "tree", "spare"])
 async def test_stored_token_that_is_expired_or_being_revoked_is_rejected_by_every_operation(harness, state):
     """The caller still holds the entry that it looked up earlier."""

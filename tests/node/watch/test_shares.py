@@ -38,6 +38,7 @@ async def test_tenant_gets_a_quarter_of_the_watches_and_of_the_path_characters(r
         await add_watch(registry, "b")
 
 
+@pytest.mark.guarantee(label="G41")
 async def test_all_tenants_leave_a_quarter_of_the_watches_to_root(registry):
     for tenant in "abc":
         await add_watch(registry, tenant)

@@ -200,6 +200,7 @@ async def test_no_event_is_sent_during_the_takeover_hold(hook):
     await hook.wait_for_status(delivered=1)
 
 
+@pytest.mark.guarantee(label="G47")
 async def test_url_and_secret_appear_in_no_response_log_or_metric(hook):
     hook.receiver.respond_with(lambda request: respond(404, request.target.encode()))
     with capture_logs() as logs:

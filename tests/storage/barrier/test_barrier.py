@@ -92,12 +92,14 @@ async def test_write_with_an_exhausted_key_term_is_rejected_before_it_is_submitt
     assert not vault.barrier.in_flight.values
 
 
+@pytest.mark.guarantee(label="G1")
 async def test_backend_stores_only_ciphertext(vault: Any) -> None:
     await vault.put("k", b"plaintext-secret")
     assert all(b"plaintext-secret" not in record for record in vault.backend._records.values())
     assert all(ROOT not in record for record in vault.backend._records.values())
 
 
+@pytest.mark.guarantee(label="G21")
 async def test_record_moved_to_another_key_does_not_decrypt(vault: Any) -> None:
     await vault.put("a/k", b"v")
     vault.backend.apply([(b"b/k", vault.backend.get(b"a/k"))])

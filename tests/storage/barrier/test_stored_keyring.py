@@ -110,6 +110,7 @@ async def test_barrier_sealed_during_rekey_holds_no_root_key(vault: Any) -> None
     vault.barrier.unseal(OTHER_ROOT)
 
 
+@pytest.mark.guarantee(label="G21")
 async def test_encryption_counts_persist_and_trigger_automatic_rotation(vault: Any) -> None:
     barrier = vault.barrier
     for number in range(3):

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from playwright.sync_api import expect
 from support.samples.ui.examples import MARKED_SECRET
 from support.samples.ui.people import HOSTILE, create_control_group, create_person
@@ -52,6 +53,7 @@ def test_approved_write_in_a_namespace_is_saved_once(open_user, job_api):
     assert (secret["data"], secret["metadata"]["version"]) == ({"password": "changed"}, 2)
 
 
+@pytest.mark.guarantee(label="G52")
 def test_approver_sees_the_line_breaks_and_invisible_characters_of_a_policy(open_user, job_api):
     team = job_api.create_namespace()
     approver_id, approver_token = create_person(

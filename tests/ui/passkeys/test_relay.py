@@ -55,6 +55,7 @@ def relay(ann):
         server.shutdown()
 
 
+@pytest.mark.guarantee(label="G37")
 def test_false_server_gets_no_assertion_by_redirecting_or_rewriting_the_link(ann, relay, tmp_path):
     login = ("login", "-method=userpass", "username=ann", "password=pw")
     with ann.start_command(tmp_path, *login, VAULT_ADDR=relay.origin) as (process, url):

@@ -48,6 +48,7 @@ async def test_forced_auto_auth_token_replaces_a_bearer_token(app, upstream):
     assert not request.get_header("Authorization")
 
 
+@pytest.mark.guarantee(label="G49")
 async def test_the_auto_auth_token_appears_in_no_response(app):
     async with running_proxy(app, AUTO_TOKEN, "cache {}") as proxy:
         await proxy.running.wait_for(lambda: app.read("token"))

@@ -106,6 +106,7 @@ async def test_slow_denial_arrives_after_a_recovery_or_a_recheck(outage, upstrea
         assert (await proxy.get("kv/a", "t")).status == 403
 
 
+@pytest.mark.guarantee(label="G63")
 @pytest.mark.parametrize(("ttl", "seconds"), [(0, 3600), (9000, 3600), (100, 100)])
 async def test_stale_secret_expires_with_the_limit_or_the_token(outage, upstream, clock, ttl, seconds):
     async with outage(describe_token(ttl)) as proxy:
@@ -132,6 +133,7 @@ async def test_renewal_changes_how_long_a_token_gets_stale_secrets(outage, upstr
         assert (await proxy.get("kv/a", "t")).status == status
 
 
+@pytest.mark.guarantee(label="G63")
 async def test_stale_secret_is_served_only_for_the_same_request_and_until_the_cache_is_cleared(outage, clock):
     async with outage() as proxy:
         assert (await proxy.get("kv/a", "other")).status == 503

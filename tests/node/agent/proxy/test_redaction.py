@@ -17,6 +17,7 @@ SUFFIXES = ["", "/.", "/a/..", "/a/%2e%2e", "%20", "%0a", "%3b", "%3f", "%23", "
 SEPARATORS = ["/", "//", "/./", "%2f", "/%2e/", "/;/", "\\"]
 
 
+@pytest.mark.guarantee(label="G49")
 @pytest.mark.integration
 @pytest.mark.parametrize(("method", "route"), [("GET", "lookup-self"), ("PUT", "renew-self")])
 async def test_no_spelling_of_a_path_yields_the_auto_auth_token_in_a_wrapped_response(app, method, route):
@@ -27,6 +28,7 @@ async def test_no_spelling_of_a_path_yields_the_auto_auth_token_in_a_wrapped_res
     assert wrapped == []
 
 
+@pytest.mark.guarantee(label="G49")
 @pytest.mark.integration
 @pytest.mark.parametrize(("method", "path"), [("GET", "a"), ("PUT", "sys/watch")], ids=["buffered", "streamed"])
 async def test_redirect_to_another_request_is_returned_and_not_followed_with_the_token(app, upstream, method, path):

@@ -73,6 +73,7 @@ def list_argument_counts(name):
     return (count + 1, count + 2) if variadic else (count,)
 
 
+@pytest.mark.guarantee(label="G48")
 @pytest.mark.integration
 @pytest.mark.parametrize("value", HOSTILE, ids=range(len(HOSTILE)))
 def test_no_error_contains_a_secret(value):

@@ -33,6 +33,7 @@ def create_sink(directory, path, **options):
     return file.create_sink({"file_path": str(path), **options}, AllowedDirectories((directory,)))
 
 
+@pytest.mark.guarantee(label="G59")
 @pytest.mark.parametrize(
     "path", ["/etc/passwd", "{0}", "{0}/../x", "x.log", "{0}x/a", "{0}/a\nb", "{0}/a\x00b", "/", "{0}/" + "a" * 2000]
 )
@@ -61,6 +62,7 @@ def is_rejected(directory, path, **options):
     return {entry: entry.lstat() for entry in directory.rglob("*")}.keys() == before.keys()
 
 
+@pytest.mark.guarantee(label="G59")
 def test_symlinks_are_not_followed(directory, tmp_path):
     target = tmp_path / "target"
     (directory / "link").symlink_to(target)
@@ -74,6 +76,7 @@ def test_symlinks_are_not_followed(directory, tmp_path):
     assert not target.read_text()
 
 
+@pytest.mark.guarantee(label="G59")
 def test_file_that_is_not_an_audit_log_is_never_written(directory):
     (directory / "script").write_text("#!/bin/sh\n")
     (directory / "program").touch(mode=0o700)

@@ -141,6 +141,7 @@ async def test_login_fails_if_the_config_changes_while_the_token_is_verified(jwt
         await jwt_mount.login(provider.sign())
 
 
+@pytest.mark.guarantee(label="G18")
 async def test_provider_can_assert_neither_a_subject_nor_a_policy_outside_the_role(jwt_mount, provider):
     await jwt_mount.request("update", "role/dev", {"role_type": "jwt", "bound_subject": "ann", "token_policies": "p"})
     result = await jwt_mount.login(provider.sign(policies=["root"], token_policies=["root"]))

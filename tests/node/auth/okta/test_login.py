@@ -104,6 +104,7 @@ async def test_okta_failures_are_reported_with_their_cause(node, okta):
     assert "api_token" in str(await node.expect_error(*LOGIN, password=PASSWORD))
 
 
+@pytest.mark.guarantee(label="G55")
 async def test_api_token_is_sent_only_to_the_configured_organization(node, okta, proxy):
     okta.link_host = "other.okta.test"
     assert isinstance(await node.expect_error(*LOGIN, password=PASSWORD), UpstreamFailed)

@@ -40,6 +40,7 @@ async def test_login_returns_the_token_settings_of_the_user(users):
     assert result.token.bound_cidrs == ("127.0.0.1",)
 
 
+@pytest.mark.guarantee(label="G35")
 async def test_wrong_password_and_unknown_user_are_indistinguishable(users, monkeypatch):
     work = []
     real = bcrypt.checkpw

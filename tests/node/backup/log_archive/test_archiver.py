@@ -58,6 +58,7 @@ def truncate_log(node, monkeypatch) -> None:
     node.store.history._machine.on_entry(first - 1, history.last_entry.term, None)
 
 
+@pytest.mark.guarantee(label="G2")
 async def test_duties_archive_into_a_directory_from_which_the_latest_state_is_recovered(tmp_path):
     async with running_raft_node(tmp_path / "n0") as node:
         await node.request("update", f"{AUTO}/config/daily", **SCHEDULE, archive_interval=1)

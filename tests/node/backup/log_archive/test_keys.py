@@ -55,6 +55,7 @@ async def test_current_key_recovers_a_time_before_a_rekey_and_a_rotation(node):
         assert recovery.decrypt()
 
 
+@pytest.mark.guarantee(label="G24")
 async def test_key_from_before_a_rekey_recovers_only_up_to_the_rekey(node):
     before = await node.put("a")
     await node.archive()
@@ -115,6 +116,7 @@ async def test_key_set_with_other_key_holders_is_rejected(node):
         await node.recover()
 
 
+@pytest.mark.guarantee(label="G24")
 @pytest.mark.parametrize("position", ["replaced", "appended"])
 async def test_key_from_before_a_rekey_cannot_alter_the_chain(node, position):
     await node.put("a")

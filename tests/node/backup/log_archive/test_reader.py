@@ -73,6 +73,7 @@ DUPLICATE_DIGITS = {
 }  # the second is used if the name has the first
 
 
+@pytest.mark.guarantee(label="G3")
 @pytest.mark.parametrize("damage", ["truncated", "modified", "removed", *DUPLICATE_DIGITS, "foreign", "swapped"])
 async def test_damaged_object_gives_a_correct_state_or_an_error_that_names_it(sample, foreign_sample, damage):
     for suffix in (".snap", ".keys", ".seg"):

@@ -46,6 +46,7 @@ def test_recorded_key_set_opens_the_recorded_segment(keyring):
     )
 
 
+@pytest.mark.guarantee(label="G3")
 def test_every_byte_of_a_segment_is_authenticated(keyring):
     for offset in range(len(SEGMENT)):
         for changed in (SEGMENT[:offset], SEGMENT[:offset] + bytes([SEGMENT[offset] ^ 1]) + SEGMENT[offset + 1 :]):

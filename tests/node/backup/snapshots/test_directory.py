@@ -37,6 +37,7 @@ def test_relative_paths_resolve_below_the_storage_directory(allowed, storage):
     assert allowed.resolve(str(storage / "snapshots")).path == storage / "snapshots"
 
 
+@pytest.mark.guarantee(label="G23")
 def test_paths_outside_the_allowed_directories_are_rejected(allowed, storage, tmp_path):
     assert allowed.resolve(f"{tmp_path}/backup/x/").path == tmp_path / "backup" / "x"
     for prefix in (

@@ -417,6 +417,7 @@ async def test_auto_unsealed_node_serves_a_force_restored_state(tmp_path, seal):
         await wait_until(lambda: not list_request_timers())
 
 
+@pytest.mark.guarantee(label="G22")
 async def test_snapshot_of_another_cluster_needs_force_even_if_the_seal_unwraps_its_root_key(tmp_path):
     kms = FakeKMS("key")
     async with running_raft_node(tmp_path / "n0", seal=kms.seal()) as node:

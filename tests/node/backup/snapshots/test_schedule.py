@@ -53,6 +53,7 @@ def test_credentials_are_retained_by_an_update_but_never_shown(fields):
     assert "hidden" not in f"{schedule!r} {schedule.describe()}"
 
 
+@pytest.mark.guarantee(label="G23")
 @pytest.mark.parametrize(("fields", "change"), [
     (S3, {"aws_s3_bucket": "other"}), (S3, {"aws_s3_endpoint": "s3.test"}), (S3, {"aws_s3_region": "cn-north-1"}),
     (S3 | {"aws_s3_endpoint": "s3.test"}, {"aws_s3_disable_tls": True}),
@@ -72,6 +73,7 @@ def test_new_secret_key_and_new_storage_type_discard_the_old_credentials():
     assert apply_changes(create(S3), {"storage_type": "local", "local_max_space": 1}).bucket is None
 
 
+@pytest.mark.guarantee(label="G23")
 @pytest.mark.parametrize(
     ("fields", "endpoint_field", "variable"),
     [

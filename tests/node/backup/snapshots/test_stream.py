@@ -149,6 +149,7 @@ async def test_cancelled_reader_releases_the_read_view(node):
     assert count_read_views(node) == 0
 
 
+@pytest.mark.guarantee(label="G1")
 async def test_archive_contains_no_plaintext_key_or_token(node):
     archive = await read_all(await open_stream(node))
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar_file:

@@ -31,6 +31,7 @@ def test_shared_paths_come_before_those_of_the_environment(file, encoding):
     assert load_selection("staging").sources == [Source("kv/common"), Source("db/creds/a", "DB_")]
 
 
+@pytest.mark.guarantee(label="G11")
 @pytest.mark.parametrize("name", ["address", "ca_cert", "tls_skip_verify", "namespace", "allow", "pass_token"])
 @pytest.mark.parametrize("template", ['{} = "x"', 'env "other" {{ {} = "x" }}'])
 def test_file_can_name_nothing_but_paths(file, template, name):

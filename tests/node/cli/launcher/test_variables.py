@@ -15,6 +15,7 @@ def convert(values, prefix="", **options):
     return create_builder(**options).convert(Source("secret/a", prefix), {"secret/a": values})
 
 
+@pytest.mark.guarantee(label="G11")
 @pytest.mark.parametrize(
     "name",
     [

@@ -33,6 +33,7 @@ async def drop_creators(team, token):
     await tx.commit()
 
 
+@pytest.mark.guarantee(label="G51")
 @pytest.mark.parametrize("kind", ["service", "batch"])
 @pytest.mark.parametrize(
     "chain",

@@ -12,6 +12,7 @@ from strongroom_node.system import control_groups
 DENY = "sys/control-group/deny"
 
 
+@pytest.mark.guarantee(label="G51")
 async def test_approvals_by_the_requester_by_non_members_and_duplicates_do_not_count(team):
     await team.set_members("alice", "bob", "carol")
     pending = await team.defer()
@@ -113,6 +114,7 @@ async def test_only_the_safe_keys_of_a_map_are_shown(team):
     }
 
 
+@pytest.mark.guarantee(label="G52")
 @pytest.mark.parametrize(
     "options",
     [

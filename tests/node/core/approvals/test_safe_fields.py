@@ -126,6 +126,7 @@ def test_only_the_private_key_in_a_bundle_is_redacted(key_format, newline):
     assert shown == {"certificate": newline.join([begin, REDACTED, end, *certificate])}
 
 
+@pytest.mark.guarantee(label="G52")
 @pytest.mark.parametrize(
     "disguise",
     [

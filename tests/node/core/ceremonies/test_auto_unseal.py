@@ -251,6 +251,7 @@ async def test_late_kms_response_does_not_undo_a_manual_seal(sealed, kms):
     assert sealed.seal_manager.is_sealed
 
 
+@pytest.mark.guarantee(label="G14")
 async def test_unsealed_node_is_unaffected_by_a_kms_outage(sealed, kms):
     await sealed.seal_manager.start()
     kms.failure = UNREACHABLE

@@ -97,6 +97,7 @@ async def test_only_one_attempt_runs_and_it_can_be_cancelled(unsealed):
     assert (await unsealed.request("GET", "generate-root/attempt"))["progress"] == 0
 
 
+@pytest.mark.guarantee(label="G13")
 async def test_forged_share_generates_no_token(unsealed):
     unsealed.events.clear()
     nonce = (await unsealed.request("PUT", "generate-root/attempt", {}))["nonce"]

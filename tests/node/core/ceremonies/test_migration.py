@@ -147,6 +147,7 @@ async def test_root_generation_and_rekey_work_after_migration(setup, harness):
     assert await setup.unseals(setup.target)
 
 
+@pytest.mark.guarantee(label="G17")
 async def test_share_without_the_migrate_flag_is_rejected(setup, harness):
     with pytest.raises(BadRequest, match=PENDING):
         await harness.unseal(setup.keys[0])

@@ -130,6 +130,7 @@ async def test_recovery_unseal_needs_recovery_keys(harness, static_harness):
         await static_harness.request("PUT", "init", {"recovery_unseal": True})
 
 
+@pytest.mark.guarantee(label="G17")
 async def test_write_access_to_the_storage_cannot_turn_recovery_unseal_on(start_node):
     node = await start_node(combine_seals(FakeKMS("main"), FakeKMS("other")))
     encrypted_key, _ = codec.unpack(node.store.barrier.get_plain(RECOVERY_PUBLIC_KEY_PATH))

@@ -128,6 +128,7 @@ async def test_rekey_after_a_seal_change_uses_the_new_seal(node):
     assert await restart(node, NEW_SEALS["static"]()) == b"secret"
 
 
+@pytest.mark.guarantee(label="G17")
 async def test_forged_key_share_is_rejected_without_a_write_or_a_call_to_the_new_seal(node):
     before, new_kms = read_records(node), FakeKMS("another")
     node.seal_manager.stage_seal(new_kms.seal())

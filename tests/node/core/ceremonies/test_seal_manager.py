@@ -76,6 +76,7 @@ async def test_share_of_the_wrong_length_is_rejected_without_losing_progress(har
     assert not (await harness.request("GET", "seal-status"))["sealed"]
 
 
+@pytest.mark.guarantee(label="G13")
 async def test_two_valid_shares_and_a_forged_one_do_not_unseal(harness):
     keys = (await harness.init())["keys"]
     wrong_coordinate = keys[2][:-2] + ("fe" if keys[2].endswith("ff") else "ff")

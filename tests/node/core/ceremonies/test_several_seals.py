@@ -113,6 +113,7 @@ async def test_recovery_keys_authorize_but_do_not_decrypt(node):
     assert (await node.unseal(*node.keys[:2]))["sealed"] is False
 
 
+@pytest.mark.guarantee(label="G17")
 async def test_stanza_gets_the_root_key_only_through_a_seal_change(start_node, main, other):
     await start_node(main.seal())
     node = await start_node(combine_seals(other, main))
@@ -224,6 +225,7 @@ async def test_stanza_with_a_listed_name_and_another_key_gets_no_root_key(node, 
     assert list_wrapping_seals(node) == ["main"]
 
 
+@pytest.mark.guarantee(label="G17")
 async def test_seal_that_was_added_in_the_storage_gets_no_root_key(node, start_node, main, other):
     intruder = FakeKMS("intruder")
     copies = read_stored(node).list_copies()

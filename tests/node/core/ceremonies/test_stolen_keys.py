@@ -32,6 +32,7 @@ def decrypt_keyring(node, root_key):
     return Keyring.decrypt(root_key, KEYRING_KEY, node.store.backend.get(KEYRING_KEY)[BODY_OFFSET:])
 
 
+@pytest.mark.guarantee(label="G15")
 async def test_removed_seal_decrypts_no_state_from_after_a_rekey(start_node):
     stolen = FakeKMS("stolen")
     other = FakeKMS("other")
@@ -46,6 +47,7 @@ async def test_removed_seal_decrypts_no_state_from_after_a_rekey(start_node):
         decrypt_keyring(node, root_key)
 
 
+@pytest.mark.guarantee(label="G16")
 async def test_replaced_recovery_keys_decrypt_no_state_from_after_a_rekey(start_node):
     node = await start_node(FakeKMS().seal(), recovery_unseal=True)
     stolen = combine_shares([bytes.fromhex(key) for key in node.keys[:2]], 2)
@@ -59,6 +61,7 @@ async def test_replaced_recovery_keys_decrypt_no_state_from_after_a_rekey(start_
         decrypt_keyring(node, root_key)
 
 
+@pytest.mark.guarantee(label="G14")
 async def test_kms_that_records_its_input_gets_neither_the_root_key_nor_the_recovery_key(start_node):
     kms = RecordingKMS()
     node = await start_node(kms.seal())
@@ -68,6 +71,7 @@ async def test_kms_that_records_its_input_gets_neither_the_root_key_nor_the_reco
     assert [key for key in keys if key in b"".join(kms.received)] == []
 
 
+@pytest.mark.guarantee(label="G13")
 async def test_rekey_with_one_share_and_a_forged_one_changes_no_key(start_node):
     node = await start_node(FakeKMS().seal())
     before = copy_keys(node).export()

@@ -90,6 +90,7 @@ async def test_role_without_policies_is_rejected_with_vaults_error_message(node)
     assert str(await node.expect_error("update", "consul/roles/app", ttl=5)).startswith("Use either a policy document")
 
 
+@pytest.mark.guarantee(label="G55")
 @pytest.mark.integration
 async def test_stored_token_is_not_sent_to_a_new_address(node):
     with running_fake() as first, running_fake() as second:

@@ -85,6 +85,7 @@ async def test_settings_that_a_plugin_ignores_give_a_warning(node):
     assert "ignores tls" in response.warnings[0]
 
 
+@pytest.mark.guarantee(label="G55")
 @pytest.mark.parametrize(
     "change",
     [

@@ -162,6 +162,7 @@ async def test_revoked_user_that_is_retained_because_it_owns_objects_has_no_priv
     assert isinstance(await harness.node.expect_error("list", "database/unleased/pg"), NotFound)
 
 
+@pytest.mark.guarantee(label="G44")
 async def test_user_defined_function_cannot_shadow_a_built_in(harness):
     attacker = await harness.lease()
     trap = "LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''shadowed''; END'"
@@ -279,6 +280,7 @@ async def test_revocation_drops_users_for_every_combination_of_admin_and_user_pr
         assert not harness.exists(lease), statements
 
 
+@pytest.mark.guarantee(label="G44")
 @pytest.mark.parametrize("administrator", ATTRIBUTES)
 async def test_reassign_to_transfers_the_objects_of_a_revoked_user_but_never_to_an_administrator(harness):
     harness.admin("CREATE ROLE heir; GRANT heir TO keeper")

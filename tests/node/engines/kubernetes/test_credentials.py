@@ -228,6 +228,7 @@ async def test_namespace_selector_allows_credentials_only_in_matching_namespaces
         assert "does not match" in str(await node.expect_error("update", "k8s/creds/app", kubernetes_namespace=other))
 
 
+@pytest.mark.guarantee(label="G45")
 async def test_display_name_is_sanitized_to_a_valid_service_account_name(node):
     await mount_scripted(node, "s")
     await node.policy("user", 'path "k8s/creds/app" { capabilities = ["update"] }')
@@ -276,6 +277,7 @@ async def test_node_in_a_pod_uses_the_in_cluster_configuration(node, cluster, co
     assert "service_account_jwt is not set" in str(await node.expect_error("update", "k8s/creds/app"))
 
 
+@pytest.mark.guarantee(label="G55")
 async def test_the_stored_token_is_not_sent_to_another_host(node, config):
     for host in ("127.0.0.1:1", config["kubernetes_host"].replace("https:", "http:"), ""):
         await node.request("update", "k8s/config", kubernetes_host=host)

@@ -115,6 +115,7 @@ async def test_rotated_password_is_kept_when_a_lagging_replica_rejects_it(node, 
     await node.request("update", "ldap/rotate-role/app")
 
 
+@pytest.mark.guarantee(label="G55")
 async def test_url_change_is_rejected_while_the_rotated_password_is_valid_and_the_new_server_never_receives_it(
     node, tree, domain
 ):

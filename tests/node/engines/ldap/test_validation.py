@@ -57,6 +57,7 @@ async def test_config_field_that_only_the_auth_method_uses_gets_a_warning(unconf
     assert "groupdn" in (await unconfigured.request("update", "ldap/config", **CONFIG, groupdn="ou=groups")).warnings[0]
 
 
+@pytest.mark.guarantee(label="G45")
 @given(st.text(min_size=1, max_size=100))
 def test_display_name_cannot_inject_ldif_records_attributes_or_rdns(display_name):
     role = Role(**ROLE)

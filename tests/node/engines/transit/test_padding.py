@@ -52,6 +52,7 @@ async def test_oaep_ciphertext_of_an_earlier_release_decrypts_with_any_scheme(tr
     assert await transit.decrypt("vault:v1:" + b64(private.public_key().encrypt(b"old", OAEP)), **PKCS1) == b"old"
 
 
+@pytest.mark.guarantee(label="G46")
 async def test_invalid_pkcs1_padding_yields_a_stable_random_plaintext_and_no_error(transit, private):
     key = private.public_key().public_numbers()
     for block in (b"\0\1" + b"\xff" * 247 + b"\0secret", b"\0\2" + b"\xff" * 254, b"\0\2\0" + b"\xff" * 253):

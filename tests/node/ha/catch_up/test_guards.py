@@ -64,6 +64,7 @@ async def test_child_process_converts_the_snapshot_and_leaves_no_file(node, sour
     assert not node.failures
 
 
+@pytest.mark.guarantee(label="G6")
 async def test_unsuitable_snapshot_is_rejected(node, source):
     snapshot = source.save_snapshot()
     await expect_rejection(node, snapshot[:-100], "truncated")
@@ -312,6 +313,7 @@ async def test_catch_up_needs_sudo_and_obeys_a_denial_of_restores(node, source):
             assert isinstance(error, PermissionDenied)
 
 
+@pytest.mark.guarantee(label="G6")
 async def test_sources_keys_cannot_be_read_through_the_raw_endpoint(node):
     object.__setattr__(node.core.components.config, "raw_endpoint", True)
     assert "cannot access" in str(await node.expect_error("read", f"sys/raw/{CATCH_UP_PREFIX}source"))

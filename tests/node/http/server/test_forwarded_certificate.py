@@ -66,6 +66,7 @@ async def test_each_format_yields_the_certificate_and_its_chain(configure, setti
     assert not list_warnings(loaded)
 
 
+@pytest.mark.guarantee(label="G65")
 @pytest.mark.parametrize(
     ("settings", "chain"),
     [
@@ -79,6 +80,7 @@ async def test_header_counts_only_from_an_authorized_address(configure, settings
     assert await send_requests(configure(**settings), ["X-Forwarded-For: 127.0.0.2", ANN_HEADER]) == [chain]
 
 
+@pytest.mark.guarantee(label="G65")
 async def test_each_request_of_a_connection_has_its_own_certificate_and_never_that_of_the_proxy(configure):
     chains = {
         (FORWARDED, ANN_HEADER): ANN,
@@ -92,6 +94,7 @@ async def test_each_request_of_a_connection_has_its_own_certificate_and_never_th
     assert await send_requests(configure(), *chains) == list(chains.values())
 
 
+@pytest.mark.guarantee(label="G65")
 @pytest.mark.parametrize(
     ("behavior", "balancer", "authorized", "chain"),
     [

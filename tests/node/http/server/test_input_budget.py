@@ -64,6 +64,7 @@ def assert_is_overload_rejection(reply):
     assert (reply.status, reply["X-Strongroom-Outcome"], "Retry-After" in reply) == (503, "rejected", True)
 
 
+@pytest.mark.guarantee(label="G31")
 @pytest.mark.parametrize(
     ("request_bytes", "status"),
     [

@@ -63,6 +63,7 @@ async def test_tls_listener_serves_requests_over_tls_1_3(ca, tls):
         assert await client.is_closed()
 
 
+@pytest.mark.guarantee(label="G7")
 @pytest.mark.integration
 @pytest.mark.parametrize(
     ("version_min", "version_max", "offered", "negotiated"),
@@ -94,6 +95,7 @@ async def test_plaintext_request_on_a_tls_port_is_not_served(tls):
         assert not node.core.requests
 
 
+@pytest.mark.guarantee(label="G7")
 @pytest.mark.integration
 async def test_required_client_certificate_must_come_from_the_configured_ca(ca, tls, tmp_path):
     trusted = ca.issue_cert("client.example")
@@ -342,6 +344,7 @@ async def test_missing_proxy_header_times_out():
             await wait_until_closed(client)
 
 
+@pytest.mark.guarantee(label="G27")
 @pytest.mark.parametrize(
     ("rule", "address"),
     [

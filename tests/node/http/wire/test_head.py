@@ -32,6 +32,7 @@ _POST = b"POST /v1/a HTTP/1.1\r\nHost: a\r\n"
 _CHUNKED = _POST + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
+@pytest.mark.guarantee(label="G29")
 @pytest.mark.parametrize(
     "data",
     [

@@ -26,6 +26,7 @@ def test_backoff_never_exceeds_its_maximum(failures, later):
     assert compute_remaining_backoff(attempts, 5, 30.0, 1000.0 + BACKOFF_SECONDS_MAX) == 0
 
 
+@pytest.mark.guarantee(label="G36")
 def test_backoff_allows_fewer_than_110_attempts_a_day():
     attempts, now, count = MFAAttempts(), 0.0, 0
     while now < DAY:

@@ -121,6 +121,7 @@ async def test_rejected_pushes_trigger_a_backoff(validator, user, push, duo):
     assert len(duo.requests) == request_count
 
 
+@pytest.mark.guarantee(label="G36")
 async def test_attempt_limit_holds_on_a_node_that_has_only_the_stored_state(validator, mfa, clock, user, push, duo):
     duo.people["ann"] = "no"
     for _ in range(SERVICE_ATTEMPTS_MAX):

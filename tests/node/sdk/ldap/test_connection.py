@@ -108,6 +108,7 @@ async def test_ranged_attribute_is_read_completely(scripted, monkeypatch):
         await close_and_wait(client)
 
 
+@pytest.mark.guarantee(label="G38")
 async def test_referrals_to_other_servers_are_not_followed(connection):
     entries = await connection.search(build_search("(|(ou=away)(ou=more))", "ou"))
     assert [entry.texts("ou") for entry in entries] == [["more"]]

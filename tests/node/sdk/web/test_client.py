@@ -30,6 +30,7 @@ async def test_response_has_status_headers_and_body(server):
     assert "a" not in repr(response).partition("body")[2]
 
 
+@pytest.mark.guarantee(label="G38")
 async def test_redirect_is_returned_and_not_followed(server):
     server.add_response("GET", "x", None, 307, Location="http://elsewhere.test/")
     assert (await web.send_request("GET", f"{server.address}/v1/x")).status == 307
@@ -64,6 +65,7 @@ async def test_deprecated_timeout_keyword_still_applies():
             await web.send_request("GET", f"http://127.0.0.1:{silent.getsockname()[1]}", seconds=0.05)
 
 
+@pytest.mark.guarantee(label="G38")
 async def test_concurrent_requests_per_server_are_limited(server, monkeypatch):
     monkeypatch.setattr(web, "CONCURRENT_REQUESTS_MAX", 2)
     requests = (web.send_request("GET", f"{server.address}/v1/x") for _ in range(3))

@@ -81,6 +81,7 @@ async def test_http_status_maps_to_a_seal_error(server, status, kind):
     await expect_failure(server, kind)
 
 
+@pytest.mark.guarantee(label="G14")
 async def test_server_error_is_sanitized_and_truncated(server):
     hostile = f"a\n\x1b[31mb {TOKEN} " + "x" * 5000
     server.add_response("POST", "x", {"errors": [hostile, "second"]}, 503)
@@ -103,6 +104,7 @@ async def test_response_with_invalid_utf8_counts_as_unavailable(server):
     assert await expect_failure(server, SealUnavailable) == "the response is not a valid transit response"
 
 
+@pytest.mark.guarantee(label="G14")
 async def test_oversized_response_is_rejected(server):
     server.add_response("POST", "x", b" " * (RESPONSE_BYTES_MAX + 1))
     assert "too large" in await expect_failure(server, SealUnavailable)
@@ -134,6 +136,7 @@ async def test_unreachable_server_is_reported_without_its_address(address, reaso
     assert "127.0.0.1" not in str(failed.value)
 
 
+@pytest.mark.guarantee(label="G14")
 async def test_unresponsive_server_times_out(monkeypatch):
     monkeypatch.setattr(client_module, "CALL_TIMEOUT_SECONDS", 0.05)
     with socket.socket() as silent:

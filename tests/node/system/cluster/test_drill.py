@@ -218,6 +218,7 @@ async def test_a_drill_needs_sudo():
             assert "permission denied" in str(await node.expect_error(operation, "sys/drill", token))
 
 
+@pytest.mark.guarantee(label="G56")
 @pytest.mark.parametrize(
     ("body", "message"),
     [

@@ -206,6 +206,7 @@ async def test_copy_of_a_single_secret_needs_neither_the_delete_nor_the_list_cap
     assert await get(node, "secret/shop/db") == 12
 
 
+@pytest.mark.guarantee(label="G53")
 @pytest.mark.parametrize("rules", [{"secret/metadata/team/sub/*": "delete"}, {"secret/data/team/sub/api": "deny"}])
 async def test_move_of_a_folder_with_a_hidden_secret_is_denied_without_revealing_its_name(node, team, rules):
     message = await reject(node, PermissionDenied, token=await create_token(node, MOVER | rules))

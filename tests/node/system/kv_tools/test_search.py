@@ -153,6 +153,7 @@ async def test_search_returns_exactly_the_paths_that_the_token_may_see_under_ran
     assert visible_total > 1000
 
 
+@pytest.mark.guarantee(label="G53")
 @pytest.mark.integration
 @pytest.mark.parametrize("limit", [1, 2, 3])
 async def test_pages_and_cursors_do_not_depend_on_hidden_secrets(node, limit):

@@ -281,6 +281,7 @@ async def test_partial_undo_resumed_with_its_cursor_has_linear_total_cost(node, 
     assert 'requires "partial"' in await reject(node, BadRequest, before, after=results[0]["next"])
 
 
+@pytest.mark.guarantee(label="G53")
 async def test_cursor_does_not_reveal_the_sort_position_of_a_hidden_secret(node, mistake, monkeypatch):
     monkeypatch.setattr(undo_module, "CHANGES_MAX", 3)
     await put(node, "secret/team/private", 1)

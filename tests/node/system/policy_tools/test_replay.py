@@ -130,6 +130,7 @@ async def test_requests_beyond_the_usage_counter_limit_are_reported_as_unknown(n
     ]
 
 
+@pytest.mark.guarantee(label="G53")
 @pytest.mark.parametrize("mount", ["secret/data/hr", "transit/keys", "hidden-mount"])
 async def test_policy_try_and_denial_reports_do_not_reveal_paths_that_are_hidden_from_the_caller(mount):
     async def observe(name):

@@ -40,6 +40,7 @@ def forge_share(number):
     return split_key(bytes([number]) * 32, ShareConfig(3, 2), random_bytes)[0].hex()
 
 
+@pytest.mark.guarantee(label="G57")
 @pytest.mark.parametrize("kind", KINDS)
 async def test_unauthenticated_caller_cannot_block_a_ceremony_of_operators(node, kind):
     start_path, update_path, fields = KINDS[kind]
@@ -82,6 +83,7 @@ async def test_key_shares_submitted_with_and_without_a_token_count_toward_the_sa
     assert done.data["complete"] is True
 
 
+@pytest.mark.guarantee(label="G57")
 async def test_unauthenticated_caller_cannot_disrupt_a_rekey_verification(node):
     fields = {"secret_shares": 3, "secret_threshold": 2, "require_verification": True}
     nonce = (await node.request("update", "sys/rekey/init", **fields)).data["nonce"]
@@ -116,6 +118,7 @@ async def test_every_ceremony_has_an_authenticated_path(node, start_path, update
     assert (await node.request("read", start_path, holder)).data["started"] is False
 
 
+@pytest.mark.guarantee(label="G54")
 async def test_audit_log_records_every_step_and_no_share(tmp_path):
     log = tmp_path / "audit.log"
     async with running_node() as node:

@@ -267,6 +267,7 @@ async def test_deleting_the_usage_counters_removes_all_data_and_restarts_the_his
     assert (await report(node, "stale")).data["counting_began"].startswith("2023-11-16")
 
 
+@pytest.mark.guarantee(label="G53")
 @pytest.mark.parametrize("name", REPORTS)
 async def test_reports_need_sudo_and_usage_tracking(name):
     async with running_node(tracks_usage=False) as node:

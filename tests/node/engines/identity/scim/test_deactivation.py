@@ -73,6 +73,7 @@ async def test_deactivation_is_not_acknowledged_while_tokens_remain(okta, node, 
     assert await is_disabled(node, user_id)
 
 
+@pytest.mark.guarantee(label="G39")
 @pytest.mark.parametrize(
     "steps",
     [

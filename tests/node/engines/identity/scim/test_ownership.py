@@ -42,6 +42,7 @@ async def test_only_the_principal_with_a_policy_may_use_the_protocol(okta, node)
     assert describe_failure(await okta.replace(f"Users/{user_id}", active=False)) == (403, None)
 
 
+@pytest.mark.guarantee(label="G39")
 async def test_client_cannot_see_or_change_foreign_users_and_groups(okta, entra, node):
     foreign = {
         "Users": [await entra.create_user("ann", externalId="x"), await create(node, "entity", name="bob")],

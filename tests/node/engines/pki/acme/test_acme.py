@@ -137,6 +137,7 @@ async def test_tls_alpn_01_requires_an_exact_challenge_certificate(acme, client,
         assert (await client.post(challenge["url"], {}))[1]["status"] == "invalid", "it has another name too"
 
 
+@pytest.mark.guarantee(label="G43")
 async def test_order_with_a_failed_challenge_cannot_be_finalized(acme, client):
     _, order, location = await client.order("a.test")
     status, problem, _ = await client.post(order["finalize"], {"csr": make_csr(["a.test"])})
@@ -245,6 +246,7 @@ async def test_ip_identifier_is_normalized(acme, client):
     assert (status, order["status"]) == (200, "valid"), order
 
 
+@pytest.mark.guarantee(label="G43")
 async def test_role_restricts_the_identifiers_of_an_order(acme):
     client = Client(acme, BASE, "roles/web/acme")
     await client.register()
@@ -302,6 +304,7 @@ async def test_role_not_after_does_not_override_the_max_ttl(acme):
     assert (await obtain_certificate(client, "a.example.com")).not_valid_after_utc.timestamp() == now + 48 * hour
 
 
+@pytest.mark.guarantee(label="G43")
 @pytest.mark.integration
 async def test_max_ttl_defaults_to_90_days(acme, client, monkeypatch):
     day, now = 24 * 3600, acme.engine.now()
@@ -601,6 +604,7 @@ async def test_management_api_lists_reads_and_revokes_an_acme_account(acme, clie
         await acme.request("read", "acme/mgmt/account/keyid/unknown")
 
 
+@pytest.mark.guarantee(label="G43")
 async def test_external_account_binding_is_required_and_single_use(acme):
     await acme.request("update", "config/acme", {"eab_policy": "always-required"})
     client = Client(acme, BASE)
@@ -618,6 +622,7 @@ async def test_external_account_binding_is_required_and_single_use(acme):
     assert (await client.post("orders"))[0] == 200
 
 
+@pytest.mark.guarantee(label="G43")
 async def test_validation_does_not_connect_to_loopback_by_default(acme, client):
     await acme.request("update", "config/acme", {"validation_cidrs": ""})
     _, order, _ = await client.order("a.test")
@@ -634,6 +639,7 @@ async def test_redirect_to_a_malformed_url_invalidates_the_challenge(acme, clien
     assert await complete_challenges(client, order) == ["invalid"]
 
 
+@pytest.mark.guarantee(label="G43")
 async def test_redirect_target_is_subject_to_the_address_restrictions(acme, client):
     async with running_web() as forbidden_server:
         acme.web.redirect = f"http://b.test:{forbidden_server.port}/"

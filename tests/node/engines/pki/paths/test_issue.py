@@ -256,6 +256,7 @@ async def test_csr_with_an_invalid_signature_or_encoding_is_rejected(ca_mount, r
     await expect_rejection(ca_mount, "limit of 65536", "sign/r", csr="x" * 70_000)
 
 
+@pytest.mark.guarantee(label="G42")
 async def test_issuer_ref_in_the_body_does_not_override_the_role(ca_mount, role):
     other = await ca_mount.body("update", "root/generate/internal", {"common_name": "Other", "key_type": "ec"})
     fields = {"common_name": "a.example.com", "issuer_ref": other["issuer_id"]}
@@ -328,6 +329,7 @@ async def test_rsa_issuer_rejects_unsupported_signature_bits(pki):
     await expect_rejection(pki, "unsupported hash", common_name="a.example.com")
 
 
+@pytest.mark.guarantee(label="G42")
 async def test_role_in_the_body_of_sign_verbatim_needs_permission_on_the_sign_verbatim_path_of_that_role():
     builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string("CN=a.test"))
     csr = builder.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.PEM).decode()
@@ -372,6 +374,7 @@ def test_sign_verbatim_allows_backdating_only_if_the_role_in_the_path_allows_it(
     assert issue.build_verbatim_role(request, role).allow_backdating is expected
 
 
+@pytest.mark.guarantee(label="G42")
 @pytest.mark.parametrize("kind", ["root", "intermediate", "keys"])
 async def test_body_cannot_export_a_key_that_the_path_keeps_internal(kind):
     fields = {"common_name": "CA", "key_type": "ec", "exported": "exported"}

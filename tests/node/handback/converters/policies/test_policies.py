@@ -31,6 +31,7 @@ def is_readable(acl, path):
     return acl.check(Operation.READ, path, {}, 0, False, {}).allowed
 
 
+@pytest.mark.guarantee(label="G25")
 @settings(max_examples=60)
 @given(PATTERNS, st.lists(PATTERNS, max_size=2), st.lists(PATTERNS, max_size=3))
 def test_no_grant_of_another_policy_overrides_a_former_condition(binding, exempt, grants):
@@ -89,6 +90,7 @@ async def test_rules_that_vault_cannot_enforce_grant_nothing(node, tmp_path):
     assert "cannot enforce an expiry" in returned.changed["sys/policies/acl/expiring"]
 
 
+@pytest.mark.guarantee(label="G25")
 @pytest.mark.parametrize("target", ["vault", "openbao"])
 async def test_rule_that_needs_approval_or_mfa_becomes_a_denial(node, tmp_path, target):
     factor = 'factor "f" { identity { group_names = ["g"] approvals = 1 } }'

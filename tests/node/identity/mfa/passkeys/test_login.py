@@ -33,6 +33,7 @@ async def test_person_who_cannot_log_in_yet_enrolls_with_password_and_invitation
     assert (await bob.read_as_administrator())["passkeys"][0]["last_used_time"] is not None
 
 
+@pytest.mark.guarantee(label="G37")
 async def test_assertion_that_breaks_a_rule_of_webauthn_is_rejected(party, ann):
     await party.enforce()
     for changes, message in (

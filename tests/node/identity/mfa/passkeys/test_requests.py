@@ -34,6 +34,7 @@ async def test_each_request_needs_a_new_assertion(node, guarded):
         await send(guarded, assertion)
 
 
+@pytest.mark.guarantee(label="G37")
 async def test_assertion_is_bound_to_operation_path_and_token(guarded):
     for operation, path in (("update", PATH), ("read", PATH + "y"), ("read", "secret/data/X")):
         with pytest.raises(PermissionDenied, match="not issued to this caller for this request"):

@@ -106,6 +106,7 @@ def test_a_key_file_may_have_a_byte_order_mark_and_windows_line_breaks(key):
     assert "PRIVATE" not in repr(parsed)
 
 
+@pytest.mark.guarantee(label="G55")
 def test_invalid_key_file_is_rejected_with_the_cause_and_without_its_content(key):
     changes = {
         "type must be": {"type": "external_account"},

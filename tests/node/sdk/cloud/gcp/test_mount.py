@@ -115,6 +115,7 @@ async def test_rotation_that_missed_its_window_is_postponed_to_the_next_window(n
     assert await read_key_id(node) != first
 
 
+@pytest.mark.guarantee(label="G55")
 async def test_changing_a_custom_endpoint_requires_the_credentials_again(node, gcp, account):
     proxy, key = {"iam": f"{gcp.url}/proxy"}, gcp.iam.add_key(account).file
     with pytest.raises(BadRequest, match="provide credentials too"):

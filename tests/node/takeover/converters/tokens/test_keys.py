@@ -69,6 +69,7 @@ async def test_source_batch_token_keys_are_deleted_after_the_largest_max_ttl(tmp
             assert bool(components.tokens.view.get(VAULT_BATCH_KEYS_PATH)) is is_valid
 
 
+@pytest.mark.guarantee(label="G4")
 async def test_rekey_deletes_the_source_batch_token_keys(tmp_path):
     storage = SourceStorage()
     token = build_batch_token(storage)
