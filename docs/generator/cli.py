@@ -1,7 +1,8 @@
 """The CLI reference, from the declarations of commands and flags."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from strongroom_client.settings import TIMEOUT_SECONDS_DEFAULT
 from strongroom_node.cli.command import Command, CommandGroup
@@ -11,6 +12,9 @@ from strongroom_node.cli.http_flags import HTTP_FLAGS
 from strongroom_node.cli.lookup import load_command
 from strongroom_node.cli.tree import COMMANDS, CommandNode
 from strongroom_node.manual.markdown import format_table
+
+SHARED_FLAG_COMMANDS_MIN = 4
+"""A flag that this many commands describe in the same words is described once."""
 
 # These variables have no flag, and so no declaration.
 CLI_VARIABLES = {
@@ -38,19 +42,38 @@ def walk_commands(nodes: Mapping[str, CommandNode], prefix: str = "") -> Iterato
         yield from walk_commands(node.children, f"{prefix}{name} ")
 
 
-def format_flags(flags: Iterable[Flag]) -> str:
-    """Format the flags that `-h` shows, with the same descriptions."""
-    rows = [
+def build_flag_rows(flags: Iterable[Flag]) -> list[tuple[str, str]]:
+    """Return the usage and the description of each flag that `-h` shows."""
+    return [
         (f"`-{flag.name}{_format_value_hint(flag)}`", re.sub(r"([<*])", r"\\\1", _format_flag_help(flag)))
         for flag in sorted(flags)
         if not flag.is_hidden
     ]
-    return format_table(("Flag", "Description"), rows) if rows else ""
+
+
+def find_shared_rows(commands: Iterable[Command]) -> list[tuple[str, str]]:
+    """Return the rows that many commands repeat. If a flag has several meanings, only the most common is shared."""
+    counts = Counter(row for command in commands for row in build_flag_rows(command.flags))
+    descriptions: dict[str, str] = {}
+    for (usage, description), count in counts.most_common():
+        if count >= SHARED_FLAG_COMMANDS_MIN:
+            descriptions.setdefault(usage, description)
+    return sorted(descriptions.items())
+
+
+def format_flags(flags: Iterable[Flag], shared_rows: Collection[tuple[str, str]] = ()) -> Iterator[str]:
+    """Yield a table of a command's own flags, and a line that names its shared ones."""
+    rows = build_flag_rows(flags)
+    if own_rows := [row for row in rows if row not in shared_rows]:
+        yield format_table(("Flag", "Description"), own_rows)
+    if usages := [row[0] for row in rows if row in shared_rows]:
+        yield f"[Shared flags](#shared-flags): {', '.join(usages)}"
 
 
 def build_cli_page() -> Iterator[str]:
     """Yield the paragraphs of the CLI reference."""
     commands = list(walk_commands(COMMANDS))
+    shared_rows = find_shared_rows(command for _, _, command in commands)
     variables = dict(CLI_VARIABLES)
     for flag in (*HTTP_FLAGS, *(flag for _, _, command in commands for flag in command.flags)):
         for name in re.findall(r"VAULT_\w+(?= environment variable)", _format_flag_help(flag)):
@@ -61,7 +84,10 @@ def build_cli_page() -> Iterator[str]:
     yield ", ".join(f"[{name}](#{name})" for name in sorted(COMMANDS))
     yield "## Global flags"
     yield "Every command that calls a server takes these flags."
-    yield format_flags(HTTP_FLAGS)
+    yield from format_flags(HTTP_FLAGS)
+    yield "## Shared flags"
+    yield "Each command names those of these flags that it takes."
+    yield format_table(("Flag", "Description"), shared_rows)
     yield "## Environment variables"
     yield "A flag takes precedence over its variable, and `BAO_NAME` over `VAULT_NAME`."
     yield format_table(("Variable", "Meaning"), ((f"`{name}`", text) for name, text in sorted(variables.items())))
@@ -72,4 +98,4 @@ def build_cli_page() -> Iterator[str]:
             if name != top:
                 yield f"### {name}"
             yield f"{summary}: `{f'strongroom {name} {command.usage}'.strip()}`"
-            yield format_flags(command.flags)
+            yield from format_flags(command.flags, shared_rows)
