@@ -9,6 +9,8 @@ from benchmarks.macro.peers import OURS, THEIRS, VAULT
 from benchmarks.macro.sizes import describe_point
 from benchmarks.results import Result
 
+STALL_ROWS_SHOWN = 15
+
 
 @dataclass(frozen=True, slots=True)
 class Table:
@@ -251,6 +253,15 @@ def tabulate_figures(result: Result) -> list[Part]:
     return [result["method"]["description"], Table(lines), *list_missed_targets(result)]
 
 
+def report_stalls(result: Result) -> list[Part]:
+    """Tabulate the largest figures, and every other one that misses its target."""
+    rows = sorted(result["rows"], key=lambda row: row["value"], reverse=True)
+    worst_rows = [row for rank, row in enumerate(rows) if rank < STALL_ROWS_SHOWN or row["name"] in result["missed"]]
+    note = f"These are the longest stalls, and all that miss their target. `stalls.json` has all {len(rows)} figures."
+    description, *tables = tabulate_figures({**result, "rows": worst_rows})
+    return [description, note, *tables]
+
+
 def report_credentials(result: Result) -> list[Part]:
     return [tabulate_users(result["method"], result["row"]), *list_missed_targets(result)]
 
@@ -310,7 +321,11 @@ def build_sections(latest: Mapping[str, Result]) -> list[Section]:
     kinds = [(latest[kind], title, build) for kind, title, build in KINDS if kind in latest]
     if any(VAULT in row for row in comparison["rows"]):
         kinds.insert(1, (comparison, "Comparison with Vault", report_vault_comparison))
-    kinds += [(result, result["title"], tabulate_figures) for _, result in sorted(latest.items()) if "title" in result]
+    kinds += [
+        (result, result["title"], report_stalls if kind == "stalls" else tabulate_figures)
+        for kind, result in sorted(latest.items())
+        if "title" in result
+    ]
     details = [Section(title, [*describe_origin(result), *build(result)]) for result, title, build in kinds]
     workloads = [["workload", "request"], *([workload.name, workload.summary] for workload in ALL_WORKLOADS.values())]
     return [*details, Section("Workloads", [Table(workloads)])]

@@ -8,7 +8,7 @@ from benchmarks.macro import cost, footprint, postgresql, sizes
 from benchmarks.macro.cases import AUDITED, PLANS, PRODUCTION
 from benchmarks.macro.rounds import build_row
 from benchmarks.report.run import PAGE, README, as_markdown, replace_generated_part
-from benchmarks.report.sections import build_sections
+from benchmarks.report.sections import STALL_ROWS_SHOWN, build_sections, report_stalls
 from benchmarks.report.summary import build_headline, build_postgresql_summary, build_size_summary, build_summary
 from benchmarks.results import PROJECT, describe_machine
 
@@ -160,3 +160,9 @@ def test_a_missed_target_does_not_stop_the_other_benchmarks():
     result = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     assert result.stdout.splitlines() == ["ran a", "ran b", "failed, or missed a target: [a]"]
     assert result.returncode
+
+
+def test_stall_report_has_the_longest_stalls_and_every_missed_target():
+    rows = [{"name": str(value), "value": value, "at most": 1 if value == 2 else 100} for value in range(100)]
+    _, _, table, *_ = report_stalls({"rows": rows, "missed": ["2"], "method": {"description": ""}})
+    assert [int(row[0]) for row in table.rows[1:]] == [*range(99, 99 - STALL_ROWS_SHOWN, -1), 2]
