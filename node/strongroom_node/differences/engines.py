@@ -176,6 +176,33 @@ AWS_SHARED_USER: Final = Difference(
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
+AWS_INCOMPLETE_KEY: Final = Difference(
+    request="An `aws` engine with an `access_key` but no `secret_key`, or the reverse",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
+CONSUL_WITHOUT_ADDRESS: Final = Difference(
+    request="A `consul` engine without an `address`",
+    strongroom="Rejected: `CONSUL_HTTP_*` variables are not read",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
+CONSUL_INVALID_CERTIFICATE: Final = Difference(
+    request="Replace a `consul` engine's valid certificate or key with an invalid one",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
 KUBERNETES_UNKNOWN_FIELD: Final = Difference(
     request="A `kubernetes` role whose selector or rules have an unknown field",
     strongroom="Rejected",

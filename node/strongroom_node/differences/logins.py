@@ -167,15 +167,6 @@ CERT_ALIAS_CASE: Final = Difference(
         mount_types=("auth/cert",),
     ),
 )
-CERT_OF_PROXY: Final = Difference(
-    request="A `cert` login without a certificate, through a proxy that sets `x_forwarded_for_client_cert_header`",
-    strongroom="Rejected",
-    vault="Accepted, as the connection's previous client, or as the proxy if a role trusts it",
-    openbao=NOT_COMPARED,
-    takeover=NO_EFFECT,
-    handback=NO_EFFECT,
-    is_tested=False,
-)
 CERT_RENEWAL: Final = Difference(
     request="Renew a `cert` token with another key from the same CA, if neither certificate has a subject key ID",
     strongroom="Rejected",
@@ -326,6 +317,15 @@ RADIUS_AUTHENTICATOR: Final = Difference(
     vault="Accepted",
     openbao=NOT_COMPARED,
     takeover=Effect(Action.REPORT, "the RADIUS server must sign its responses with a Message-Authenticator"),
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
+AWS_INVALID_SETTINGS: Final = Difference(
+    request="An `aws` method with only one of `access_key` and `secret_key`, or a malformed account ID or `sts_role`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
