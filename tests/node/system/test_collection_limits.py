@@ -23,8 +23,10 @@ def test_every_row_has_a_limit_or_a_crowd_and_every_crowd_a_row():
 
 def test_manual_has_every_row():
     text = MANUAL.read_text()
-    lines = [f"| {row.name} | {f'{row.maximum:,}' if row.maximum else 'None'} |" for row in ROWS]
+    lines = [f"| {row.name} | {row.maximum:,} |" for row in ROWS if row.maximum]
     assert [line for line in lines if line not in text] == []
+    unlimited = text.partition("These collections have no limit: ")[2].partition(".\n")[0]
+    assert set(unlimited.lower().split("; ")) == {row.name.lower() for row in ROWS if not row.maximum}
 
 
 @pytest.mark.parametrize(
