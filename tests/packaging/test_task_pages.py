@@ -9,6 +9,7 @@ from support.fakes.kubernetes import REVIEWER, running_cluster_api
 from support.fakes.openid import running_provider
 from support.fakes.vault import running_fake
 from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_steps, run_on_dev_server, run_steps
+from support.servers.debian import package
 from support.servers.server import BINARY, running_dev
 
 pytestmark = [pytest.mark.slow, pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
@@ -56,6 +57,23 @@ strongroom kv put secret/shop/db password=s3cret
 REQUIRE_SECRET = Step(
     "until strongroom kv get -field=password secret/shop/db 2> /dev/null; do sleep 0.2; done\n", "s3cret"
 )
+START_NGINX = Step("""
+cat > nginx.conf <<END
+daemon off;
+pid $PWD/nginx.pid;
+events {}
+http {
+  access_log off;
+  $(for kind in client_body proxy fastcgi uwsgi scgi; do echo "${kind}_temp_path $PWD/$kind;"; done)
+  server {
+    listen 127.0.0.1:8230 ssl;
+    ssl_certificate web.pem;
+    ssl_certificate_key web.pem;
+  }
+}
+END
+$NGINX > nginx.log 2>&1 &
+""")
 
 
 def read_page(name: str) -> list[Step]:
@@ -165,9 +183,7 @@ def test_pod_reads_a_secret(tmp_path):
         (tmp_path / "reviewer-token").write_text(REVIEWER)
         (tmp_path / "token").write_text(cluster.token(aud=["vault"]))
         variables = Step(f"KUBERNETES_URL={cluster.address} TOKEN_FILE=token\n")
-        run_on_dev_server(
-            [STORE_SECRET, variables, *read_page("operations/kubernetes-login"), REQUIRE_PASSWORD], tmp_path
-        )
+        run_on_dev_server([STORE_SECRET, variables, *read_page("operations/kubernetes"), REQUIRE_PASSWORD], tmp_path)
 
 
 def test_github_actions_job_reads_a_secret(tmp_path):
@@ -188,5 +204,45 @@ def test_github_actions_job_reads_a_secret(tmp_path):
                 "ACTIONS_ID_TOKEN_REQUEST_URL": f"{runner.address}/token?api-version=2.0",
                 "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "job-token",
             }
-            steps = [STORE_SECRET, *read_page("operations/github-actions"), REQUIRE_PASSWORD, reject_fork]
+            trust, log_in, *_ = read_page("operations/github-actions")
+            steps = [STORE_SECRET, trust, log_in, REQUIRE_PASSWORD, reject_fork]
             run_steps(steps, tmp_path, ENVIRONMENT | variables)
+
+
+def test_gitlab_job_reads_a_secret_and_a_merge_request_is_rejected(tmp_path):
+    branch = {"ref": "main", "ref_type": "branch", "ref_protected": "true"}
+    claims = {"aud": "strongroom", "project_path": "acme/shop", "project_id": "74", **branch}
+    reject_fork = Step("strongroom write auth/gitlab/login role=shop jwt=@fork || true\n", "... pipeline_source ...")
+    page = read_steps(PROJECT / "docs/operations/github-actions.md", "GitLab CI")
+    with running_provider() as issuer:
+        (tmp_path / "ca.pem").write_text(issuer.certificate)
+        (tmp_path / "fork").write_text(issuer.sign(**claims, pipeline_source="merge_request_event"))
+        with running_dev({"SSL_CERT_FILE": str(tmp_path / "ca.pem")}) as server:
+            variables = {
+                "VAULT_ADDR": server.address,
+                "VAULT_TOKEN": server.token,
+                "ISSUER": issuer.address,
+                "ID_TOKEN": issuer.sign(**claims, pipeline_source="push"),
+            }
+            run_steps([STORE_SECRET, *page, REQUIRE_PASSWORD, reject_fork], tmp_path, ENVIRONMENT | variables)
+
+
+def test_nginx_serves_the_certificate_that_the_agent_renews(tmp_path):
+    nginx = package("nginx")
+    *tutorial, clean_up = read_page("tutorials/private-ca")
+    create_role, agent = read_steps(PROJECT / "docs/operations/run.md", "Renew a certificate automatically for nginx")
+    commands = agent.commands.replace("/etc/nginx/", "").replace("/run/", "").replace("nginx -s", "$NGINX -s")
+    start_agent = Step("unset VAULT_TOKEN\n" + commands.replace("ttl=72h", "ttl=20s"))
+    await_renewal = Step("""
+read_serial() {
+  openssl s_client -connect 127.0.0.1:8230 -CAfile root.pem -verify_return_error | openssl x509 -noout -serial
+}
+until first=$(read_serial); do sleep 1; done
+until second=$(read_serial) && test "$second" != "$first"; do sleep 1; done
+""")
+    variables = {
+        "NGINX": f"{nginx.program} -p {tmp_path} -e stderr -c nginx.conf",
+        "LD_LIBRARY_PATH": nginx.environment.get("LD_LIBRARY_PATH", ""),
+    }
+    steps = [*tutorial, create_role, start_agent, START_NGINX, await_renewal, clean_up]
+    run_steps(steps, tmp_path, ENVIRONMENT | variables)

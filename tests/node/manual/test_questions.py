@@ -35,7 +35,7 @@ PAGE_BY_QUESTION = {
     "node was hacked": "troubleshooting/compromised-node",
     "GitHub Actions": "operations/github-actions",
     "CI pipeline login": "operations/github-actions",
-    "Kubernetes pod login": "operations/kubernetes-login",
+    "Kubernetes pod login": "operations/kubernetes",
     "add a node": "operations/nodes",
     "undo a deleted secret": "operations/secret-tools",
     "who read this secret": "operations/access-tools",
@@ -67,28 +67,48 @@ PAGE_BY_QUESTION = {
     "cannot logon with ldap": "reference/auth/ldap",
     "copy secrets from staging to prod": "operations/secret-tools",
     "shut down a node for maintenance": "operations/nodes",
-    "k8s login": "operations/kubernetes-login",
+    "k8s login": "operations/kubernetes",
 }
+SECTION_BY_QUESTION = {
+    "import a .env file": "operations/secret-tools#import-and-export-files",
+    "GitLab CI login": "operations/github-actions#gitlab-ci",
+    "who read this secret": "operations/access-tools#who-accessed-a-secret",
+    "forgot admin password": "troubleshooting/lost-root-token#reset-the-administrators-password",
+    "give my app Postgres credentials with AppRole": (
+        "tutorials/postgresql-credentials#give-an-application-credentials-with-approle"
+    ),
+    "dev, staging and prod environments for a team": "policies#dev-staging-and-production-environments",
+    "run a single server that keeps its data": "tutorials/first-secret#run-a-single-server-that-keeps-its-data",
+    "renew a certificate automatically for nginx": "operations/run#renew-a-certificate-automatically-for-nginx",
+    "keep policies and configuration in Git": "policies#keep-policies-and-configuration-in-git",
+    "maximum size of a secret": "reference/limits#maximum-size-of-a-secret",
+}
+"""A newcomer's questions, each with the section that answers it."""
 
 
 @pytest.fixture(scope="module")
 def search():
-    """Return a function from a question to the pages of the first three results."""
+    """Return a function from a question to the first three results, as `page#anchor`."""
     with running_chromium() as browser, browser.new_context() as context:
         page = context.new_page()
         page.goto(f"{SITE.as_uri()}/index.html")
         results = page.locator("#results a:nth-child(-n+3)")
 
-        def list_pages(question: str) -> list[str]:
+        def list_results(question: str) -> list[str]:
             page.locator("input[type=search]").fill("")
             expect(results).to_have_count(0)
             page.locator("input[type=search]").fill(question)
             results.first.wait_for()
-            return results.evaluate_all("links => links.map((link) => link.getAttribute('href').split('.html')[0])")
+            return results.evaluate_all("links => links.map((link) => link.getAttribute('href').replace('.html', ''))")
 
-        yield list_pages
+        yield list_results
 
 
 @pytest.mark.parametrize(("question", "page"), PAGE_BY_QUESTION.items())
 def test_question_finds_its_page_among_the_first_three_results(search, question, page):
-    assert page in search(question)
+    assert page in [result.partition("#")[0] for result in search(question)]
+
+
+@pytest.mark.parametrize(("question", "section"), SECTION_BY_QUESTION.items())
+def test_newcomer_question_finds_its_section_among_the_first_three_results(search, question, section):
+    assert section in search(question)
