@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
 
 COMMIT = RELEASE_COMMITS["0.6.0"]
 UPGRADE_PAGE = PAGE.with_name("upgrade.md")
+RELEASE_NOTES = PROJECT / "release-notes/0.7.0.md"
 WRITES_BETWEEN_STEPS = 20
 
 
@@ -41,10 +42,10 @@ def hosts(tmp_path):
 def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_client(hosts):
     workstation, *nodes = hosts
     load = Load(workstation, workstation.path("/root/client-ca.pem"), workstation.run("strongroom print token").strip())
-    forward, back = read_steps(PAGE.with_name("install.md"), "Switch from a virtual environment")
+    forward, back = read_steps(RELEASE_NOTES, "Switch from a virtual environment")
 
-    def follow(heading):
-        (step,) = read_steps(UPGRADE_PAGE, heading)
+    def follow(heading, page=UPGRADE_PAGE):
+        (step,) = read_steps(page, heading)
         workstation.run_step(step)
         wait_for_writes(load)
 
@@ -57,7 +58,7 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
                 for future in [pool.submit(node.run_step, switch) for node in nodes]:
                     future.result()
             assert list_pids(nodes) == pids
-            follow("From a virtual environment to the package")
+            follow("From a virtual environment to the package", RELEASE_NOTES)
             check_release(nodes, is_packaged=switch is forward)
             assert read_storage_format(workstation) == 6
         follow("Complete the upgrade")
