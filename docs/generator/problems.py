@@ -16,6 +16,42 @@ groups:
   - name: strongroom
     rules:
 """
+_API_SECTION = """\
+## The API
+
+`GET sys/problems` returns `problems`, a list with these fields. `GET sys/problems/public` needs no token, and lists \
+what `sys/health` and `sys/leader` of that node reveal. A standby adds the conditions that make the active node fail \
+writes, with `(active)` as their `node`.
+
+| Field | Meaning |
+|---|---|
+| `code` | The type of problem, which never changes |
+| `severity` | `critical`, `warning` or `unknown` |
+| `node`, `mount` | What it concerns. A mount includes its namespace. Both are empty for the whole cluster |
+| `subject` | The device, issuer, schedule or other object, if any |
+| `since` | When it began, or else when the reporting node first saw it. `null` in the public list |
+| `summary`, `remedy` | Text for an operator |
+| `runbook` | The page's path in the manual |
+
+### Permissions
+
+The full list needs `read` on `sys/problems` in the root namespace, as in the [on-call \
+policy](../../deploy/runbooks/README.md#on-call-policy). It reveals the names of mounts, issuers, schedules and \
+callers in all namespaces, the nodes' directories, and the errors of external systems. A `deny` on `sys/ha-status` \
+also denies it.
+
+### Limits
+
+- A standby checks itself every ten seconds, and sends the result to the active node within two more. Problems that \
+occur briefly in normal operation are listed only after up to a minute.
+- Issuers, irrevocable leases, secret sync and SCIM clients are scanned after writes, for at most 1 % of the time. \
+With thousands of mounts, a change can therefore take minutes to appear.
+- A forecast, such as that of a filling disk, needs 30 minutes of samples since the node's start.
+- At most 50 problems of one code are listed. The last one says how many were omitted.
+- An external system, such as a database, counts as down if the current active node's latest call to it failed. The \
+external systems of another namespace appear only at its own `sys/connections`.
+- A problem of another namespace's mount is at most a warning, and follows those of the root namespace.
+- Each site has its own list. On a secondary that is further behind than `max_staleness`, use a DR operation token."""
 
 
 def build_problems_page() -> Iterator[str]:
@@ -35,6 +71,7 @@ def build_problems_page() -> Iterator[str]:
         for each in TYPES_BY_CODE.values()
     ]
     yield format_table(("Code", "Severity", "Summary", "Runbook"), sorted(rows))
+    yield _API_SECTION
 
 
 def build_alert_rules() -> str:

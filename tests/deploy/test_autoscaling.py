@@ -23,7 +23,8 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGE = (DOCS / "operations/autoscaling.md").read_text()
 TEMPLATE = re.search(r"```hcl\n(.+?)```", PAGE, re.DOTALL)[1]
 POLICY = re.search(r"```json\n(.+?)```", PAGE, re.DOTALL)[1]
-ADMINISTRATOR = re.search(r'(?ms)^initialize "administrator".+?^}\n', (DOCS / "tutorials/cluster.md").read_text())[0]
+INITIALIZE_PAGE = (DOCS / "operations/initialize.md").read_text()
+ADMINISTRATOR = re.search(r'(?ms)^initialize "administrator".+?^}\n', INITIALIZE_PAGE)[0]
 PASSWORD = "first-password"
 GROUP = {"AutoScalingGroupName": "secrets"}
 

@@ -9,7 +9,7 @@ from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_st
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.debian import package
-from support.servers.server import BINARY
+from support.servers.server import BINARY, free_port
 
 TUTORIALS = PROJECT / "docs" / "tutorials"
 
@@ -54,7 +54,14 @@ def test_temporary_access_tutorial_runs_as_printed(tmp_path):
 
 
 def test_cluster_tutorial_runs_as_printed(tmp_path):
-    run_steps(read_steps(TUTORIALS / "cluster.md"), tmp_path, build_environment("openssl", "jq", debian="haproxy"))
+    """`operator new-cluster` has fixed ports, so this test gets its own loopback addresses instead of free ports."""
+    network = f"127.{os.getpid() // 256 % 255 + 1}.{os.getpid() % 256}."
+    page = tmp_path / "cluster.md"
+    page.write_text(re.sub(r"127\.0\.0\.(?=1\d)", network, (TUTORIALS / page.name).read_text()))
+    generate, *steps = read_steps(page)
+    move_metrics_port = Step(f"sed -i s/:8405/:{free_port()}/ cluster/haproxy.cfg\n")
+    environment = {**build_environment("openssl", "jq", debian="haproxy"), "no_proxy": "127.0.0.0/8"}
+    run_steps([generate, move_metrics_port, *steps], tmp_path, environment, {"8200": 8200, "8201": 8201})
 
 
 def test_namespaces_tutorial_runs_as_printed(tmp_path):

@@ -32,7 +32,7 @@ const BY_PAGE = {
 	pki: "reference/engines/pki",
 	plugins: "reference/plugins",
 	policies: "policies",
-	"recovery-keys": "concepts/seals-and-keys",
+	"recovery-keys": "reference/seals",
 	search: "operations/secret-tools#find-a-secret",
 	share: "operations/web-ui",
 	sites: "operations/site-failover",

@@ -63,7 +63,7 @@ function listItems(values) {
 /** Link to the page that completes an item, or to the manual if the token has no such page. */
 function ItemLink(item) {
 	const href = findLink(item);
-	const manual = buildManualURL(item.manual ?? "operations/production-checklist");
+	const manual = buildManualURL(item.manual ?? "operations/new-cluster#before-you-store-secrets");
 	return h("a", href ? { href } : { href: manual, target: "_blank", rel: "noopener" }, item.title);
 }
 
