@@ -4,7 +4,8 @@
 # tests/support/pytest_plugins/scopes.py divides their tests. A stage that is run by its name does both parts.
 
 # Most stages leave a core idle for part of their time, so two run at once. With three, servers exceed their start
-# timeouts on two cores (ADR 0059). The drills come last, because they need a machine that is not saturated.
+# timeouts on two cores. The drills come last, because they need a machine that is not saturated.
+# See docs/design/structure.md#stages.
 group_gate() {
   run_lanes "integration ui instructions site" "lint unit promises conformance interop"
   run_lanes failover "demo seed"

@@ -2,7 +2,7 @@
 
 During a rolling upgrade, a cluster has members of two versions. Each side lists its formats in the connection
 handshake, so that the other sends nothing newer. The log and the store use `Members.format`, the latest format that all
-members can read. DESIGN.md explains how to extend a format.
+members can read. docs/design/consensus.md#versions explains how to extend a format.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,7 +1,8 @@
 """Group commit: queued transactions are batched into one log command, so that they share one fsync.
 
 On a slow link, several commands are in flight. Each may depend on the earlier ones, so a command is proposed behind
-others only if none of them has failed and this node has been active since the first (ADR 0112).
+others only if none of them has failed and this node has been active since the first.
+See docs/design/consensus.md#pipelining.
 """
 
 import asyncio

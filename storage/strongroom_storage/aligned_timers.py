@@ -1,4 +1,4 @@
-"""Timers for periodic work that share their wake-ups (ADR 0094).
+"""Timers for periodic work that share their wake-ups (docs/design/requests.md#idle-nodes).
 
 Waking an idle process costs more than most periodic checks do. An aligned timer expires at a multiple of its interval
 on the event loop's clock, so all timers whose intervals divide a second expire together.

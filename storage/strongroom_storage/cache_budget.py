@@ -1,4 +1,7 @@
-"""The memory limits that the caches of all namespaces share, and the eviction of unused entries (ADR 0095)."""
+"""The memory limits that the caches of all namespaces share, and the eviction of unused entries.
+
+See docs/design/requests.md#memory-and-eviction.
+"""
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator

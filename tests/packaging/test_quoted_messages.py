@@ -74,7 +74,7 @@ def is_in_source(quotation: str, source: str) -> bool:
 def test_every_quoted_message_exists_in_the_source() -> None:
     source, prefixes = read_source_texts(), list_command_prefixes()
     pages = [
-        page for name in ("docs", "deploy") for page in (PROJECT / name).rglob("*.md") if page.parent.name != "adr"
+        page for name in ("docs", "deploy") for page in (PROJECT / name).rglob("*.md") if page.parent.name != "design"
     ]
     missing = [
         f"{page.relative_to(PROJECT)}: {quotation}"

@@ -1,4 +1,4 @@
-"""Move the leadership of a database storage to a healthier or faster node (ADR 0125).
+"""Move the leadership of a database storage to a healthier or faster node (docs/design/consensus.md#who-leads).
 
 A leader cannot name its successor: it releases its lease, and the healthiest node is the first to campaign.
 """

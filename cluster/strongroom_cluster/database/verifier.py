@@ -1,7 +1,8 @@
 """Verify that the database has every entry that a node has applied, and append lost entries again.
 
 A failover changes the server, and a restore replaces the tables or shortens the log. After either, this node uses the
-log only once it has compared it with its own copy and with its peers. DESIGN.md has the safety argument.
+log only once it has compared it with its own copy and with its peers.
+docs/design/storage.md#a-database-that-goes-back has the safety argument.
 """
 
 import time

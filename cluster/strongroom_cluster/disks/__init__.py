@@ -1,1 +1,4 @@
-"""Deadlines for disk operations, and the detection of a disk that hangs or is slow. See ADR 0049."""
+"""Deadlines for disk operations, and the detection of a disk that hangs or is slow.
+
+See docs/design/consensus.md#hung-and-slow-disks.
+"""

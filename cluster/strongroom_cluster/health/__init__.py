@@ -1,1 +1,1 @@
-"""A node's conditions, and the handovers that they cause. See ADR 0125."""
+"""A node's conditions, and the handovers that they cause. See docs/design/consensus.md#conditions."""

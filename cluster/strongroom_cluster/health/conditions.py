@@ -1,4 +1,4 @@
-"""A node's conditions, and the table of what each prevents (ADR 0125). No I/O.
+"""A node's conditions, and the table of what each prevents (docs/design/consensus.md#conditions). No I/O.
 
 Health checks, elections, handovers and the failure tolerance read only this table. To take a node out of service for a
 new reason, add a row and a detector.

@@ -1,4 +1,6 @@
-"""The messages with which members find each other's new cluster addresses (ADR 0113). No I/O except randomness.
+"""The messages with which members find each other's new cluster addresses. No I/O except randomness.
+
+See docs/design/consensus.md#address-changes.
 
 They travel over the API port, without a token and perhaps without TLS. Each is therefore encrypted under a key that is
 derived from a cluster CA's private key, and a report is bound to its query.

@@ -1,4 +1,6 @@
-"""The messages and rules that distinguish a member from a copy of its machine (ADR 0123). No I/O.
+"""The messages and rules that distinguish a member from a copy of its machine. No I/O.
+
+See docs/design/consensus.md#node-identity.
 
 Each process generates its own keys, so a certificate's fingerprint identifies a process. The member is the process that
 responds at the member's stored address. A connection carries one query and one report, each a line of JSON.

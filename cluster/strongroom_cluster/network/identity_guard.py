@@ -1,4 +1,7 @@
-"""Keep copies of a member's machine off the cluster port, and exchange the messages of `identity.py` (ADR 0123)."""
+"""Keep copies of a member's machine off the cluster port, and exchange the messages of `identity.py`.
+
+See docs/design/consensus.md#node-identity.
+"""
 
 import asyncio
 import hashlib

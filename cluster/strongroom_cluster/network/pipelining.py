@@ -1,4 +1,6 @@
-"""How many commands or read index requests may be in flight, given the measured round trip (ADR 0112). No I/O.
+"""How many commands or read index requests may be in flight, given the measured round trip. No I/O.
+
+See docs/design/consensus.md#pipelining.
 
 The limit affects only latency and cost. No guarantee depends on it, or on the clocks that it is derived from.
 """

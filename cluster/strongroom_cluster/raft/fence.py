@@ -1,4 +1,6 @@
-"""Keep a cluster that was recovered with `peers.json` apart from the nodes that it lost (ADR 0101). No I/O.
+"""Keep a cluster that was recovered with `peers.json` apart from the nodes that it lost. No I/O.
+
+See docs/design/consensus.md#quorum-recovery.
 
 A recovery forks the log: the lost nodes may still be a quorum of the old configuration. Peers therefore exchange their
 generations. A node is *fenced* while its log lacks a generation that it knows to be committed. It does not campaign,

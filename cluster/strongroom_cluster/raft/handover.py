@@ -1,4 +1,7 @@
-"""Move the leadership to a healthier or faster voter (ADR 0125). No I/O, so it works while the disk hangs."""
+"""Move the leadership to a healthier or faster voter. No I/O, so it works while the disk hangs.
+
+See docs/design/consensus.md#who-leads.
+"""
 
 from typing import Final
 

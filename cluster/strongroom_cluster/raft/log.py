@@ -521,7 +521,7 @@ class RaftLog(NotifyingLog):
         notifier.set_leader(self.core.raft.leader)
 
 
-# The ticks that an idle node omits (ADR 0094)
+# The ticks that an idle node omits (docs/design/requests.md#idle-nodes)
 
 
 def is_settled(core: RaftCore) -> bool:

@@ -1,4 +1,6 @@
-"""Keep a stalled event loop, on this node or on a peer, from counting as a failure (ADR 0049). No I/O.
+"""Keep a stalled event loop, on this node or on a peer, from counting as a failure. No I/O.
+
+See docs/design/consensus.md#stall-notices.
 
 While a node's event loop is blocked, a separate process sends *stall notices* to the node's peers, so that they wait.
 Only timeouts are affected. Commits and read indexes still need responses from the event loops of a quorum.

@@ -127,7 +127,10 @@ class MTLSTransport:
         self.rejection_log = RejectionLog()
         self._addresses: dict[str, str] = {}
         self.address_hints: dict[str, str] = {}
-        """The addresses to which members may have moved, dialed in turn with the stored ones (ADR 0113)."""
+        """The addresses to which members may have moved, dialed in turn with the stored ones.
+
+        See docs/design/consensus.md#address-changes.
+        """
         self._links: dict[str, _Link] = {}
         self._dialers: dict[str, asyncio.Task[None]] = {}
         self._open_links: set[_Link] = set()

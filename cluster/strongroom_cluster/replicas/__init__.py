@@ -1,1 +1,4 @@
-"""The comparison of replicas, and the quarantine and repair of one that differs (ADR 0110)."""
+"""The comparison of replicas, and the quarantine and repair of one that differs.
+
+See docs/design/storage.md#comparing-replicas.
+"""

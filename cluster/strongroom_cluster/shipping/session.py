@@ -1,4 +1,6 @@
-"""Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations (ADR 0047).
+"""Link sessions: symmetric keys, so that a link's frequent messages need no public-key operations.
+
+See docs/design/sites.md#link-sessions.
 
 A link is the connection between two sites, which are clusters that take part in replication.
 

@@ -1,1 +1,1 @@
-"""Stall notices: how a node whose event loop is busy keeps its role. See ADR 0049."""
+"""Stall notices: how a node whose event loop is busy keeps its role. See docs/design/consensus.md#stall-notices."""

@@ -4,7 +4,7 @@ A node's certificate contains only the node ID, which both sides of a connection
 and never writes them to disk. Keys are ECDSA P-256, which every TLS 1.3 implementation supports.
 
 The certificates do not expire. The replicated record of the CAs alone decides which are trusted, because nodes with
-wrong clocks must still be able to connect (ADR 0009).
+wrong clocks must still be able to connect (docs/design/consensus.md#sealed-nodes).
 """
 
 import datetime as dt

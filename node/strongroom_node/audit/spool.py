@@ -4,7 +4,8 @@ A request takes effect only after its record is in the spool.
 
 A segment `%016d.log` starts with a JSON line that holds the latest link of every hash chain. Each other line is one
 record: the device ID, a space, and the line to deliver. A crash may leave a partial, unacknowledged record at the end,
-which is truncated at the next start, together with the zeros that pad the latest segment (ADR 0066).
+which is truncated at the next start, together with the zeros that pad the latest segment.
+See docs/design/requests.md#lone-requests.
 
 A *cursor* is the position up to which a worker's spool was moved into this one. It is stored as the sequence number of
 a record for a device that does not exist, so it is recovered like any chain head, and earlier releases ignore it.

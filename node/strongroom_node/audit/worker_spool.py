@@ -1,7 +1,7 @@
 """A worker's spool: its audit records, from their sync until the core process has moved them to the node's spool.
 
 Each write is one frame: a marker, the payload's length and CRC-32, and the records as msgpack. The records are not
-chained yet, because a device has only one hash chain on each node (ADR 0016).
+chained yet, because a device has only one hash chain on each node (docs/design/audit-and-tools.md#auditing).
 """
 
 import os

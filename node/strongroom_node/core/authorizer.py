@@ -1,4 +1,6 @@
-"""The authorizer: the one place that decides whether a caller could send a request. See ADR 0070.
+"""The authorizer: the one place that decides whether a caller could send a request.
+
+See docs/design/access.md#authorization.
 
 It validates the token, loads the ACL, routes the path, canonicalizes names, and applies `sudo`, constraints, conditions
 and the restrictions of equivalent requests. No other module obtains a caller's ACL.

@@ -9,7 +9,10 @@ from strongroom_node.version import VAULT_VERSION, read_build_version
 from strongroom_storage.crypto.entropy import random_bytes, random_uuid
 
 PRODUCT_VERSION = f"{VAULT_VERSION}+strongroom.{read_build_version().replace('+', '.')}.ent"
-"""The version in API responses. Without `ent` after the `+`, Terraform omits settings that we implement (ADR 0053)."""
+"""The version in API responses. Without `ent` after the `+`, Terraform omits settings that we implement.
+
+See docs/design/migration.md#the-reported-version.
+"""
 
 
 async def write_initial_records(mounts: MountTable, settings: ClusterSettings, cluster_name: str, now: float) -> bool:

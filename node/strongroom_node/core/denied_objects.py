@@ -1,4 +1,7 @@
-"""Decide whether a `deny` of the caller hides an object that a report or an event would name. See ADR 0051."""
+"""Decide whether a `deny` of the caller hides an object that a report or an event would name.
+
+See docs/design/access.md#what-a-tool-may-do.
+"""
 
 import asyncio
 from collections.abc import Iterable

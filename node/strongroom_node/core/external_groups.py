@@ -1,4 +1,7 @@
-"""Decide which external groups a caller leaves at a login, without shedding a restriction. See ADR 0137."""
+"""Decide which external groups a caller leaves at a login, without shedding a restriction.
+
+See docs/design/access.md#memberships-in-external-groups.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,4 +1,7 @@
-"""Share links: wrapped copies of a secret's values, which record the secret and their sender. See ADR 0075."""
+"""Share links: wrapped copies of a secret's values, which record the secret and their sender.
+
+See docs/design/audit-and-tools.md#share-links.
+"""
 
 from typing import Final
 

@@ -2,7 +2,7 @@
 
 The active node copies events to `events/retained/<sequence>-<tenant key>` before the ring overwrites them, so that a
 write pays nothing for it. A node of an older version neither reads nor copies them. Its subscribers, and the others
-while it is active, then have only the ring. See ADR 0062.
+while it is active, then have only the ring. See docs/design/audit-and-tools.md#events.
 """
 
 import asyncio

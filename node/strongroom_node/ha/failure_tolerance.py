@@ -1,4 +1,7 @@
-"""Compute how many nodes a cluster can lose, for autopilot, `safe_to_stop` and the drill (ADR 0125)."""
+"""Compute how many nodes a cluster can lose, for autopilot, `safe_to_stop` and the drill.
+
+See docs/design/consensus.md#conditions.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 

@@ -1,4 +1,7 @@
-"""The replicated lock of a rolling restart. A second roll or a failover drill could stop another voter (ADR 0130)."""
+"""The replicated lock of a rolling restart. A second roll or a failover drill could stop another voter.
+
+See docs/design/audit-and-tools.md#rolling-restarts.
+"""
 
 import math
 from typing import Final

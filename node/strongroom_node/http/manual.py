@@ -1,4 +1,7 @@
-"""Serve the HTML manual below `/ui/manual/`. A child process renders it on the first request (ADR 0086)."""
+"""Serve the HTML manual below `/ui/manual/`. A child process renders it on the first request.
+
+See docs/design/structure.md#the-built-in-manual.
+"""
 
 import asyncio
 import gzip

@@ -1,4 +1,7 @@
-"""Decide which memberships in external groups a login may change. See ADR 0137."""
+"""Decide which memberships in external groups a login may change.
+
+See docs/design/access.md#memberships-in-external-groups.
+"""
 
 from collections.abc import Container, Iterable
 

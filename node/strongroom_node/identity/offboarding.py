@@ -1,4 +1,7 @@
-"""The record of an entity's offboarding, which invalidates all of its earlier credentials. See ADR 0090."""
+"""The record of an entity's offboarding, which invalidates all of its earlier credentials.
+
+See docs/design/access.md#offboarding.
+"""
 
 from collections.abc import Collection
 from typing import Final, Protocol

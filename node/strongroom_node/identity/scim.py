@@ -1,4 +1,4 @@
-"""The records of SCIM clients, and which entities and groups each client manages. See ADR 0089.
+"""The records of SCIM clients, and which entities and groups each client manages. See docs/design/access.md#scim.
 
 Keys under `identity/scim/`, where `<kind>` is `user` or `group`:
 

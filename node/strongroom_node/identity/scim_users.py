@@ -1,4 +1,4 @@
-"""Keep a person's logins on the entity that a SCIM client manages. See ADR 0089."""
+"""Keep a person's logins on the entity that a SCIM client manages. See docs/design/access.md#scim."""
 
 from typing import Final
 

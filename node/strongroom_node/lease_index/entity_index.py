@@ -1,4 +1,6 @@
-"""The optional index from an entity to its tokens, those that it created, and its batch tokens' leases. See ADR 0089.
+"""The optional index from an entity to its tokens, those that it created, and its batch tokens' leases.
+
+See docs/design/access.md#scim.
 
 Below `lease/`:
 

@@ -14,7 +14,7 @@ from strongroom_node.manual.markdown import ManualInvalid
 from strongroom_node.manual.sources import ROOT
 
 INDEX: Final = ROOT / "README.md"
-_UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "adr", ROOT / "release-notes"})
+_UNLISTED_DIRECTORIES: Final = frozenset({ROOT / "design", ROOT / "release-notes"})
 """These pages are built because others link to them, but are in neither the navigation nor the search."""
 
 

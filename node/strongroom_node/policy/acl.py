@@ -14,7 +14,7 @@ Only that rule applies. Rules with the same pattern in several policies are merg
 
 Conditions (control groups and MFA methods) are the exception. For them, the deciding rule is looked up in each policy
 separately, without its deny rules, and the conditions of all those rules apply. Adding a policy or a deny rule
-therefore never removes a condition. See ADR 0061.
+therefore never removes a condition. See docs/design/access.md#control-groups.
 """
 
 import math

@@ -1,4 +1,7 @@
-"""Decide which secret names a caller may see in a response, according to its ACL. No I/O. See ADR 0051."""
+"""Decide which secret names a caller may see in a response, according to its ACL. No I/O.
+
+See docs/design/access.md#what-a-tool-may-do.
+"""
 
 from enum import IntEnum
 from typing import Final

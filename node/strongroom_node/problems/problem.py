@@ -1,4 +1,4 @@
-"""A type of problem with its Prometheus alert, and one occurrence of it (ADR 0127). No I/O."""
+"""A type of problem with its Prometheus alert, and one occurrence of it (docs/design/consensus.md#problems). No I/O."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -46,7 +46,9 @@ def _find_locked_heap() -> range:
 
 
 def _release_locked_pages(heap: range) -> None:
-    """Allocate the heap's free blocks, discard their pages, and free them again (ADR 0095).
+    """Allocate the heap's free blocks, discard their pages, and free them again.
+
+    See docs/design/requests.md#memory-and-eviction.
 
     The kernel rejects `malloc_trim`'s advice for locked pages, and unlocking them could let keys reach swap.
     """

@@ -1,4 +1,7 @@
-"""The memory that a node may use, and its division among processes and caches (ADR 0095)."""
+"""The memory that a node may use, and its division among processes and caches.
+
+See docs/design/requests.md#memory-and-eviction.
+"""
 
 import os
 from pathlib import Path

@@ -1,4 +1,7 @@
-"""Keep the caches of a process within its share of the memory, and evict what is deleted or unused (ADR 0095)."""
+"""Keep the caches of a process within its share of the memory, and evict what is deleted or unused.
+
+See docs/design/requests.md#memory-and-eviction.
+"""
 
 import asyncio
 from collections.abc import Callable, Iterator

@@ -1,7 +1,7 @@
 """Keep the module paths, names, keywords and attributes of earlier releases working, with a deprecation warning.
 
 The warning names the replacement (the *successor*). The old names are resolved at run time only, so mypy rejects
-built-in code that uses one. See ADR 0055.
+built-in code that uses one. See docs/design/structure.md#the-plugin-api.
 """
 
 import functools

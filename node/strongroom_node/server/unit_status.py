@@ -1,4 +1,7 @@
-"""Report a node's state to `systemctl status`, and the liveness of its event loop to systemd's watchdog (ADR 0131)."""
+"""Report a node's state to `systemctl status`, and the liveness of its event loop to systemd's watchdog.
+
+See docs/design/seals.md#supervision-by-systemd.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""Render metrics with prometheus-client, under Vault's names and types (ADR 0103).
+"""Render metrics with prometheus-client, under Vault's names and types (docs/design/structure.md#metrics).
 
 Import this module with the first scrape, so that a server or an agent that is never scraped does not load the library.
 """

@@ -1,4 +1,4 @@
-"""Push metrics to a statsd, statsite or DogStatsD collector (ADR 0133).
+"""Push metrics to a statsd, statsite or DogStatsD collector (docs/design/structure.md#metrics).
 
 A sink reads the series that a scrape reads, so no request calls it. What it cannot send is dropped.
 """

@@ -1,4 +1,5 @@
-// Who is logged in. Tabs share the token over a BroadcastChannel, and each keeps it for a reload (ADR 0027).
+// Who is logged in. Tabs share the token over a BroadcastChannel, and each keeps it for a reload.
+// See docs/design/structure.md#the-web-ui.
 // A root token is neither shared nor kept: every script of the origin can listen on the channel.
 
 import { events, getToken, read, send, setToken } from "./api.js";

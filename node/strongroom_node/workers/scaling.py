@@ -1,7 +1,7 @@
 """Decide when a node starts or retires a worker, and when connections move between its processes. No I/O and no clock.
 
 Every condition must hold for some time, and the conditions for starting and retiring are far apart. A burst therefore
-starts no worker, and a steady load does not start and retire one in turns (ADR 0015).
+starts no worker, and a steady load does not start and retire one in turns (docs/design/requests.md#worker-processes).
 """
 
 from collections.abc import Sequence

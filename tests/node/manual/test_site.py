@@ -42,8 +42,8 @@ def test_link_to_a_missing_file_fails_the_build(tmp_path):
 
 
 def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_path):
-    index = "# Manual\n## One\n| Task | Pages |\n| Plan | [x](a.md), [y](b/README.md) |\n## Two\n- [z](b/d.md), [why](adr/1.md)"
-    titles = {"a": "`A`", "b/README": "B", "b/c": "C", "b/d": "D", "adr/1": "Why"}
+    index = "# Manual\n## One\n| Task | Pages |\n| Plan | [x](a.md), [y](b/README.md) |\n## Two\n- [z](b/d.md), [why](design/1.md)"
+    titles = {"a": "`A`", "b/README": "B", "b/c": "C", "b/d": "D", "design/1": "Why"}
     source = stage(
         tmp_path, {"docs/README.md": index, **{f"docs/{name}.md": f"# {title}" for name, title in titles.items()}}
     )
@@ -56,7 +56,7 @@ def test_navigation_is_built_from_the_index_page_and_omits_decision_records(tmp_
     files = dict(render_site(source))
     assert b'<a href="../b/c.html" aria-current="page">C</a>' in files["b/c.html"]
     assert b'href="b/index.html">y<' in files["index.html"]
-    assert b"Why" in files["adr/1.html"]
+    assert b"Why" in files["design/1.html"]
     assert b"Why" not in files["assets/index.js"]
 
 

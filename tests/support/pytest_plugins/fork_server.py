@@ -1,4 +1,6 @@
-"""A pytest plugin that makes `subprocess` fork the `strongroom` command from a preloaded parent (ADR 0102).
+"""A pytest plugin that makes `subprocess` fork the `strongroom` command from a preloaded parent.
+
+See docs/design/structure.md#forked-test-processes.
 
 The new process is a child of the test process, so signals, exit statuses and CPU accounting work as usual. A call that
 a fork cannot reproduce gets a real `exec`. So does every call in a test marked `real_exec`, or with `--real-exec`.

@@ -2,7 +2,7 @@
 
 A disk may lose data that it reported as synced, a file may be deleted, or a directory may be restored from an old
 backup. The remaining log looks valid, so the node could help elect a leader that lacks entries acknowledged to clients.
-See `docs/adr/0018-acknowledged.md`.
+See `docs/design/storage.md#the-watermark`.
 """
 
 import os

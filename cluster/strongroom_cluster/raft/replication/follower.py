@@ -124,7 +124,8 @@ class FollowerReplication:
     def on_leader_data(self, peer: str, term: int, disk_status: DiskStatus) -> None:
         """Count the leader's data as a heartbeat, because its heartbeats queue behind the data, and send a receipt.
 
-        Only timeouts are affected (ADR 0106). The message may be incomplete, so it replaces no term or leader.
+        Only timeouts are affected. The message may be incomplete, so it replaces no term or leader.
+        See docs/design/consensus.md#narrow-links.
         """
         raft = self._raft
         if term != raft.term or raft.leader not in (None, peer):

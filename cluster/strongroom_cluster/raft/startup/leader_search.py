@@ -1,4 +1,4 @@
-"""Look for a leader among the members that `peers.json` would replace (ADR 0101)."""
+"""Look for a leader among the members that `peers.json` would replace (docs/design/consensus.md#quorum-recovery)."""
 
 import asyncio
 from collections.abc import Mapping

@@ -1,6 +1,7 @@
 """Start a node's consensus, unless it is a copy of a member or its `peers.json` would split a working cluster.
 
-ADR 0123 and ADR 0101 give the reasons. Until the checks pass, the cluster port responds only to identity queries.
+docs/design/consensus.md#node-identity and docs/design/consensus.md#quorum-recovery give the reasons.
+Until the checks pass, the cluster port responds only to identity queries.
 """
 
 import asyncio

@@ -1,1 +1,4 @@
-"""The files of a `file` audit device: their rotation, and the reader that the server and the CLI share (ADR 0117)."""
+"""The files of a `file` audit device: their rotation, and the reader that the server and the CLI share.
+
+See docs/design/audit-and-tools.md#rotation-and-retention.
+"""

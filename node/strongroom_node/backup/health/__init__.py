@@ -1,1 +1,4 @@
-"""The active node's periodic check that each backup can still be recovered, and its repair (ADR 0107)."""
+"""The active node's periodic check that each backup can still be recovered, and its repair.
+
+See docs/design/backups.md#the-backup-check.
+"""

@@ -1,4 +1,7 @@
-"""The keys that survive a restore, and the explanation for a snapshot that can only bring its own (ADR 0108)."""
+"""The keys that survive a restore, and the explanation for a snapshot that can only bring its own.
+
+See docs/design/backups.md#the-current-keys-survive.
+"""
 
 import time
 from typing import Final

@@ -1,4 +1,7 @@
-"""Decide the next step of a rolling restart (ADR 0130). This module does no I/O; times are monotonic seconds."""
+"""Decide the next step of a rolling restart. This module does no I/O; times are monotonic seconds.
+
+See docs/design/audit-and-tools.md#rolling-restarts.
+"""
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

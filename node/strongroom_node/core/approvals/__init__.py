@@ -1,1 +1,4 @@
-"""Control groups: requests that wait for approval, and run once when they are unwrapped. See ADR 0061."""
+"""Control groups: requests that wait for approval, and run once when they are unwrapped.
+
+See docs/design/access.md#control-groups.
+"""

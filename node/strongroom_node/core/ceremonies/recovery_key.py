@@ -4,7 +4,7 @@ The record is a msgpack list of the public half, encrypted under a key derived f
 encrypted to the public half with HPKE (RFC 9180). The second is empty unless the recovery keys may unseal.
 
 The public half must stay secret: HPKE does not authenticate the sender, so anyone who knows it could encrypt a root key
-of their own. See docs/adr/0076-several-seals-and-recovery-unseal.md.
+of their own. See docs/design/seals.md#several-seals.
 """
 
 import hmac

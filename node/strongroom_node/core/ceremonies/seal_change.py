@@ -3,7 +3,7 @@
 The staged seal is the one that a configuration reload has read, and that is not in use yet. If there is none, the seals
 in use are the target, provided that they differ from the stored ones. The root key is taken
 from memory, and a threshold of recovery (or unseal) keys authorizes the change.
-See docs/adr/0022-online-seal-change.md.
+See docs/design/seals.md#online-seal-change.
 """
 
 from collections.abc import Callable, Mapping, Sequence

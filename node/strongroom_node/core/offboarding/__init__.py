@@ -1,1 +1,4 @@
-"""Offboarding: find what a person holds (`holdings.py`), and revoke it (`service.py`). See ADR 0090."""
+"""Offboarding: find what a person holds (`holdings.py`), and revoke it (`service.py`).
+
+See docs/design/access.md#offboarding.
+"""

@@ -1,7 +1,8 @@
 """Limit the requests that start in one iteration of the event loop. The others wait in a fair queue.
 
 Short iterations keep Raft's messages, health checks and handshakes responsive at any load. The number of requests in
-flight is not limited, so watches, slow external systems and distant nodes do not lower the throughput. See ADR 0104.
+flight is not limited, so watches, slow external systems and distant nodes do not lower the throughput.
+See docs/design/requests.md#overload.
 """
 
 import asyncio

@@ -3,7 +3,8 @@
 Each uninitialized node repeatedly polls all nodes in `retry_join`. If all are empty, the one with the lowest ID
 publishes a claim, which announces that it intends to initialize the cluster, and polls again. If the same processes
 respond, and all are still empty and have no claim, that node is the bootstrap node and initializes the cluster.
-ADR 0064 explains why there is at most one bootstrap node, and none while a cluster exists.
+docs/design/seals.md#self-initialization explains why there is at most one bootstrap node,
+and none while a cluster exists.
 
 A node without `initialize` stanzas is no candidate. It blocks the election until it has *deferred*, after which it
 rejects `sys/init`.

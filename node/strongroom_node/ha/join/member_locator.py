@@ -1,4 +1,7 @@
-"""Find unreachable members through the `retry_join` targets, and respond to other members' queries (ADR 0113)."""
+"""Find unreachable members through the `retry_join` targets, and respond to other members' queries.
+
+See docs/design/consensus.md#address-changes.
+"""
 
 import asyncio
 import base64

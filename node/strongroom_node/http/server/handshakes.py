@@ -1,7 +1,7 @@
 """Start TLS handshakes after requests, fairly between clients, and only for clients that are still connected.
 
 A handshake costs several reads, and a client that times out reconnects. Without this queue, handshakes for clients that
-have left displace all requests, and so cause further timeouts. See ADR 0104.
+have left displace all requests, and so cause further timeouts. See docs/design/requests.md#overload.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Make clients reconnect while this node fails its health check (ADR 0005).
+"""Make clients reconnect while this node fails its health check (docs/design/structure.md#the-http-server).
 
 A load balancer that passes TLS through applies its health checks only to new connections. A client with an open
 connection stays on a failed node until the node closes that connection.

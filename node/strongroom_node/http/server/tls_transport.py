@@ -1,4 +1,6 @@
-"""Serve TLS over a socket's transport, with small buffers, and with TCP's half-close and backpressure (ADR 0135).
+"""Serve TLS over a socket's transport, with small buffers, and with TCP's half-close and backpressure.
+
+See docs/design/structure.md#the-tls-transport.
 
 OpenSSL implements all of TLS. This module only moves bytes between it, the socket and the application's protocol.
 """

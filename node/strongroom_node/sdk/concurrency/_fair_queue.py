@@ -4,7 +4,7 @@ A source is a path, such as (tenant, mount, address, caller). The paths form a t
 many addresses at one mount take no turns from another mount.
 
 A long wait alone is not overload: it may be a batch of patient clients on a slow host. A source is overloaded while it
-keeps losing items, because its clients disconnect or the queue stays full. See ADR 0104.
+keeps losing items, because its clients disconnect or the queue stays full. See docs/design/requests.md#overload.
 """
 
 import math

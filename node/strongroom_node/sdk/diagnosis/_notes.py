@@ -1,4 +1,6 @@
-"""What an auth method reports to a test login, beyond the error that every caller gets. See ADR 0085.
+"""What an auth method reports to a test login, beyond the error that every caller gets.
+
+See docs/design/access.md#test-logins.
 
 Outside `sys/test-login` nothing is recorded. A note may quote the caller's own credential's claims and the error code
 of an external system, but no secret, no value of a role, and no other text from an external system.

@@ -1,4 +1,7 @@
-"""What an auth method reports about a caller's groups, apart from an accepted login. See ADR 0137."""
+"""What an auth method reports about a caller's groups, apart from an accepted login.
+
+See docs/design/access.md#memberships-in-external-groups.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,7 @@
-"""The values of `Path.reaches`: which objects a route accesses besides those that its own path names. See ADR 0070."""
+"""The values of `Path.reaches`: which objects a route accesses besides those that its own path names.
+
+See docs/design/access.md#authorization.
+"""
 
 from enum import Enum
 from typing import NamedTuple

@@ -1,1 +1,4 @@
-"""Initialization from the `initialize` stanzas (ADR 0064). Imported only by a node that may take part."""
+"""Initialization from the `initialize` stanzas. Imported only by a node that may take part.
+
+See docs/design/seals.md#self-initialization.
+"""

@@ -1,4 +1,7 @@
-"""Lets another node initialize the cluster from its `initialize` stanzas, if this node has none (ADR 0064)."""
+"""Lets another node initialize the cluster from its `initialize` stanzas, if this node has none.
+
+See docs/design/seals.md#self-initialization.
+"""
 
 import asyncio
 import os

@@ -1,7 +1,8 @@
 """`sys/move`: move or copy a KV v2 secret or folder, with all versions, in one transaction.
 
 A scan that yields to other requests first authorizes and checks every secret. The transaction then rereads each
-record, so it includes concurrent writes, and fails if a secret was added or removed. See ADR 0032.
+record, so it includes concurrent writes, and fails if a secret was added or removed.
+See docs/design/audit-and-tools.md#moving-secrets.
 """
 
 from collections.abc import Generator, Iterator

@@ -1,4 +1,7 @@
-"""The capabilities that moving or copying a KV v2 secret needs. No I/O. See ADR 0051."""
+"""The capabilities that moving or copying a KV v2 secret needs. No I/O.
+
+See docs/design/access.md#what-a-tool-may-do.
+"""
 
 from typing import Final, NamedTuple
 

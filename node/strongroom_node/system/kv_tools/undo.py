@@ -1,7 +1,7 @@
 """`sys/undo`: return a KV v2 secret or folder to its state at an earlier time, without rewriting its history.
 
 An incremental scan plans and authorizes each undo. If a secret changes before the transaction, its plan is
-recomputed, and the request fails unless the plan is the same. See ADR 0033.
+recomputed, and the request fails unless the plan is the same. See docs/design/audit-and-tools.md#undo-and-the-trash.
 """
 
 import heapq

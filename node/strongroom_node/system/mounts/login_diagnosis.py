@@ -1,4 +1,6 @@
-"""`sys/test-login`: run a login for an operator, and report its result or the reason for its failure. See ADR 0085.
+"""`sys/test-login`: run a login for an operator, and report its result or the reason for its failure.
+
+See docs/design/access.md#test-logins.
 
 The login passes through the pipeline as an inline login, so it is audited, rate-limited and counted toward lockouts,
 and its token is never stored.

@@ -1,4 +1,4 @@
-"""`sys/offboard/`: the plan, the report and the offboarding of a person. See ADR 0090.
+"""`sys/offboard/`: the plan, the report and the offboarding of a person. See docs/design/access.md#offboarding.
 
 The handlers are imported on first use, so that they add nothing to the server's start.
 """

@@ -1,1 +1,4 @@
-"""Find the requests that the same policies decide differently here and in Vault or OpenBao. See ADR 0120."""
+"""Find the requests that the same policies decide differently here and in Vault or OpenBao.
+
+See docs/design/migration.md#comparing-policies.
+"""

@@ -1,4 +1,5 @@
-// The problems that the server reports (ADR 0127). The login shows them too, so this module imports little.
+// The problems that the server reports. The login shows them too, so this module imports little.
+// See docs/design/consensus.md#problems.
 
 import { send } from "../api.js";
 import { formatSpan, formatTime } from "../format.js";

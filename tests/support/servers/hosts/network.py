@@ -1,4 +1,6 @@
-"""Boot Debian hosts with systemd and SSH, on a bridge that has no route to anything else (ADR 0129).
+"""Boot Debian hosts with systemd and SSH, on a bridge that has no route to anything else.
+
+See docs/design/structure.md#hosts-with-systemd.
 
 One process holds the namespaces of the bridge, the mounts and all processes. It exits when its standard input closes,
 so the hosts also end with a test process that is killed.

@@ -1,4 +1,7 @@
-"""`identity/scim/client/{name}/link`: an administrator hands existing entities and groups to a client. See ADR 0089."""
+"""`identity/scim/client/{name}/link`: an administrator hands existing entities and groups to a client.
+
+See docs/design/access.md#scim.
+"""
 
 from hashlib import sha256
 from typing import Any, Final

@@ -1,1 +1,1 @@
-"""The `aws`, `azure` and `gce` providers of `auto_join` (ADR 0064)."""
+"""The `aws`, `azure` and `gce` providers of `auto_join` (docs/design/seals.md#self-initialization)."""

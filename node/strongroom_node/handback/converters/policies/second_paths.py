@@ -42,7 +42,10 @@ def _list_openbao_declarations(mount: Mount) -> Iterable[Path]:
 
 
 def iter_restricted_routes(rules: Sequence[PathRule], routes: Sequence[Query]) -> Iterator[str]:
-    """Yield the patterns of OpenBao's routes that the rules block only through an equivalent request (ADR 0070)."""
+    """Yield the patterns of OpenBao's routes that the rules block only through an equivalent request.
+
+    See docs/design/access.md#authorization.
+    """
     acl = ACL(RuleTable(("", rule.path, rule) for rule in rules))  # a template stays in the path, as its own name
     for route in routes:
         for name in _list_names(rules, route):

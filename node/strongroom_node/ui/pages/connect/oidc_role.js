@@ -1,6 +1,7 @@
 // The one role through which all teams of an OIDC mount log in. This module does no I/O.
 //
-// The role admits the teams' groups, and each team's policies are on its external group. See ADR 0115.
+// The role admits the teams' groups, and each team's policies are on its external group.
+// See docs/design/access.md#guided-single-sign-on.
 
 // Without this claim, a user who can edit their address could log in as another person's entity. Cognito sends text.
 const VERIFIED_EMAIL = { email_verified: [true, "true"] };
