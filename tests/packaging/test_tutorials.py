@@ -32,7 +32,8 @@ def build_environment(*tools: str, debian: str | None = None) -> dict[str, str]:
 
 def test_readme_reads_a_secret_from_the_shell_and_from_python(tmp_path):
     _, quick_start = read_quick_start()
-    (program,) = re.findall(r"^```python\n(.*?)^```$", (PROJECT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    page = (PROJECT / "docs/reference/python-client.md").read_text()
+    (program,) = re.findall(r"^```python\n(import hvac.*?)^```$", page, re.MULTILINE | re.DOTALL)
     steps = [quick_start, Step(f"python <<'END'\n{program}END\n", "{'user': 'app'}"), Step("kill %1\nwait %1\n")]
     run_steps(steps, tmp_path, build_environment())
 
