@@ -181,7 +181,7 @@ AWS_INCOMPLETE_KEY: Final = Difference(
     strongroom="Rejected",
     vault="Accepted",
     openbao=NOT_COMPARED,
-    takeover=NO_EFFECT,
+    takeover=Effect(Action.OMIT),
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
@@ -190,7 +190,7 @@ CONSUL_WITHOUT_ADDRESS: Final = Difference(
     strongroom="Rejected: `CONSUL_HTTP_*` variables are not read",
     vault="Accepted",
     openbao=NOT_COMPARED,
-    takeover=NO_EFFECT,
+    takeover=Effect(Action.OMIT),
     handback=MOUNT_OMITTED,
     is_tested=False,
 )

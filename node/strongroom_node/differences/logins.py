@@ -325,7 +325,7 @@ AWS_INVALID_SETTINGS: Final = Difference(
     strongroom="Rejected",
     vault="Accepted",
     openbao=NOT_COMPARED,
-    takeover=NO_EFFECT,
+    takeover=Effect(Action.OMIT),
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
