@@ -254,7 +254,10 @@ class Site(Cluster):
         """Wait until all members are voters, and each one without an outage serves reads, if it reaches the leader."""
         for node in self.available:
             self.wait(lambda node=node: self._is_serving(node), f"{node.name} serves")
-        self.wait(lambda: self.voters() == set(self.nodes), "all members vote")
+        self.wait(self._has_all_members, "all members vote")
+
+    def _has_all_members(self) -> bool:
+        return self.voters() == set(self.nodes)
 
     def _is_serving(self, node: Node) -> bool:
         if self._find_role(node) and node.request("GET", "auth/token/lookup-self", token=self.token).status == 200:

@@ -47,6 +47,10 @@ class DatabaseSite(Site):
     def voters(self) -> set[str]:
         return set(self.servers())
 
+    def _has_all_members(self) -> bool:
+        """Allow for a new node, which removes the records of stopped ones until they return."""
+        return {node.name for node in self.available} <= self.voters() <= set(self.nodes)
+
     def format(self) -> int:
         return self.call("GET", "sys/ha-status").body["storage_format"]["current"]
 
