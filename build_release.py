@@ -35,7 +35,7 @@ def find_obstacle(project: Path, version: str) -> str:
 def require_release_run(project: Path) -> None:
     """Exit unless every group of `.ci/run release` has passed on the current commit."""
     # The script's standard error lists what failed before it passed.
-    if missing := subprocess.check_output([project / ".ci/run", "missing"], text=True).split():
+    if missing := subprocess.check_output([project / ".ci/run", "missing"], text=True).split():  # noqa: S603 - our script
         raise SystemExit(f"these have not passed on this commit: {', '.join(missing)}. Run `.ci/run release` first")
 
 
