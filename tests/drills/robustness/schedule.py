@@ -26,18 +26,11 @@ UNIQUE_OUTAGES = ("corrupt-file", "stale-peers-json", "standby-link")
 """Not drawn twice for a round. For example, two of three journals may hold the only copies of a write."""
 DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage", "copied-nodes", "slow-dns")
 """Faults that any action must tolerate."""
-RELEASE_FAULTS = (
-    "kill",
-    "pause",
-    "partition",
-    "full-disk",
-    "hung-disk",
-    "slow-link",
-    "clock-step",
-    "burst",
-    "bucket-outage",
-)
-"""The faults that the earlier releases of an upgrade tolerate too."""
+RELEASE_FAULTS = ("kill", "pause", "partition", "hung-disk", "slow-link", "clock-step", "burst", "bucket-outage")
+"""The faults that the earlier releases of an upgrade tolerate too.
+
+Before 0.7.0, a leader does not hand over if a full disk stops its audit spool before it stops a write.
+"""
 DATABASE_ACTIONS = ("synchronous-failover", "lagging-failover", "dump")
 """No fault starts during an action, so the node that wrote the entries that a failover loses is still running."""
 QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node", *DATABASE_ACTIONS)
