@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from support.harness.manual import list_anchors
 
 PROJECT = Path(__file__).resolve().parents[2]
 PAGES = {path.name: path for path in (PROJECT / "docs/design").glob("*.md")}
@@ -18,10 +19,7 @@ def test_architecture_lists_each_design_page():
 
 @pytest.mark.integration
 def test_every_section_that_the_code_cites_exists():
-    targets = set(PAGES)
-    for name, page in PAGES.items():
-        for heading in re.findall(r"(?m)^#+ (.+)$", page.read_text()):
-            targets.add(f"{name}#" + re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-"))
+    targets = set(PAGES) | {f"{name}#{anchor}" for name, page in PAGES.items() for anchor in list_anchors(page)}
     references = {
         reference: path
         for directory in SOURCE_DIRECTORIES

@@ -103,3 +103,8 @@ def read_quick_start() -> tuple[str, Step]:
     """Return the README's install command, and the step that must then print the secret."""
     install, use = read_steps(PROJECT / "README.md")
     return install.commands, replace(use, output="... s3cret")
+
+
+def list_anchors(document: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.+)$", document.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
