@@ -11,8 +11,8 @@ from typing import Final
 from strongroom_cluster.database.decision import LEASE_SECONDS
 from strongroom_cluster.database.store import STAGED_DIRECTORY, DatabaseSettings, DatabaseStore, open_database_store
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN
+from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.recovery import StoreDirectory
-from strongroom_cluster.replicas.quarantine import MARKER_FILE
 from strongroom_cluster.transfer import ExportedState, TransferRejected, open_state
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_verify import verify_file

@@ -13,9 +13,9 @@ from strongroom_cluster.database.port import DatabaseDiverged, DatabaseUnreachab
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.database.transfer import open_local_copy_state
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
+from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.network import peer_connections
 from strongroom_cluster.network.identity import LogPosition
-from strongroom_cluster.replicas.quarantine import MARKER_FILE
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_storage.errors import StorageError
 
