@@ -36,14 +36,14 @@ async def test_active_time_is_set_before_the_active_duties_start_and_is_unchange
 
 
 @pytest.mark.parametrize("restriction", [*Condition, "sealed", "removed", "secondary"])
-async def test_listeners_skip_the_health_check_only_without_any_restriction(restriction):
+async def test_listeners_skip_the_health_check_only_without_any_restriction(restriction, monkeypatch):
     async with running_node() as node:
         core = node.core
         assert (core.has_no_restriction, is_healthy(core)) == (True, True)
         if restriction == "sealed":
             await core.seal_manager.seal()
         elif restriction == "removed":
-            core.cluster.is_removed = True
+            monkeypatch.setattr(type(core.cluster), "is_removed", True)
         elif restriction == "secondary":
             core.replication.gate.is_restricted = True
         else:
