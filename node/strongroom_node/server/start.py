@@ -39,6 +39,7 @@ from strongroom_node.server.registrations import create_publishers, create_state
 from strongroom_node.server.unit_status import format_status, read_watchdog_seconds, report_status
 from strongroom_node.telemetry.deprecations import log_deprecated_names
 from strongroom_node.telemetry.log import ServerLog
+from strongroom_node.telemetry.log_output import LogOutput
 from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
 
@@ -203,11 +204,9 @@ def _reload_node(node: ServerNode) -> None:
 
 
 def _print_line(text: str, stream: TextIO | None = None) -> None:
-    """Print a line, ignoring a closed or broken stream."""
-    try:
-        print(text, file=stream or sys.stdout, flush=True)
-    except (OSError, ValueError):
-        return
+    """Print a line, ignoring a closed, broken or blocked stream."""
+    if stream := stream or sys.stdout:  # None if the process started without the descriptor
+        LogOutput(stream).write(f"{text}\n")
 
 
 def _format_error(error: Exception) -> str:

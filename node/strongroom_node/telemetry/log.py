@@ -13,6 +13,7 @@ import structlog
 from strongroom_node.process.journal import add_priority, is_journal
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
+from strongroom_node.telemetry.log_output import LogOutput
 
 LEVELS: Final[Mapping[str, int]] = {"trace": 0, "debug": 10, "info": 20, "warn": 30, "error": 40}
 _LEVEL_ALIASES: Final = {"warning": "warn", "err": "error", "notice": "info"}
@@ -125,8 +126,10 @@ class ServerLog:
         `stream` defaults to standard error. `get_tenant_id` returns the ID of a line's namespace, or "".
         """
         self._get_tenant_id = get_tenant_id
-        self._stream = sys.stderr if stream is None else stream
-        self._is_journal = is_journal(self._stream)
+        stream = sys.stderr if stream is None else stream
+        self.output = LogOutput(stream)
+        self._reported_lines_lost = 0
+        self._is_journal = is_journal(stream)
         self._now = now
         self._default_level = settings.level
         self._logger_levels: dict[str, str] = {}
@@ -206,13 +209,14 @@ class ServerLog:
         if level_number < self._get_output_threshold(name):
             return
         line = self._format(entry)
-        try:
-            self._stream.write(add_priority(line, level) if self._is_journal else line)
-            self._stream.flush()
-        except (OSError, ValueError):  # the stream is closed
-            pass
+        lines_lost = self.output.lines_lost
+        self.output.write(add_priority(line, level) if self._is_journal else line)
         if self._file is not None:
             self._file.write(line)
+        if self._reported_lines_lost < lines_lost == self.output.lines_lost and not self.output.is_blocked:
+            count = lines_lost - self._reported_lines_lost
+            self._reported_lines_lost = lines_lost
+            self.write("warn", "telemetry", "standard error did not accept log lines", {"lines_lost": count})
 
     def subscribe(self, subscriber: Callable[[LogMessage], None], level: str) -> Callable[[], None]:
         """Call `subscriber` with every message at or above `level`, and return a function that unsubscribes it.
@@ -230,8 +234,8 @@ class ServerLog:
 
     @property
     def lines_lost(self) -> int:
-        """Return the number of lines that could not be written to the log file."""
-        return 0 if self._file is None else self._file.lines_lost
+        """Return the number of lines that could not be written to standard error or the log file."""
+        return self.output.lines_lost + (0 if self._file is None else self._file.lines_lost)
 
     def reopen(self) -> None:
         """Reopen the log file after external rotation."""
