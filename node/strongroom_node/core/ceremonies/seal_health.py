@@ -16,9 +16,8 @@ from strongroom_storage.errors import StorageError
 from strongroom_storage.seal.errors import UnwrapFailed
 from strongroom_storage.seal.protocol import Seal
 
-HEALTHY_INTERVAL_SECONDS: Final = 600.0
-UNHEALTHY_INTERVAL_SECONDS: Final = 60.0
-"""The intervals between health checks, as in Vault."""
+CHECK_INTERVAL_SECONDS: Final = 60.0
+"""Vault's interval for an unhealthy seal. It applies to a healthy one too, because `safe_to_stop` uses the result."""
 
 log = structlog.get_logger("core")
 
@@ -61,19 +60,18 @@ class SealHealthMonitor:
     async def run(self, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
         """Check the seals until canceled."""
         while True:
-            await sleep(await self.check_health())
+            await self.check_health()
+            await sleep(CHECK_INTERVAL_SECONDS)
 
-    async def check_health(self) -> float:
-        """Check each seal once, and return the seconds until the next check."""
+    async def check_health(self) -> None:
+        """Check each seal once."""
         results = await asyncio.gather(*map(self._check_member, self._members))
         if not any(results):
-            return UNHEALTHY_INTERVAL_SECONDS
+            return
         try:
             await self._rewrap_keys()
         except StorageError as error:
             log.warning("rewrapping the stored keys failed", reason=str(error))
-            return UNHEALTHY_INTERVAL_SECONDS
-        return HEALTHY_INTERVAL_SECONDS if all(results) else UNHEALTHY_INTERVAL_SECONDS
 
     async def _check_member(self, member: NamedSeal) -> bool:
         reason = await self._find_problem(member)

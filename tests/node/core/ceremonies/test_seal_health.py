@@ -5,11 +5,7 @@ from structlog.testing import capture_logs
 from support.fakes.kms import FakeKMS
 from support.harness.ceremonies import CeremonyHarness
 
-from strongroom_node.core.ceremonies.seal_health import (
-    HEALTHY_INTERVAL_SECONDS,
-    UNHEALTHY_INTERVAL_SECONDS,
-    SealHealthMonitor,
-)
+from strongroom_node.core.ceremonies.seal_health import SealHealthMonitor
 from strongroom_node.core.ceremonies.stored_keys import RECOVERY_KEY_PATH, ROOT_KEY_PATH
 from strongroom_storage.errors import LogFailed, NotActive
 from strongroom_storage.seal.errors import SealUnavailable
@@ -40,16 +36,16 @@ def read_key_ids(harness):
 
 async def test_outage_is_logged_once_and_its_duration_is_tracked(kms, harness):
     watch = harness.seal_manager.health_monitor
-    assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
+    await watch.check_health()
     kms.failure = SealUnavailable("connection refused")
     with capture_logs() as logs:
-        assert await watch.check_health() == UNHEALTHY_INTERVAL_SECONDS
+        await watch.check_health()
         harness.time += 60
-        assert await watch.check_health() == UNHEALTHY_INTERVAL_SECONDS
+        await watch.check_health()
         harness.time += 30
         assert harness.seal_manager.seal_unreachable_seconds == 90
         kms.failure = None
-        assert await watch.check_health() == HEALTHY_INTERVAL_SECONDS
+        await watch.check_health()
     assert harness.seal_manager.seal_unreachable_seconds == 0
     assert [(entry["log_level"], entry["event"]) for entry in logs] == [
         ("warning", "seal is not healthy"),
@@ -63,7 +59,7 @@ async def test_stored_keys_are_rewrapped_in_one_commit_after_a_kms_rotation(kms,
     assert read_key_ids(harness) == {"key:v1"}
     kms.rotate()
     before = harness.store.applied_index
-    assert await harness.seal_manager.health_monitor.check_health() == HEALTHY_INTERVAL_SECONDS
+    await harness.seal_manager.health_monitor.check_health()
     assert read_key_ids(harness) == {"key:v2"}
     assert harness.store.applied_index == before + 1
     await harness.seal_manager.health_monitor.check_health()
@@ -94,19 +90,21 @@ async def test_standby_leaves_rewrapping_to_the_active_node(kms, harness, monkey
 
     kms.rotate()
     monkeypatch.setattr(harness.store.group_commit, "admit", reject)
-    assert await harness.seal_manager.health_monitor.check_health() == HEALTHY_INTERVAL_SECONDS
+    with capture_logs() as logs:
+        await harness.seal_manager.health_monitor.check_health()
+    assert logs == []
     assert read_key_ids(harness) == {"key:v1"}
     monkeypatch.undo()
     await harness.seal_manager.maintain_seal()  # as when it becomes active
     assert read_key_ids(harness) == {"key:v2"}
 
 
-async def test_failed_rewrap_is_logged_and_retried_after_the_unhealthy_check_interval(kms):
+async def test_failed_rewrap_is_logged(kms):
     async def rewrap():
         raise LogFailed("disk full")
 
     with capture_logs() as logs:
-        assert await SealHealthMonitor(kms.seal(), rewrap).check_health() == UNHEALTHY_INTERVAL_SECONDS
+        await SealHealthMonitor(kms.seal(), rewrap).check_health()
     assert [entry["event"] for entry in logs] == ["rewrapping the stored keys failed"]
 
 
@@ -115,3 +113,17 @@ async def test_sealed_node_does_not_rewrap(kms, harness):
     await harness.seal_manager.seal()
     await harness.seal_manager.health_monitor.check_health()
     assert read_key_ids(harness) == {"key:v1"}
+
+
+@pytest.mark.parametrize("failing", ["nothing", "seal", "rewrap"])
+async def test_seal_is_checked_every_minute(kms, failing):
+    async def rewrap():
+        if failing == "rewrap":
+            raise LogFailed("disk full")
+
+    async def sleep(seconds):
+        raise TimeoutError(seconds)
+
+    kms.failure = SealUnavailable("denied") if failing == "seal" else None
+    with pytest.raises(TimeoutError, match=r"^60\.0$"):
+        await SealHealthMonitor(kms.seal(), rewrap).run(sleep)
