@@ -33,10 +33,10 @@ _NOT_AFTER_METRIC: Final = "listener.certificate.ends"
 
 
 def iter_certificates(listeners: Iterable[Listener]) -> Iterator[tuple[str, float, float]]:
-    """Yield the label of each TLS listener, with the start and the end of its certificate's validity."""
+    """Yield the label of each TLS listener, with the validity of the first certificate of its chain to expire."""
     for listener in listeners:
-        if isinstance(listener.tls_context, ServerContext) and listener.tls_context.validity is not None:
-            yield listener.settings.label, *listener.tls_context.validity
+        if isinstance(listener.tls_context, ServerContext) and listener.tls_context.chain_validity is not None:
+            yield listener.settings.label, *listener.tls_context.chain_validity
 
 
 def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[MetricReading]:

@@ -229,12 +229,18 @@ DECLARED: Final = (
     ),
     MetricDeclaration("identity.num_entities", "gauge", "Entities", ("cluster",)),
     MetricDeclaration(
-        "listener.certificate.begins", "gauge", "Unix time from which a listener's certificate is valid", ("listener",)
+        "listener.certificate.begins",
+        "gauge",
+        "Unix time from which the first certificate to expire in a listener's chain is valid",
+        ("listener",),
     ),
     MetricDeclaration(
-        "listener.certificate.ends", "gauge", "Unix time at which a listener's certificate expires", ("listener",)
+        "listener.certificate.ends",
+        "gauge",
+        "Unix time at which a listener's certificate or its chain expires",
+        ("listener",),
     ),
-    MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to the log file"),
+    MetricDeclaration("log.lines.lost", "counter", "Lines that could not be written to standard error or the log file"),
     MetricDeclaration("mysql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
     MetricDeclaration(
         "overload.rejected",

@@ -1,3 +1,4 @@
+import time
 from dataclasses import fields
 from ipaddress import ip_network
 from pathlib import Path
@@ -12,9 +13,11 @@ from strongroom_node.http.deferred_body import DeferredBody
 from strongroom_node.http.server.tls import create_tls_context, reload_certificates
 from strongroom_node.http.settings import JSONLimits, Timeouts
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.server.diagnosis.network import _check_certificate
 from strongroom_node.server.listeners import (
     build_listener_settings,
     collect_certificate_metrics,
+    has_invalid_certificate,
     log_unusable_certificates,
 )
 from strongroom_node.telemetry.metrics import MetricReading
@@ -147,3 +150,24 @@ async def test_max_request_json_memory_also_limits_a_short_body():
     assert await DeferredBody(b'{"a":1}', "", limits).decode(is_authenticated=True) == {"a": 1}
     with pytest.raises(BadRequest, match="more than 200 bytes of estimated memory"):
         await DeferredBody(b'{"a":[{}]}', "", limits).decode(is_authenticated=True)
+
+
+@pytest.mark.parametrize(
+    ("names", "first"),
+    [("short", "short"), ("upper renewed", "upper"), ("renewed short", "leaf"), ("renewed unrelated", "leaf")],
+)
+def test_first_certificate_of_the_chain_to_expire_is_reported(tmp_path, names, first):
+    now = time.time()
+    upper = SampleCA("Upper", SampleCA(now=now, days=400), now, days=7)
+    short = SampleCA("Issuing", upper, now, days=5)
+    issued = {"upper": upper, "short": short, "leaf": short.issue(days=300), "unrelated": SampleCA("Other")}
+    issued["renewed"] = SampleCA("Issuing", upper, now, short.key, days=400)
+    (tmp_path / "crt").write_text("".join(issued[name].pem for name in ("leaf", *names.split())))
+    (tmp_path / "key").write_text(issued["leaf"].key_pem)
+    config = ListenerConfig(address="127.0.0.1:8200", tls_cert_file=f"{tmp_path}/crt", tls_key_file=f"{tmp_path}/key")
+    settings = build_listener_settings(config, 90.0)
+    listener = SimpleNamespace(tls_context=create_tls_context(settings.tls), settings=settings)
+    _, not_after = collect_certificate_metrics([listener])
+    assert not_after.value == issued[first].certificate.not_valid_after_utc.timestamp()
+    assert len(list(_check_certificate(config, ""))) == (first != "leaf")
+    assert not has_invalid_certificate([listener], "", now + 10 * DAY.total_seconds())

@@ -1,6 +1,8 @@
 """A listener's TLS configuration, with certificates that can be reloaded at runtime."""
 
 import ssl
+from contextlib import suppress
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -40,6 +42,8 @@ class ServerContext(ssl.SSLContext):
     current: ssl.SSLContext
     validity: tuple[float, float] | None
     """The certificate's `not_before` and `not_after` in Unix seconds, or None if they cannot be parsed."""
+    chain_validity: tuple[float, float] | None
+    """The validity of the chain's first certificate to expire. Clients may know another path, so it only warns."""
     names: frozenset[str]
     """The certificate's SANs."""
     initial_names: frozenset[str]
@@ -51,7 +55,7 @@ def create_tls_context(settings: TLSSettings) -> ServerContext:
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     _configure_context(context, settings)
     context.current = context
-    context.validity, context.names = _read_validity_and_names(settings.certificate)
+    _inspect_certificates(context, settings.certificate)
     context.initial_names = context.names
     return context
 
@@ -126,16 +130,35 @@ def reload_certificates(context: ssl.SSLContext, settings: TLSSettings) -> None:
     _configure_context(new_context, settings)
     context.current = new_context
     context.sni_callback = _switch_to_current_context  # not earlier: it adds 3 to 5 % to a new connection
-    context.validity, context.names = _read_validity_and_names(settings.certificate)
+    _inspect_certificates(context, settings.certificate)
 
 
-def _read_validity_and_names(certificate_path: Path) -> tuple[tuple[float, float] | None, frozenset[str]]:
-    try:
-        certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
-    except (OSError, ValueError):  # OpenSSL accepted the certificate, which is what matters
-        return None, frozenset()
-    validity = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
-    return validity, _list_names(certificate)
+def _inspect_certificates(context: ServerContext, certificate_path: Path) -> None:
+    context.validity = context.chain_validity = None
+    context.names = frozenset()
+    with suppress(OSError, ValueError):  # OpenSSL accepted the certificates, which is what matters
+        pem = certificate_path.read_bytes()
+        leaf = x509.load_pem_x509_certificate(pem)
+        context.validity = context.chain_validity = _get_validity(leaf)
+        context.names = _list_names(leaf)
+        context.chain_validity = _get_validity(find_first_to_expire(x509.load_pem_x509_certificates(pem)))
+
+
+def _get_validity(certificate: x509.Certificate) -> tuple[float, float]:
+    return certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+
+
+def find_first_to_expire(certificates: list[x509.Certificate]) -> x509.Certificate:
+    """Return the earliest to expire among the first certificate and its issuers. Unrelated ones do not count.
+
+    Of several certificates for one CA, clients can use the one that lasts longest.
+    """
+    get_expiry = attrgetter("not_valid_after_utc")
+    issuers = {each.subject: each for each in sorted(certificates[1:], key=get_expiry)}
+    chain = certificates[:1]
+    while issuers and chain[-1].issuer != chain[-1].subject and chain[-1].issuer in issuers:
+        chain.append(issuers.pop(chain[-1].issuer))
+    return min(chain, key=get_expiry)
 
 
 def _list_names(certificate: x509.Certificate) -> frozenset[str]:

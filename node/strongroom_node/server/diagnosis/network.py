@@ -14,7 +14,7 @@ from strongroom_node.config.addresses import split_address
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.http.server.sockets import bind_tcp
-from strongroom_node.http.server.tls import TLSInvalid, create_tls_context
+from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, find_first_to_expire
 from strongroom_node.server.certificates import load_stored_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import build_listener_settings
@@ -62,11 +62,13 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     try:
         if settings is not None:
             create_tls_context(settings)
-        certificate = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())[0]
+        chain = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())
+        first_to_expire = find_first_to_expire(chain)
     except (TLSInvalid, OSError, ValueError) as error:
         yield failure(component, str(error), "Install a valid certificate and key that the server's user can read.")
         return
     now = dt.datetime.now(dt.UTC)
+    certificate = chain[0]
     not_after = certificate.not_valid_after_utc
     repair = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
@@ -78,6 +80,10 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
         yield failure(component, text, "Check the clock of this machine: timedatectl")
     elif not_after <= now + dt.timedelta(days=EXPIRY_WARNING_DAYS) and not listener.tls_pki_path:
         yield warning(component, f"the certificate expires on {not_after:%Y-%m-%d}", repair)
+    chain_not_after = first_to_expire.not_valid_after_utc
+    if chain_not_after < min(not_after, now + dt.timedelta(days=EXPIRY_WARNING_DAYS)):
+        text = f"the CA {first_to_expire.subject.rfc4514_string()} is valid only until {chain_not_after:%Y-%m-%d}"
+        yield warning(component, text, f"Replace the chain in {listener.tls_cert_file}, then send the server a SIGHUP.")
     if public_host and not is_valid_for_host(certificate, public_host):
         text = f"the certificate is not valid for {public_host}, the host in api_addr"
         yield warning(component, text, "Issue a certificate for that name, or change api_addr.")
