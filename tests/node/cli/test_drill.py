@@ -86,6 +86,13 @@ def test_a_passing_drill_reports_the_failover_and_removes_the_mount(strongroom, 
     assert vault.paths()[-1] == "DELETE sys/drill"
 
 
+def test_drill_without_a_failover_fails(strongroom, vault):
+    vault.outcome["successor"] = "n0"
+    outcome = run_drill(strongroom)
+    assert (outcome.code, "Passed" in outcome.out) == (1, False)
+    assert "Failed: n0 is still active" in outcome.out
+
+
 def test_a_lost_write_fails_the_drill(strongroom, vault):
     vault.lost_key = "key-1"
     outcome = run_drill(strongroom, "-format=json")

@@ -16,6 +16,7 @@ const LOAD = {
 export function drillFailsForEachLossAndForALongGap(assertEqual) {
 	const check = (changes, state = "completed") => listProblems({ state, node: "n0" }, { ...LOAD, ...changes });
 	assertEqual(check({}), []);
+	assertEqual(listProblems({ state: "completed", node: "n0", successor: "n0" }, LOAD), ["No other node took over."]);
 	assertEqual(check({ lost: 1, unverified: 2, staleReads: 3 }), [
 		"1 acknowledged write is missing.",
 		"2 acknowledged writes could not be read back.",

@@ -31,6 +31,9 @@ def build_report(drill: Body, load: LoadGenerator, verification: WriteVerificati
         problems.append(
             f"node {drill['node']} has not reported the outcome yet; check its log, and read sys/drill later"
         )
+    elif drill["successor"] == drill["node"]:
+        hint = "; increase -seconds to trigger one" if drill["kind"] == "silence" else ""
+        problems.append(f"{drill['node']} is still active, so there was no lasting failover{hint}")
     for keys, problem in (
         (verification.lost, "acknowledged writes are missing"),
         (verification.unverified, "acknowledged writes could not be read back"),
@@ -68,9 +71,6 @@ def format_report(report: Body) -> str:
     lines = [f"{name:<8}{_format_stats(OperationStats(**report[name]))}" for name in ("reads", "writes")]
     if report["successor"] not in {"", report["node"]}:
         lines.append(f"leader  {report['successor']} took over from {report['node']}")
-    elif report["state"] == "completed":
-        hint = "; increase -seconds to trigger one" if report["kind"] == "silence" else ""
-        lines.append(f"leader  {report['node']} is still active, so there was no lasting failover{hint}")
     lines.append("")
     if report["passed"]:
         lines.append(

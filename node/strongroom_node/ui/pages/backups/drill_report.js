@@ -40,6 +40,7 @@ export function listProblems(drill, /** @type {Measurements} */ load) {
 	return [
 		drill.state === "aborted" && `The drill was aborted: ${drill.abort_reason}.`,
 		drill.state === "running" && `The node ${drill.node} did not report back after the fault. Check its log.`,
+		drill.state === "completed" && drill.successor === drill.node && "No other node took over.",
 		load.lost && `${pluralize(load.lost, "acknowledged write is", "acknowledged writes are")} missing.`,
 		load.unverified && `${pluralize(load.unverified, "acknowledged write")} could not be read back.`,
 		load.staleReads && `${pluralize(load.staleReads, "read")} returned stale data.`,
