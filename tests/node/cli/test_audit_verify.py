@@ -34,6 +34,16 @@ def test_intact_log_is_verified(strongroom, log):
     assert f"These files do not include chain {OTHER}" in outcome.err
 
 
+@pytest.mark.parametrize(("may_list", "text"), [(True, f"do not include chain {OTHER}"), (False, "may be missing")])
+def test_json_output_warns_of_a_missing_chain(strongroom, vault, log, may_list, text):
+    if not may_list:
+        del vault.responses["LIST", "sys/audit-chains"]
+        vault.add_response("LIST", "sys/audit-chains", {"errors": ["permission denied"]}, status=403)
+    outcome = strongroom("audit", "verify", "-format=json", *map(str, log))
+    (warning,) = json.loads(outcome.out)["warnings"]
+    assert (outcome.code, text in warning) == (0, True)
+
+
 def test_audit_verify_shows_the_progress_of_each_file_on_a_terminal(strongroom, log):
     progress = strongroom("audit", "verify", *map(str, log), is_terminal=True).err
     assert "\rStep 1 of 2: Verifying: 33%" in progress

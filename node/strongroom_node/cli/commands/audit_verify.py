@@ -57,6 +57,7 @@ def _verify_log(context: Context) -> int:
     faults = [_format_location(reader, fault.line) + fault.description for fault in report.faults]
     faults += [*reader.errors, *(fault for each in retention for fault in each.faults)]
     warnings = [_format_location(reader, warning.line) + warning.description for warning in report.warnings]
+    warnings += [warning for each in retention for warning in each.warnings]
     rows = [
         {
             "chain": chain,
@@ -75,9 +76,9 @@ def _verify_log(context: Context) -> int:
         "files": [path for _, path in reader.file_starts],
         "deleted_by_retention": sum(each.deleted_count for each in retention),
         "uncovered": format_periods(_attribute_to_retention(reader.uncovered, retention)),
-        "warnings": warnings + [warning for each in retention for warning in each.warnings],
+        "warnings": [*warnings, *_describe_missing_chains(context, latest_links)],
     }
-    _print_result(context, result, latest_links)
+    _print_result(context, result)
     return SERVER_ERROR if faults else OK
 
 
@@ -100,7 +101,7 @@ def _attribute_to_retention(periods: list[UncoveredPeriod], retention: list[Rete
     ]
 
 
-def _print_result(context: Context, result: dict[str, Any], latest_links: dict[str, dict[str, Any]]) -> None:
+def _print_result(context: Context, result: dict[str, Any]) -> None:
     if context.format != "table":
         print_value(context, result)
         return
@@ -109,7 +110,7 @@ def _print_result(context: Context, result: dict[str, Any], latest_links: dict[s
         context.streams.print_line(format_table(("Chain", "Node", "Device", "First", "Last", "Known To"), cells))
     warn_uncovered(context, result["uncovered"])
     warnings = [f"WARNING! {warning}." for warning in result["warnings"]]
-    for text in [*warnings, *result["faults"], *_describe_missing_chains(context, latest_links)]:
+    for text in [*warnings, *result["faults"]]:
         context.streams.print_stderr(escape_controls(text))
     if not result["faults"]:
         caveat = " The warnings list the exceptions." if result["uncovered"] or warnings else ""
@@ -124,7 +125,11 @@ def _describe_missing_chains(context: Context, latest_links: dict[str, dict[str,
     A new chain starts when a device is enabled, or when a node loses its spool (its local queue of audit records).
     """
     sources = {(link["node"], link["device"]) for link in latest_links.values()}
-    response = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
+    try:
+        response = context.call(_ERROR_PREFIX, "LIST", "sys/audit-chains", not_found_ok=True)
+    except CommandFailed:  # a token that can only read the chains still verifies these files
+        yield "Listing sys/audit-chains failed, so other chains of the same device may be missing"
+        return
     for chain, link in (response.data().get("key_info") or {}).items():
         if chain not in latest_links and (link["node"], link["device"]) in sources:
             yield (
