@@ -14,7 +14,7 @@ import structlog
 from msgspec.structs import replace
 
 from strongroom_node.audit.devices.file import AllowedDirectories
-from strongroom_node.audit.options import parse_entry_format
+from strongroom_node.audit.options import parse_entry_format, parse_flag
 from strongroom_node.audit.table import AuditDevice, DeviceTable, create_device, require_device_can_be_added
 from strongroom_node.sdk.errors import BadRequest
 
@@ -103,6 +103,10 @@ class DeclaredDevices:
             raise
         finally:
             self._is_following_reloads = False
+
+    def is_tested_at_start(self, path: str) -> bool:
+        """Return whether the node starts only if it can open the file of the device at `path`."""
+        return path in self.by_path and not parse_flag(self.by_path[path].options, "skip_test")
 
     def list_missing(self) -> list[str]:
         """Return the paths of the declared devices that are not enabled. Raises BarrierSealed."""

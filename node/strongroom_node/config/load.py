@@ -102,7 +102,11 @@ def load_config(
     On a reload, the log level in the files takes precedence over the environment, as in Vault; otherwise it could not
     be changed on a running server. If `storage_types` is set, it lists the allowed storage types. Raises ConfigInvalid.
     """
-    return merge_sources(read_sources(paths, environ), environ, base, is_reload=is_reload, storage_types=storage_types)
+    sources = read_sources(paths, environ)
+    try:
+        return merge_sources(sources, environ, base, is_reload=is_reload, storage_types=storage_types)
+    except OSError as error:  # a setting names a path below a directory that this user cannot search
+        raise ConfigInvalid(f"{error.filename}: {error.strerror}") from None
 
 
 def load_seal_stanzas(paths: Sequence[str | Path], environ: Mapping[str, str]) -> tuple[SealConfig, ...]:

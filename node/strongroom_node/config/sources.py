@@ -48,7 +48,10 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     if not requested_paths and config_path is not None:
         requested_paths = [config_path[1]]
     for path in requested_paths:
-        files = list(_list_config_files(Path(path)))
+        try:
+            files = list(_list_config_files(Path(path)))
+        except OSError as error:
+            raise ConfigInvalid(f"{path}: {error.strerror}") from None
         sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
         if not files:
             sources.append(ConfigSource(f"{path}, a directory without {' or '.join(_SUFFIXES)} files", parse("")))

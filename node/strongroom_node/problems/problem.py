@@ -31,6 +31,8 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     since: Annotated[float, Meta(ge=0, le=1e11)] = 0.0
     is_tenant: bool = False
     """Whether a namespace other than root has caused it, and has chosen its names."""
+    blocks_restart: bool = False
+    """Whether the node would not start or unseal again, so that it is not safe to stop."""
 
     def describe(self) -> dict[str, Any]:
         """Return the entry of `sys/problems`. `since` is None for a problem that no monitor tracks."""
@@ -52,7 +54,7 @@ class Alert:
     """A Prometheus rule, and the runbook of the same name.
 
     `$threshold` in `expression` is that of its problem type. Without an expression, the rule reads the metric
-    `problems`. `duration` is the rule's `for`.
+    `problems`. With one, a second rule does, and fires only while the first does not. `duration` is the rule's `for`.
     """
 
     name: str
@@ -60,6 +62,10 @@ class Alert:
     expression: str = ""
     duration: str = ""
     comment: str = ""
+    expression_delay_seconds: int = 0
+    """How long `expression` deliberately tolerates a listed problem. The second rule waits for that too."""
+    shared_labels: str | None = None
+    """The labels by which the two rules match. The default is `job`, and `instance` unless `expression` drops it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +83,7 @@ class ProblemType:
     threshold: int = 0
     delay_seconds: float = 0.0
     causes: tuple[str, ...] = ()
+    blocks_restart: bool = False
 
     def report(
         self,
@@ -87,6 +94,7 @@ class ProblemType:
         subject: str = "",
         since: float = 0.0,
         is_tenant: bool = False,
+        blocks_restart: bool = False,
         **values: Any,
     ) -> Problem:
         """Return an occurrence. `detail` follows the summary. Without `since`, it starts when it is first seen.
@@ -106,6 +114,7 @@ class ProblemType:
             subject=fields["subject"],
             since=max(since, 0.0),
             is_tenant=is_tenant,
+            blocks_restart=blocks_restart or self.blocks_restart,
         )
 
 

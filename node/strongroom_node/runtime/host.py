@@ -44,6 +44,7 @@ class HostServices:
     """Returns why a joining node would reject this node's certificate, or ""."""
     list_reload_errors: Callable[[], Iterable[str]] = tuple
     """Returns what the latest reload could not apply."""
+    is_log_blocked: Callable[[], bool] = bool
     get_log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level
     """Sets a log level. Takes the level ("" for the configured one) and a logger name ("" for all loggers)."""

@@ -301,6 +301,10 @@ def test_members_reports_rollback_and_nodes_that_can_stop(strongroom, vault: Fak
     assert last == "Safe to stop now, one at a time: b"
     rows = strongroom("operator", "members").out.splitlines()[2:]
     assert [row.removesuffix(rollback).split()[-1] for row in rows] == ["false", "true"]
+    del vault.responses["GET", "sys/ha-status"]
+    nodes[0]["restart_blockers"] = ["reload_failed"]
+    vault.add_response("GET", "sys/ha-status", {"nodes": nodes, "storage_format": storage_format})
+    assert "a may not return after a restart: reload_failed" in strongroom("operator", "members", is_terminal=True).out
 
 
 @pytest.mark.parametrize("reasons", [[], ["the node b"], ['the linked site "west" or its max_storage_format']])

@@ -49,7 +49,10 @@ def clock(monkeypatch):
 @pytest.fixture
 def disk(monkeypatch):
     usage = SimpleNamespace(f_frsize=MIB, f_blocks=100_000, f_bavail=50_000, f_files=0, f_favail=0)
-    monkeypatch.setattr(disks, "os", SimpleNamespace(statvfs=lambda _path: usage, listdir=os.listdir))
+    names = "listdir", "access", "W_OK", "X_OK"
+    monkeypatch.setattr(
+        disks, "os", SimpleNamespace(statvfs=lambda _path: usage, **{name: getattr(os, name) for name in names})
+    )
     return usage
 
 
@@ -302,6 +305,11 @@ async def test_failing_seals_are_reported(tmp_path):
             await node.core.seal_manager.health_monitor.check_health()
             entries = await read_problems(node.core, "seal_degraded", "seal_unreachable")
             assert [entry["code"] for entry in entries] == expected
+
+
+async def test_blocked_log_is_reported():
+    async with running_node(host=HostServices(is_log_blocked=lambda: True)) as node:
+        assert [entry["code"] for entry in await read_problems(node.core)] == ["log_blocked"]
 
 
 async def test_new_single_node_lacks_only_an_audit_device_and_a_backup(tmp_path):

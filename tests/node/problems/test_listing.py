@@ -84,3 +84,13 @@ def test_tenants_cannot_push_a_problem_of_the_root_namespace_out_of_the_list():
     tenants = [security.ISSUER_EXPIRING.report(mount=f"a/{n}/", period="", is_tenant=True, since=1) for n in range(60)]
     own = security.ISSUER_EXPIRING.report(mount="pki/", period="", since=2)
     assert order_problems([*tenants, own])[0] == own
+
+
+def test_failing_seal_is_the_first_warning_and_load_the_last():
+    pairs = [("seal_unreachable", "b"), ("node_sealed", "a"), ("audit_device_failing", "a"), ("loop_stalls", "a")]
+    assert [(each.code, each.node) for each in order_problems(report(*pair) for pair in reversed(pairs))] == pairs
+
+
+@pytest.mark.parametrize("code", ["reads_failing", "node_lagging"])
+def test_remedy_for_a_node_that_is_behind_starts_with_its_link(code):
+    assert "MTU" in report(code).remedy.partition(".")[0]

@@ -138,6 +138,11 @@ def _print_upgrade_status(
     if members:
         safe = ", ".join(node["node_id"] for node in members if node["safe_to_stop"])
         lines.append(f"Safe to stop now, one at a time: {safe or 'none'}")
+    lines += [
+        f"{node['node_id']} may not return after a restart: {', '.join(node['restart_blockers'])}"
+        for node in members
+        if node.get("restart_blockers")
+    ]
     context.streams.print_line("\n".join(lines))
 
 

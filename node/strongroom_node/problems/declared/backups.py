@@ -31,6 +31,7 @@ ARCHIVE_BEHIND: Final = ProblemType(
         "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind",
         "max by (job, snapshot_config_name) (vault_autosnapshots_archive_lag) > $threshold",
         duration="1m",
+        expression_delay_seconds=240,
     ),
     threshold=240,
     causes=("backup_failing",),
@@ -106,6 +107,7 @@ REPLICATION_LAG: Final = ProblemType(
         "min by (job) (vault_replication_lag_seconds) > $threshold",
         duration="2m",
         comment="Standbys add their own delay, so the lowest value is the site's.",
+        expression_delay_seconds=60,
     ),
     threshold=60,
     delay_seconds=10,
@@ -123,6 +125,7 @@ BACKUP_MISSING: Final = ProblemType(
         "or absent(vault_autosnapshots_last_success_time or strongroom_backup_success_time) and on()"
         " vault_core_active == 1",
         duration="10m",
+        shared_labels="",
     ),
     threshold=36 * HOUR_SECONDS,
     causes=("backup_failing",),

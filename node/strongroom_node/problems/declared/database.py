@@ -36,6 +36,7 @@ DATABASE_LOGIN_REJECTED: Final = ProblemType(
     "The database rejects this node's login, so the node works only until its connection closes",
     "Correct the credentials in the storage stanza of each node, and restart the nodes one at a time.",
     DATABASE_FULL.alert,
+    blocks_restart=True,
 )
 
 DATABASE_LOG_REPAIRED: Final = ProblemType(

@@ -59,6 +59,16 @@ DISK_LOW: Final = ProblemType(
     DISK_FULL.alert,
 )
 
+STORAGE_UNWRITABLE: Final = ProblemType(
+    "storage_unwritable",
+    "critical",
+    "The storage directory {subject} is not writable",
+    "The node exits when it needs a new file, and cannot start again. Restore the directory's owner and mode, or"
+    " remount its file system.",
+    Alert("StrongroomStorageUnwritable", "{{ $labels.instance }} cannot create files in {{ $labels.subject }}"),
+    blocks_restart=True,
+)
+
 STORE_CORRUPT: Final = ProblemType(
     "store_corrupt",
     "critical",
@@ -69,6 +79,7 @@ STORE_CORRUPT: Final = ProblemType(
         "{{ $labels.instance }} reports a corrupt store that has not been repaired",
         "vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0",
         duration="2m",
+        shared_labels="job",  # the active node reports it for another
     ),
 )
 
@@ -102,6 +113,7 @@ NODE_UNREACHABLE: Final = ProblemType(
         "{{ $labels.instance }} is unreachable",
         'up{job="strongroom"} == 0',
         duration="1m",
+        shared_labels="job",  # the active node reports it for another
     ),
 )
 
@@ -124,6 +136,7 @@ NODE_SEALED: Final = ProblemType(
         "{{ $labels.instance }} is sealed",
         "vault_core_unsealed == 0",
         duration="2m",
+        shared_labels="job",  # the active node reports it for another
     ),
 )
 
@@ -181,7 +194,8 @@ READS_FAILING: Final = ProblemType(
     "reads_failing",
     "warning",
     "The node cannot confirm that its data is current, so it serves no reads",
-    "Wait if it is catching up. Otherwise check its connection to the active node, or to the database.",
+    "Check its connection to the active node, or to the database, for lost packets and a wrong MTU. After a start, it"
+    " may only be catching up.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=5,
     causes=("database_diverged", "disk_hung", "disk_full", "disk_low", "store_corrupt"),
@@ -210,13 +224,15 @@ RELOAD_FAILED: Final = ProblemType(
     "The node could not reload {subject}",
     'It may not start again. Correct what "systemctl status strongroom" or its log reports, and reload it.',
     DESCRIPTORS_EXHAUSTED.alert,
+    blocks_restart=True,
 )
 
 NODE_LAGGING: Final = ProblemType(
     "node_lagging",
     "warning",
     "The node does not keep up with the active node",
-    "Wait if it is catching up. Otherwise check its disk, CPU and network.",
+    "Check its disk and CPU, and its network for lost packets and a wrong MTU. After a start, it may only be"
+    " catching up.",
     DESCRIPTORS_EXHAUSTED.alert,
     delay_seconds=10,
 )
@@ -310,6 +326,14 @@ DISK_FILLING: Final = ProblemType(
         "the disk of {{ $labels.subject }} on {{ $labels.instance }} is running out of space",
         duration="5m",
     ),
+)
+
+LOG_BLOCKED: Final = ProblemType(
+    "log_blocked",
+    "warning",
+    "Nothing reads the node's standard error, so its log lines are dropped",
+    "Repair the journal, or the container's log driver and its collector; no restart is needed.",
+    DESCRIPTORS_EXHAUSTED.alert,
 )
 
 NOT_CHECKED: Final = ProblemType(

@@ -29,6 +29,7 @@ AUDIT_DEVICE_FAILING: Final = ProblemType(
         "the audit device {{ $labels.device }} has accepted no records for {{ $value | humanizeDuration }}",
         "vault_audit_device_lag > 60",
         duration="1m",
+        expression_delay_seconds=60,
     ),
 )
 
@@ -62,7 +63,7 @@ CERTIFICATE_EXPIRING: Final = ProblemType(
     "certificate_expiring",
     "warning",
     "The certificate of the listener {subject} expires in {period}",
-    "Install a new certificate, and reload the node.",
+    "Check each certificate of its chain. Install a new one, and reload the node.",
     Alert(
         "StrongroomCertificateEnds",
         "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
@@ -86,7 +87,7 @@ CERTIFICATE_INVALID: Final = ProblemType(
     "certificate_invalid",
     "critical",
     "The listener's certificate has expired, is not valid yet, or has other names or issuers",
-    "Clients cannot connect to this node. Install a new certificate, and reload the node.",
+    "Clients cannot connect to this node. Install a new certificate with a valid chain, and reload the node.",
     CERTIFICATE_EXPIRING.alert,
     causes=("clock_wrong",),
 )
@@ -127,7 +128,9 @@ SEAL_UNREACHABLE: Final = ProblemType(
         "StrongroomSealAway",
         "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour",
         "vault_seal_unreachable_time > 3600000",
+        expression_delay_seconds=3600,
     ),
+    blocks_restart=True,
 )
 
 SEAL_DEGRADED: Final = ProblemType(

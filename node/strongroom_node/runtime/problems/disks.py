@@ -42,6 +42,7 @@ class _DirectorySample(NamedTuple):
     oldest_rotation_time: float = 0.0
     retention_seconds: float = math.inf
     """The forecast of the period that an audit log covers."""
+    is_writable: bool = True
 
 
 class _Target(NamedTuple):
@@ -56,17 +57,23 @@ def _measure_directory(target: _Target) -> _DirectorySample:
         usage = os.statvfs(directory)
         sizes = directory.stat().st_dev, usage.f_bavail * usage.f_frsize, usage.f_blocks * usage.f_frsize
         sample = _DirectorySample(directory, "", *sizes, usage.f_favail, usage.f_files)
+        sample = sample._replace(is_writable=os.access(directory, os.W_OK | os.X_OK))
         with suppress(FileNotFoundError, ValueError):  # the device has just rotated or deleted a file
             return _measure_log(target, sample) if target.log_name else sample
     except OSError as error:
-        return _DirectorySample(directory, f"{directory}: {(error.strerror or '').lower()}")
+        reason = f"{directory}: {(error.strerror or '').lower()}"
+        return _DirectorySample(directory, reason, is_writable=not isinstance(error, PermissionError))
     return sample
 
 
 def _measure_log(target: _Target, sample: _DirectorySample) -> _DirectorySample:
     directory, log_name, rotation = target
+    if not sample.is_writable and not (directory / log_name).exists():
+        return sample._replace(error=f"{directory} is not writable")
     if not stat.S_ISREG((directory / log_name).lstat().st_mode):
         return sample._replace(error=f"{directory / log_name} is not a regular file")
+    if not os.access(directory / log_name, os.W_OK) and (directory / log_name).exists():
+        return sample._replace(error=f"{directory / log_name} is not writable")
     names = list(select_device_names(log_name, os.listdir(directory))) if rotation else []  # noqa: PTH208 -- only names
     if rotation is None or not names:
         return sample
@@ -109,7 +116,9 @@ class DiskChecks:
         """Report the disks that will run out, and the audit files that rotate too fast."""
         if self._sampler.is_stalled:
             yield nodes.NOT_CHECKED.report("a storage or audit directory does not respond", subject="the disks")
-        if (storage := self._sampler.results.get(_STORAGE)) is not None and storage.error:
+        if (storage := self._sampler.results.get(_STORAGE)) is not None and not storage.is_writable:
+            yield nodes.STORAGE_UNWRITABLE.report(subject=str(storage.directory))
+        elif storage is not None and storage.error:
             yield nodes.NOT_CHECKED.report(storage.error, subject="the storage directory")
         yield from self._check_free_space()
         yield from self._check_audit_history()

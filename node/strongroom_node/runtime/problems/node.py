@@ -1,6 +1,7 @@
 """The problems that a node knows from its own state, and the part of them that it reveals without a token."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -91,12 +92,15 @@ def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], 
     """Report the devices that this node cannot write to, or does not have."""
     for delivery in core.audit_manager.deliveries:
         name = delivery.path.removesuffix("/")
+        file_error = find_file_error(delivery)
+        blocks_restart = bool(file_error) and core.audit_manager.declared.is_tested_at_start(delivery.path)
+        report = partial(security.AUDIT_DEVICE_FAILING.report, subject=name, blocks_restart=blocks_restart)
         if delivery.last_error or delivery.is_lagging:
             reason = delivery.last_error or "it accepts records too slowly"
             reason = add_unit_hint(reason)
-            yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name, since=core.now() - delivery.lag_seconds)
-        elif reason := find_file_error(delivery):
-            yield security.AUDIT_DEVICE_FAILING.report(reason, subject=name)
+            yield report(reason, since=core.now() - delivery.lag_seconds)
+        elif file_error:
+            yield report(file_error)
         if delivery.is_rotation_failing:
             yield security.AUDIT_ROTATION_FAILING.report(subject=name)
     for path in core.audit_manager.declared.list_missing():
@@ -122,6 +126,12 @@ def check_reload(core: Core) -> Iterator[Problem]:
     """Report a failed reload. `systemctl reload` succeeds regardless, and the same files may prevent the next start."""
     for part in core.host.list_reload_errors():
         yield nodes.RELOAD_FAILED.report(subject=part)
+
+
+def check_log(core: Core) -> Iterator[Problem]:
+    """Report a log that drops its lines, and so cannot report that itself."""
+    if core.host.is_log_blocked():
+        yield nodes.LOG_BLOCKED.report()
 
 
 def check_seals(core: Core) -> Iterator[Problem]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import islice
 
+from strongroom_node.problems.declared import TYPES_BY_CODE
 from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
@@ -31,6 +32,7 @@ def register_checks(core: Core) -> None:
         "the audit devices": partial(node.check_audit_devices, core, disks.find_file_error),
         "the certificates": partial(node.check_certificates, core),
         "the latest reload": partial(node.check_reload, core),
+        "the log": partial(node.check_log, core),
         "the seals": partial(node.check_seals, core),
         "the disks": disks.check,
         "the node's counters": rates.check,
@@ -65,6 +67,16 @@ async def list_problems(core: Core) -> list[Problem]:
     if isinstance(core.cluster, ClusterMember):
         problems += list_standby_problems(core.cluster, core.active_since)
     return order_problems(problems)
+
+
+def list_restart_blockers(core: Core, member: ClusterMember) -> dict[str, set[str]]:
+    """Return the codes of the problems that keep each node from returning. Call this on the active node."""
+    blockers: dict[str, set[str]] = {}
+    for problem in (*core.node_problems.evaluate(), *list_standby_problems(member, core.active_since)):
+        declared = TYPES_BY_CODE.get(problem.code)  # 0.7.0 sends the code without the flag
+        if problem.blocks_restart or (declared and declared.blocks_restart):
+            blockers.setdefault(problem.node, set()).add(problem.code)
+    return blockers
 
 
 def _collect_readings(core: Core) -> Iterator[MetricReading]:

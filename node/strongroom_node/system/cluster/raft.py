@@ -7,6 +7,7 @@ from strongroom_cluster.network.join import JoinCandidate
 from strongroom_node.ha.upgrade import describe_storage_format
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.cluster.raft import RaftCoordination
+from strongroom_node.runtime.problems.report import list_restart_blockers
 from strongroom_node.sdk.errors import BadRequest, UnsupportedPath
 from strongroom_node.sdk.fields import Bool, Duration, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
@@ -48,6 +49,11 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
         peer_id = None if node["node_id"] == cluster.node_id else node["node_id"]
         skew_seconds = engine.core.clock_monitor.measure_skew_seconds(peer_id)
         node["clock_skew_ms"] = None if skew_seconds is None else int(skew_seconds * 1000)
+    if isinstance(cluster, ClusterMember):
+        blockers = list_restart_blockers(engine.core, cluster)
+        for node in nodes:
+            node["restart_blockers"] = sorted(blockers.get(node["node_id"], ()))
+            node["safe_to_stop"] &= not node["restart_blockers"]
     data: dict[str, Any] = {"nodes": nodes, "storage_format": describe_storage_format(engine.core.store.barrier)}
     if request.get("leader_changes"):
         data["leader_changes"] = cluster.leader_history.list_changes() if isinstance(cluster, ClusterMember) else []

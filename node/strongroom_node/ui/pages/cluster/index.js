@@ -62,6 +62,9 @@ function Maintenance({ nodes, storageFormat: format }) {
 		{ title: "Maintenance" },
 		cluster.autopilot && Line("Failure tolerance", describeTolerance()),
 		Line("Safe to stop now, one at a time", safe.join(", ") || "none"),
+		...nodes
+			.filter((node) => node.restart_blockers?.length)
+			.map((node) => Line(`${node.id} may not return after a restart`, node.restart_blockers.join(", "))),
 		Line("Rollback", `${rollback} (storage format ${format.current})`),
 		format.waiting_for.length > 0 && Line(`Format ${format.latest} waits for`, format.waiting_for.join(", ")),
 	);
