@@ -3,45 +3,116 @@
 groups:
   - name: strongroom
     rules:
+      - alert: StrongroomSealAway
+        expr: vault_seal_unreachable_time > 3600000
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
+      - alert: StrongroomSealAway
+        expr: |-
+          vault_problems{code=~"seal_unreachable"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomSealAway", alertstate="firing", origin!="problems"}
+        for: 61m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSealAway.md}
       - alert: StrongroomNoActiveNode
         expr: sum by (job) (vault_core_active) == 0 or absent(vault_core_active)
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "no node is active: all writes and most reads fail", runbook: runbooks/StrongroomNoActiveNode.md}
+      - alert: StrongroomNoActiveNode
+        expr: |-
+          vault_problems{code=~"no_active_node|quorum_lost"} > 0
+          unless on (job) ALERTS{alertname="StrongroomNoActiveNode", alertstate="firing", origin!="problems"}
+        for: 2m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNoActiveNode.md}
       - alert: StrongroomDiskHung
         expr: vault_disk_hung == 1 or increase(vault_disk_timeouts[15m]) > 0
         labels: {severity: critical}
         annotations: {summary: "the disk of {{ $labels.instance }} stopped responding", runbook: runbooks/StrongroomDiskHung.md}
+      - alert: StrongroomDiskHung
+        expr: |-
+          vault_problems{code=~"disk_hung"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomDiskHung", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomDiskHung.md}
       - alert: StrongroomDiskFull
         expr: vault_raft_disk_full == 1
         labels: {severity: critical}
         annotations: {summary: "the disk of {{ $labels.instance }} is full or nearly full", runbook: runbooks/StrongroomDiskFull.md}
+      - alert: StrongroomDiskFull
+        expr: |-
+          vault_problems{code=~"disk_full|disk_low"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomDiskFull", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomDiskFull.md}
+      - alert: StrongroomStorageUnwritable
+        expr: vault_problems{code=~"storage_unwritable"} > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot create files in {{ $labels.subject }}", runbook: runbooks/StrongroomStorageUnwritable.md}
       - alert: StrongroomStoreCorrupt
         expr: vault_replica_mismatches > 0 or vault_replica_quarantined > 0 or vault_replica_unreadable_records > 0
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} reports a corrupt store that has not been repaired", runbook: runbooks/StrongroomStoreCorrupt.md}
+      - alert: StrongroomStoreCorrupt
+        expr: |-
+          vault_problems{code=~"store_corrupt"} > 0
+          unless on (job) ALERTS{alertname="StrongroomStoreCorrupt", alertstate="firing", origin!="problems"}
+        for: 3m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomStoreCorrupt.md}
       - alert: StrongroomDuplicateNode
         expr: increase(vault_ha_duplicate_node[5m]) > 5
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} is rejecting a copy of a member", runbook: runbooks/StrongroomDuplicateNode.md}
+      - alert: StrongroomDuplicateNode
+        expr: |-
+          vault_problems{code=~"duplicate_node|cluster_conflict"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomDuplicateNode", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomDuplicateNode.md}
       - alert: StrongroomNodeDown
         expr: up{job="strongroom"} == 0
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is unreachable", runbook: runbooks/StrongroomNodeDown.md}
+      - alert: StrongroomNodeDown
+        expr: |-
+          vault_problems{code=~"node_unreachable|no_response"} > 0
+          unless on (job) ALERTS{alertname="StrongroomNodeDown", alertstate="firing", origin!="problems"}
+        for: 2m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNodeDown.md}
       - alert: StrongroomNodeSealed
         expr: vault_core_unsealed == 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is sealed", runbook: runbooks/StrongroomNodeSealed.md}
+      - alert: StrongroomNodeSealed
+        expr: |-
+          vault_problems{code=~"node_sealed|node_not_initialized|node_removed"} > 0
+          unless on (job) ALERTS{alertname="StrongroomNodeSealed", alertstate="firing", origin!="problems"}
+        for: 3m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNodeSealed.md}
       - alert: StrongroomClockSkew
         expr: abs(vault_clock_skew_seconds) > 10 or vault_clock_disputed == 1
         for: 3m
         labels: {severity: warning}
         annotations: {summary: "the clock of {{ $labels.instance }} disagrees with the other nodes", runbook: runbooks/StrongroomClockSkew.md}
+      - alert: StrongroomClockSkew
+        expr: |-
+          vault_problems{code=~"clock_skew|clock_wrong"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomClockSkew", alertstate="firing", origin!="problems"}
+        for: 4m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomClockSkew.md}
       - alert: StrongroomNodeUnhealthy
-        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging|certificate_untrusted"} > 0
+        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging|log_blocked|certificate_untrusted"} > 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
@@ -50,19 +121,47 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "the cluster loses its quorum if one more node fails", runbook: runbooks/StrongroomNoFailureTolerance.md}
+      - alert: StrongroomNoFailureTolerance
+        expr: |-
+          vault_problems{code=~"no_failure_tolerance|nodes_disconnected"} > 0
+          unless on (job) ALERTS{alertname="StrongroomNoFailureTolerance", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNoFailureTolerance.md}
       - alert: StrongroomElections
         expr: sum by (job) (increase(vault_raft_state_candidate[1h])) > 3
         labels: {severity: warning}
         annotations: {summary: "{{ $value | humanize }} elections within an hour", runbook: runbooks/StrongroomElections.md}
+      - alert: StrongroomElections
+        expr: |-
+          vault_problems{code=~"frequent_elections"} > 0
+          unless on (job) ALERTS{alertname="StrongroomElections", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomElections.md}
       - alert: StrongroomStoreRepaired
         expr: vault_replica_repairs > 0 unless vault_replica_repairs == vault_replica_repairs offset 1h
         labels: {severity: warning}
         annotations: {summary: "the store of {{ $labels.instance }} was corrupt, and has been repaired", runbook: runbooks/StrongroomStoreRepaired.md}
+      - alert: StrongroomStoreRepaired
+        expr: |-
+          vault_problems{code=~"store_repaired"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomStoreRepaired", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomStoreRepaired.md}
       - alert: StrongroomStrangers
         expr: rate(vault_raft_connections_refused[10m]) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "the cluster port of {{ $labels.instance }} is rejecting connections from non-members", runbook: runbooks/StrongroomStrangers.md}
+      - alert: StrongroomStrangers
+        expr: |-
+          vault_problems{code=~"connections_rejected"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomStrangers", alertstate="firing", origin!="problems"}
+        for: 11m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomStrangers.md}
       - alert: StrongroomDiskFilling
         expr: vault_problems{code=~"disk_filling"} > 0
         for: 5m
@@ -86,39 +185,41 @@ groups:
         expr: vault_problems{code=~"database_log_repaired|database_entries_restored"} > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has repaired the database: {{ $labels.code }}", runbook: runbooks/StrongroomDatabaseRepaired.md}
-      - alert: StrongroomCallerFlood
-        expr: vault_problems{code=~"caller_flood"} > 0
-        for: 10m
-        labels: {severity: warning}
-        annotations: {summary: "one caller sends most of the requests of {{ $labels.instance }}", runbook: runbooks/StrongroomCallerFlood.md}
-      - alert: StrongroomOverloaded
-        expr: sum without (reason) (rate(vault_overload_rejected[2m])) > 0.1
-        for: 5m
-        labels: {severity: warning}
-        annotations: {summary: "the {{ $labels.queue }} queue of {{ $labels.instance }} rejects {{ $value | humanize }} requests a second", runbook: runbooks/StrongroomOverloaded.md}
-      - alert: StrongroomSlow
-        expr: vault_core_handle_request{quantile="0.99"} > 1000
-        for: 5m
-        labels: {severity: warning}
-        annotations: {summary: "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}", runbook: runbooks/StrongroomSlow.md}
-      - alert: StrongroomStalls
-        expr: increase(vault_runtime_loop_stall_sum[10m]) / 1000 > 3
-        labels: {severity: warning}
-        annotations: {summary: "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes", runbook: runbooks/StrongroomStalls.md}
       - alert: StrongroomAuditRefuses
         expr: increase(vault_audit_log_request_failure[5m]) + increase(vault_audit_log_response_failure[5m]) > 0
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} rejects requests because it cannot write audit records", runbook: runbooks/StrongroomAuditRefuses.md}
+      - alert: StrongroomAuditRefuses
+        expr: |-
+          vault_problems{code=~"audit_failing"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomAuditRefuses", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomAuditRefuses.md}
       - alert: StrongroomAuditBehind
         expr: vault_audit_device_lag > 60
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "the audit device {{ $labels.device }} has accepted no records for {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomAuditBehind.md}
+      - alert: StrongroomAuditBehind
+        expr: |-
+          vault_problems{code=~"audit_device_failing"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomAuditBehind", alertstate="firing", origin!="problems"}
+        for: 3m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomAuditBehind.md}
       - alert: StrongroomAuditRotationFailing
         expr: vault_audit_device_rotation_failing == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot rotate or delete the files of the audit device {{ $labels.device }}", runbook: runbooks/StrongroomAuditRotationFailing.md}
+      - alert: StrongroomAuditRotationFailing
+        expr: |-
+          vault_problems{code=~"audit_rotation_failing"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomAuditRotationFailing", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomAuditRotationFailing.md}
       - alert: StrongroomAuditHistoryShort
         expr: vault_problems{code=~"audit_history_short"} > 0
         labels: {severity: warning}
@@ -131,14 +232,17 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}", runbook: runbooks/StrongroomCertificateEnds.md}
+      - alert: StrongroomCertificateEnds
+        expr: |-
+          vault_problems{code=~"certificate_expiring|certificate_invalid"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomCertificateEnds", alertstate="firing", origin!="problems"}
+        for: 11m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomCertificateEnds.md}
       - alert: StrongroomIssuerExpiring
         expr: vault_problems{code=~"issuer_expiring|issuer_expired|issuer_unusable"} > 0
         labels: {severity: warning}
         annotations: {summary: "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring or unusable", runbook: runbooks/StrongroomIssuerExpiring.md}
-      - alert: StrongroomSealAway
-        expr: vault_seal_unreachable_time > 3600000
-        labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour", runbook: runbooks/StrongroomSealAway.md}
       - alert: StrongroomSealDegraded
         # One of several seals; StrongroomSealAway covers a node on which all of them fail.
         expr: |-
@@ -147,15 +251,36 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "the seal {{ $labels.seal_wrapper_name }} could not unseal {{ $labels.instance }}", runbook: runbooks/StrongroomSealDegraded.md}
+      - alert: StrongroomSealDegraded
+        expr: |-
+          vault_problems{code=~"seal_degraded"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomSealDegraded", alertstate="firing", origin!="problems"}
+        for: 61m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSealDegraded.md}
       - alert: StrongroomRecoveryUnseal
         expr: vault_seal_unsealed_by_recovery_keys == 1
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} was unsealed with recovery keys", runbook: runbooks/StrongroomRecoveryUnseal.md}
+      - alert: StrongroomRecoveryUnseal
+        expr: |-
+          vault_problems{code=~"recovery_unseal"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomRecoveryUnseal", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: critical, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomRecoveryUnseal.md}
       - alert: StrongroomNoRecoveryKeys
         expr: max by (job) (vault_core_recovery_keys_missing) == 1
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "the cluster has no recovery keys, so no root token can be generated", runbook: runbooks/StrongroomNoRecoveryKeys.md}
+      - alert: StrongroomNoRecoveryKeys
+        expr: |-
+          vault_problems{code=~"no_recovery_keys"} > 0
+          unless on (job) ALERTS{alertname="StrongroomNoRecoveryKeys", alertstate="firing", origin!="problems"}
+        for: 61m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNoRecoveryKeys.md}
       - alert: StrongroomNoAuditDevice
         expr: vault_problems{code=~"no_audit_device|audit_device_missing"} > 0
         for: 1h
@@ -166,11 +291,25 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials", runbook: runbooks/StrongroomConnectionDown.md}
+      - alert: StrongroomConnectionDown
+        expr: |-
+          vault_problems{code=~"connection_down"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomConnectionDown", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomConnectionDown.md}
       - alert: StrongroomSecretsNotRevoked
         expr: max by (job) (vault_expire_num_irrevocable_leases) > 0
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} leases could not be revoked", runbook: runbooks/StrongroomSecretsNotRevoked.md}
+      - alert: StrongroomSecretsNotRevoked
+        expr: |-
+          vault_problems{code=~"leases_irrevocable"} > 0
+          unless on (job) ALERTS{alertname="StrongroomSecretsNotRevoked", alertstate="firing", origin!="problems"}
+        for: 11m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSecretsNotRevoked.md}
       - alert: StrongroomWebhookFailing
         # Retries are at most five minutes apart.
         expr: |-
@@ -181,6 +320,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "the receiver of the webhook {{ $labels.webhook }} accepts no events", runbook: runbooks/StrongroomWebhookFailing.md}
+      - alert: StrongroomWebhookFailing
+        expr: |-
+          vault_problems{code=~"webhook_failing"} > 0
+          unless on (job) ALERTS{alertname="StrongroomWebhookFailing", alertstate="firing", origin!="problems"}
+        for: 11m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomWebhookFailing.md}
       - alert: StrongroomWebhookLostEvents
         # The series appears with the first loss, which `increase` does not count.
         expr: |-
@@ -189,6 +335,13 @@ groups:
           )
         labels: {severity: warning}
         annotations: {summary: "the webhook {{ $labels.webhook }} has lost events", runbook: runbooks/StrongroomWebhookLostEvents.md}
+      - alert: StrongroomWebhookLostEvents
+        expr: |-
+          vault_problems{code=~"webhook_lost_events"} > 0
+          unless on (job) ALERTS{alertname="StrongroomWebhookLostEvents", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomWebhookLostEvents.md}
       - alert: StrongroomSyncFailing
         expr: vault_problems{code=~"sync_failing"} > 0
         for: 15m
@@ -202,27 +355,62 @@ groups:
           )
         labels: {severity: warning}
         annotations: {summary: "the SCIM client {{ $labels.client }} may not offboard people: {{ $labels.problem }}", runbook: runbooks/StrongroomSCIMFailing.md}
+      - alert: StrongroomSCIMFailing
+        expr: |-
+          vault_problems{code=~"scim_failing"} > 0
+          unless on (job) ALERTS{alertname="StrongroomSCIMFailing", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSCIMFailing.md}
       - alert: StrongroomOnHold
         expr: max by (job) (vault_core_on_hold) == 1
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked", runbook: runbooks/StrongroomOnHold.md}
+      - alert: StrongroomOnHold
+        expr: |-
+          vault_problems{code=~"on_hold"} > 0
+          unless on (job) ALERTS{alertname="StrongroomOnHold", alertstate="firing", origin!="problems"}
+        for: 61m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomOnHold.md}
       - alert: StrongroomBackupFailing
         # A failed snapshot is retried within five minutes, so this takes at least three failures.
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_consecutive_errors) > 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots", runbook: runbooks/StrongroomBackupFailing.md}
+      - alert: StrongroomBackupFailing
+        expr: |-
+          vault_problems{code=~"backup_failing"} > 0
+          unless on (job) ALERTS{alertname="StrongroomBackupFailing", alertstate="firing", origin!="problems"}
+        for: 16m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomBackupFailing.md}
       - alert: StrongroomArchiveBehind
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_archive_lag) > 240
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind", runbook: runbooks/StrongroomArchiveBehind.md}
+      - alert: StrongroomArchiveBehind
+        expr: |-
+          vault_problems{code=~"archive_behind"} > 0
+          unless on (job) ALERTS{alertname="StrongroomArchiveBehind", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomArchiveBehind.md}
       - alert: StrongroomBackupCheckFailing
         expr: max by (job, snapshot_config_name) (vault_autosnapshots_check_failing) > 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "the backups of the schedule {{ $labels.snapshot_config_name }} cannot be listed or repaired", runbook: runbooks/StrongroomBackupCheckFailing.md}
+      - alert: StrongroomBackupCheckFailing
+        expr: |-
+          vault_problems{code=~"backup_check_failing"} > 0
+          unless on (job) ALERTS{alertname="StrongroomBackupCheckFailing", alertstate="firing", origin!="problems"}
+        for: 16m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomBackupCheckFailing.md}
       - alert: StrongroomBackupDefect
         # A repair can finish between two scrapes, so this fires for an hour after the defect was found.
         expr: |-
@@ -230,6 +418,13 @@ groups:
           or max by (job, snapshot_config_name) (vault_autosnapshots_check_gaps) > 0
         labels: {severity: warning}
         annotations: {summary: "the backups of the schedule {{ $labels.snapshot_config_name }} have or recently had a defect", runbook: runbooks/StrongroomBackupDefect.md}
+      - alert: StrongroomBackupDefect
+        expr: |-
+          vault_problems{code=~"backup_defect"} > 0
+          unless on (job) ALERTS{alertname="StrongroomBackupDefect", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomBackupDefect.md}
       - alert: StrongroomBackupUnverified
         # Every node reports the same replicated times. An hour is the timeout of a verification.
         expr: |-
@@ -238,6 +433,13 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "the latest snapshot of the schedule {{ $labels.snapshot_config_name }} has not passed verification", runbook: runbooks/StrongroomBackupUnverified.md}
+      - alert: StrongroomBackupUnverified
+        expr: |-
+          vault_problems{code=~"backup_unverified"} > 0
+          unless on (job) ALERTS{alertname="StrongroomBackupUnverified", alertstate="firing", origin!="problems"}
+        for: 61m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomBackupUnverified.md}
       - alert: StrongroomRecoveryDrillFailed
         # Version 0.6 has only one result for all schedules.
         expr: |-
@@ -247,12 +449,26 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "the last recovery drill{{ with $labels.snapshot_config_name }} of the schedule {{ . }}{{ end }} failed", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
+      - alert: StrongroomRecoveryDrillFailed
+        expr: |-
+          vault_problems{code=~"recovery_drill_failed"} > 0
+          unless on (job) ALERTS{alertname="StrongroomRecoveryDrillFailed", alertstate="firing", origin!="problems"}
+        for: 2m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomRecoveryDrillFailed.md}
       - alert: StrongroomReplicationLag
         # Standbys add their own delay, so the lowest value is the site's.
         expr: min by (job) (vault_replication_lag_seconds) > 60
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the secondary site is {{ $value | humanizeDuration }} behind its primary", runbook: runbooks/StrongroomReplicationLag.md}
+      - alert: StrongroomReplicationLag
+        expr: |-
+          vault_problems{code=~"replication_lag"} > 0
+          unless on (job) ALERTS{alertname="StrongroomReplicationLag", alertstate="firing", origin!="problems"}
+        for: 4m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomReplicationLag.md}
       - alert: StrongroomBackupMissing
         expr: |-
           time() - max(vault_autosnapshots_last_success_time or strongroom_backup_success_time) > 129600
@@ -260,6 +476,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "no backup was saved in the last 36 hours", runbook: runbooks/StrongroomBackupMissing.md}
+      - alert: StrongroomBackupMissing
+        expr: |-
+          vault_problems{code=~"backup_missing"} > 0
+          unless on () ALERTS{alertname="StrongroomBackupMissing", alertstate="firing", origin!="problems"}
+        for: 11m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomBackupMissing.md}
       - alert: StrongroomRecoveryDrillOverdue
         # A monthly drill may be a few days late, and a new archive has a day for its first.
         expr: |-
@@ -269,3 +492,50 @@ groups:
         for: 1d
         labels: {severity: warning}
         annotations: {summary: "no recovery drill{{ with $labels.snapshot_config_name }} of the schedule {{ . }}{{ end }} has run in the last 35 days", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
+      - alert: StrongroomRecoveryDrillOverdue
+        expr: |-
+          vault_problems{code=~"recovery_drill_overdue"} > 0
+          unless on (job) ALERTS{alertname="StrongroomRecoveryDrillOverdue", alertstate="firing", origin!="problems"}
+        for: 1441m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomRecoveryDrillOverdue.md}
+      - alert: StrongroomCallerFlood
+        expr: vault_problems{code=~"caller_flood"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "one caller sends most of the requests of {{ $labels.instance }}", runbook: runbooks/StrongroomCallerFlood.md}
+      - alert: StrongroomOverloaded
+        expr: sum without (reason) (rate(vault_overload_rejected[2m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the {{ $labels.queue }} queue of {{ $labels.instance }} rejects {{ $value | humanize }} requests a second", runbook: runbooks/StrongroomOverloaded.md}
+      - alert: StrongroomOverloaded
+        expr: |-
+          vault_problems{code=~"overloaded"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomOverloaded", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomOverloaded.md}
+      - alert: StrongroomSlow
+        expr: vault_core_handle_request{quantile="0.99"} > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}", runbook: runbooks/StrongroomSlow.md}
+      - alert: StrongroomSlow
+        expr: |-
+          vault_problems{code=~"slow_requests"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomSlow", alertstate="firing", origin!="problems"}
+        for: 6m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomSlow.md}
+      - alert: StrongroomStalls
+        expr: increase(vault_runtime_loop_stall_sum[10m]) / 1000 > 3
+        labels: {severity: warning}
+        annotations: {summary: "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes", runbook: runbooks/StrongroomStalls.md}
+      - alert: StrongroomStalls
+        expr: |-
+          vault_problems{code=~"loop_stalls"} > 0
+          unless on (job, instance) ALERTS{alertname="StrongroomStalls", alertstate="firing", origin!="problems"}
+        for: 1m
+        labels: {severity: warning, origin: problems}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomStalls.md}

@@ -422,6 +422,15 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="storage_unwritable", subject="/data", severity="critical"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: StrongroomStorageUnwritable
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "storage_unwritable", subject: "/data", severity: critical}
+            exp_annotations: {summary: "one:8200 cannot create files in /data", runbook: runbooks/StrongroomStorageUnwritable.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_lagging", node="two", severity="warning"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m

@@ -22,6 +22,7 @@ from strongroom_node.cli.streams import Streams
 from strongroom_node.cli.tree import COMMANDS
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
+from strongroom_node.problems.declared import TYPES_BY_CODE
 from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.exposition import to_prometheus_name
 
@@ -38,7 +39,7 @@ KNOWN = {f"vault_{to_prometheus_name(declared.name)}" for declared in DECLARED}
 
 def rules():
     (group,) = yaml.safe_load((DEPLOY / "monitoring/rules.yml").read_text())["groups"]
-    return {rule["alert"]: rule for rule in group["rules"]}
+    return {rule["alert"]: rule for rule in group["rules"] if "origin" not in rule["labels"]}
 
 
 def strangers(text):
@@ -140,6 +141,52 @@ def test_promtool_accepts_the_rules_and_each_alert_fires_on_its_cause():
         assert done.returncode == 0, done.stdout + done.stderr
     tried = yaml.safe_load((folder / "rules_test.yml").read_text())["tests"]
     assert {case["alert_rule_test"][0]["alertname"] for case in tried[:-1]} == set(rules())
+
+
+def build_problem_series(code, instance="one:8200"):
+    return {"series": f'vault_problems{{job="strongroom", instance="{instance}", code="{code}"}}', "values": "1x2000"}
+
+
+def run_rule_tests(directory, interval, cases):
+    promtool = package("promtool")
+    file = directory / "cases.yml"
+    rule_files = [str(DEPLOY / "monitoring/rules.yml")]
+    file.write_text(json.dumps({"rule_files": rule_files, "evaluation_interval": interval, "tests": cases}))
+    command = [promtool.program, "test", "rules", file]
+    result = subprocess.run(command, env=promtool.environment, check=False, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def expect_firing(selector, time, count):
+    expression = f'count(ALERTS{{alertstate="firing", {selector}}}) or vector(0)'
+    return {"expr": expression, "eval_time": time, "exp_samples": [{"labels": "{}", "value": count}]}
+
+
+@pytest.mark.slow
+def test_each_listed_problem_raises_its_alert_without_other_metrics(tmp_path):
+    checks = [
+        expect_firing(f'alertname="{each.alert.name}", code="{code}"', "25h", 1) for code, each in TYPES_BY_CODE.items()
+    ]
+    checks.append(expect_firing('alertname="StrongroomSealAway"', "1h", 0))
+    series = list(map(build_problem_series, TYPES_BY_CODE))
+    run_rule_tests(tmp_path, "30m", [{"interval": "1m", "input_series": series, "promql_expr_test": checks}])
+
+
+@pytest.mark.slow
+def test_problem_that_both_rules_detect_raises_one_alert(tmp_path):
+    cases = []
+    first_rules = rules()
+    for case in yaml.safe_load((DEPLOY / "monitoring/rules_test.yml").read_text())["tests"]:
+        check = case["alert_rule_test"][0]
+        if not check["exp_alerts"] or "vault_problems" in first_rules[check["alertname"]]["expr"]:
+            continue
+        code = next(code for code, each in TYPES_BY_CODE.items() if each.alert.name == check["alertname"])
+        instance = check["exp_alerts"][0]["exp_labels"].get("instance", "one:8200")
+        reporter = "active:8200" if code in {"node_unreachable", "node_sealed", "store_corrupt"} else instance
+        series = [*case["input_series"], build_problem_series(code, reporter)]
+        second_rule = {"expr": 'ALERTS{origin="problems"}', "eval_time": check["eval_time"], "exp_samples": []}
+        cases.append(case | {"input_series": series, "alert_rule_test": [check], "promql_expr_test": [second_rule]})
+    run_rule_tests(tmp_path, "1m", cases)
 
 
 @pytest.mark.slow

@@ -71,9 +71,9 @@ class Prometheus:
 
     @property
     def firing(self):
-        return {
-            alert["labels"]["alertname"] for alert in self.request("alerts")["alerts"] if alert["state"] == "firing"
-        }
+        """Return the alerts whose first rule fires. The second would hide a broken one, and needs its `for`."""
+        labels = [alert["labels"] for alert in self.request("alerts")["alerts"] if alert["state"] == "firing"]
+        return {each["alertname"] for each in labels if "origin" not in each}
 
     @property
     def alerts(self):
