@@ -60,7 +60,7 @@ async def read_seal_backend_status(engine: "SystemEngine", _request: Request) ->
     )
 
 
-async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response:
+async def read_host_info(engine: "SystemEngine", _request: Request) -> Response:
     """Describe the host that this node runs on."""
     load = os.getloadavg()
     return Response(
@@ -74,6 +74,7 @@ async def read_host_info(_engine: "SystemEngine", _request: Request) -> Response
             },
             "cpu": [{"cpu": number} for number in range(os.cpu_count() or 1)],
             "load": {"load1": load[0], "load5": load[1], "load15": load[2]},
+            "node_id": engine.core.cluster.node_id,
         }
     )
 

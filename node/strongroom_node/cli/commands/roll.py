@@ -37,7 +37,8 @@ These are replaced within the arguments, without a shell:
   {node}       Its node ID.
 
 The command continues only when the node runs a new process, has caught up, and
-the next node is safe to stop. It waits for the key holders of a sealed node.
+responds at the same addresses as before, including a load balancer's. The next
+node must be safe to stop. It waits for the key holders of a sealed node.
 It stops at the first failure, and prints how to continue. The exit code 255 of
 PROGRAM, which ssh returns after a reboot, is no failure if the node restarts.
 
@@ -90,7 +91,9 @@ def _plan_and_run(context: Context, timeout_seconds: float) -> int:
     context.streams.flush()
     home = context.environment.get("HOME", "")
     with lock_cluster(str(seal.get("cluster_id")), home, warn=context.streams.print_stderr):
-        runner = RollRunner(context, ClusterClient(client, members), commands, timeout_seconds, is_shamir=is_shamir)
+        cluster = ClusterClient(client, members)
+        cluster.discover_balanced_nodes(members)
+        runner = RollRunner(context, cluster, commands, timeout_seconds, is_shamir=is_shamir)
         return _restart_nodes(context, runner, skipped)
 
 

@@ -4,12 +4,14 @@ import json
 import re
 import secrets
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple
 
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.response import Response
+from strongroom_client.settings import redact_address
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.cli.drill.addresses import find_reachable_standbys
 from strongroom_node.cli.problem_lookup import limit_to_one_attempt
@@ -19,6 +21,9 @@ from strongroom_node.problems.declared import nodes
 
 REQUEST_TIMEOUT_SECONDS: Final = 5.0
 """Long enough for an election. A request that reached a host during its reboot is repeated."""
+
+DISCOVERY_ROUNDS: Final = 10
+"""Requests per node that show which nodes a load balancer uses. A random choice misses one in 20,000."""
 
 LOCK_PATH: Final = "sys/roll-lock"
 
@@ -71,6 +76,9 @@ class ClusterClient:
             name: client.with_settings(address=address) for name, address in addresses.items() if address in reachable
         }
         self._clients = [client, *self._node_clients.values()]
+        self.address = redact_address(client.settings.address)
+        self._configured_client = client
+        self._balanced_nodes: set[str] = set()
         self._lock_id = secrets.token_hex(16)
         self._may_hold_lock = False
 
@@ -81,6 +89,52 @@ class ClusterClient:
         except ClientError:
             self._clients.append(self._clients.pop(0))
             raise
+
+    def discover_balanced_nodes(self, members: Members) -> None:
+        """Record the nodes that respond at the configured address. Call this before the first restart.
+
+        An address that leads to only one node may follow the leadership or be sticky, and need not return to that node.
+        """
+        node_ids: set[str] = set()
+        for candidates in self._iter_responders(members, DISCOVERY_ROUNDS):
+            if len(candidates) == 1:
+                node_ids |= candidates
+            if node_ids == members.keys():
+                break
+        self._balanced_nodes = node_ids if len(node_ids) > 1 else set()
+
+    def check_address(self) -> None:
+        """Raise ClientError unless the configured address works. The other requests would hide its failure."""
+        _call(self._configured_client, "GET", "sys/ha-status")
+
+    def find_failing_address(self, former_id: str, member: Member, members: Members) -> str:
+        """Return an address that worked at the start, but at which a restarted node does not respond, or ""."""
+        try:
+            self.check_address()
+        except ClientError:
+            return self.address
+        responders = self._iter_responders(members, rounds=2)
+        if former_id in self._balanced_nodes and not any(member.node_id in each for each in responders):
+            return self.address
+        if former_id in self._node_clients and not self._find_node_client(member, members):
+            return find_own_address(member, members)
+        return ""
+
+    def _iter_responders(self, members: Members, rounds: int) -> Iterator[set[str]]:
+        """Yield the nodes that may have sent each response at the configured address. 0.7.0 names only its host."""
+        failures = 0
+        for _ in range(rounds * len(members)):
+            try:
+                info = _call(self._configured_client, "GET", "sys/host-info").data()
+            except ClientError:
+                failures += 1
+                if failures == len(members):  # each may have taken the whole timeout
+                    return
+                continue
+            if node_id := info.get("node_id"):
+                yield {node_id}
+            else:
+                yield {name for name, each in members.items() if each.hostname == info["host"]["hostname"]}
 
     def acquire_lock(self, ttl_seconds: float) -> None:
         """Acquire or renew the cluster's lock. Raises ClientError, or RollFailed if another command holds it."""

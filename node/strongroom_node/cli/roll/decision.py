@@ -52,6 +52,8 @@ class Restart:
     started_at: float
     is_proven: bool = False
     connection_lost_at: float | None = None
+    failing_address: str = ""
+    """An address at which the node responded before, and its new process has not yet."""
 
     def needs_uptime(self, member: Member) -> bool:
         """Return whether only the uptime can prove the restart, as with 0.6.0 or a node that was down."""
@@ -143,7 +145,9 @@ class Roll:
                 return self.wait(f"{failed[0]} to report to the new active node", now)
             raise RollFailed(f"{failed[0]} went down again after its restart.")
         member = order_members(members[name] for name in self.pending)[0]
-        if not member.is_safe_to_stop:
+        # Nodes share their KMS and their configuration, so this one may only not have noticed the fault yet.
+        is_blocked = member.is_reachable and any(members[name].restart_blockers for name in self.pending)
+        if is_blocked or not member.is_safe_to_stop:
             return self.wait(f"{member.node_id} to be safe to stop ({_explain_risk(members)})", now)
         if not member.is_active:
             self.restart = Restart(member.node_id, members, now)
@@ -155,7 +159,7 @@ class Roll:
         return Step(Action.STEP_DOWN, member.node_id)
 
     def _check_restart(self, restart: Restart, members: Members, now: float) -> Step:
-        member = _find_restarted_member(restart, members)
+        member = find_restarted_member(restart, members)
         if not restart.is_proven and restart.is_new_process(member):
             self._accept_proof(restart)
             self._echoes.observe(members, now)
@@ -178,7 +182,7 @@ class Roll:
         return Step(Action.REPORT_RESTARTED, member.node_id)
 
 
-def _find_restarted_member(restart: Restart, members: Members) -> Member:
+def find_restarted_member(restart: Restart, members: Members) -> Member:
     """Find the node by its ID, or else its successor: a pod with a database storage can return under a new ID."""
     member = members.get(restart.node_id)
     if member is None or not member.is_reachable:
@@ -199,9 +203,15 @@ def _explain_incomplete_recovery(restart: Restart, member: Member, members: Memb
     were_safe = {name for name, old in restart.before.items() if old.is_safe_to_stop}
     if any(not members[name].is_safe_to_stop for name in were_safe & members.keys()):
         return f"the failure tolerance to return ({_explain_risk(members)})"
+    if restart.failing_address:
+        return f"{member.node_id} to respond at {restart.failing_address}, as it did before its restart"
     return ""
 
 
 def _explain_risk(members: Members) -> str:
-    faults = [f"{name}: {each.state}" for name, each in members.items() if each.conditions or not each.is_reachable]
+    faults = [
+        f"{name}: {each.state}"
+        for name, each in members.items()
+        if each.conditions or each.restart_blockers or not each.is_reachable
+    ]
     return "; ".join(faults) or "too few voters are healthy and connected"

@@ -39,12 +39,13 @@ class Member(NamedTuple):
     conditions: frozenset[str]
     lag_seconds: float
     last_echo: float | None
+    restart_blockers: frozenset[str]
 
     @property
     def state(self) -> str:
-        """Return the node's role and conditions, as text."""
+        """Return the node's role, conditions and restart blockers, as text."""
         role = "active" if self.is_active else "standby" if self.is_reachable else "down or sealed"
-        return ", ".join([role, *sorted(self.conditions)])
+        return ", ".join([role, *sorted(self.conditions | self.restart_blockers)])
 
 
 Members = Mapping[str, Member]
@@ -87,6 +88,7 @@ def _parse_member(node: Body) -> Member:
         conditions=frozenset(node.get("conditions") or ()),
         lag_seconds=node["lag_seconds"] or 0,
         last_echo=last_echo,
+        restart_blockers=frozenset(node.get("restart_blockers") or ()),
     )
 
 

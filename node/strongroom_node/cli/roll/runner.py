@@ -11,7 +11,7 @@ from strongroom_client.errors import APIError, ClientError
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, format_seconds
 from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
-from strongroom_node.cli.roll.decision import EXIT_CONNECTION_LOST, Action, Restart, Roll, Step
+from strongroom_node.cli.roll.decision import EXIT_CONNECTION_LOST, Action, Restart, Roll, Step, find_restarted_member
 from strongroom_node.cli.roll.members import Member, Members, RollFailed
 from strongroom_node.cli.roll.plan import find_own_address
 
@@ -61,12 +61,22 @@ class RollRunner:
         try:
             self._members = self._cluster.read_members()
             if self.roll.restart is None:  # the next step may stop a node
+                if failure := self._check_address():
+                    return self.roll.wait(f"{self._cluster.address} to respond ({failure})", time.monotonic())
                 if failure := self._lock_cluster():
                     return self.roll.wait(f"the lock, which -lock=false omits ({failure})", time.monotonic())
                 self._members = self._cluster.read_members()  # the write may have taken seconds
         except ClientError as error:
             return self.roll.wait(f"the active node ({_summarize_error(error)})", time.monotonic())
         return self.roll.decide(self._members, time.monotonic())
+
+    def _check_address(self) -> str:
+        """Return why the configured address fails, or "". After a step-down, it may lead to a restarted node."""
+        try:
+            self._cluster.check_address()
+        except ClientError as error:
+            return _summarize_error(error)
+        return ""
 
     def _lock_cluster(self) -> str:
         """Acquire or renew the lock. Return why the request must be retried, or ""."""
@@ -91,6 +101,7 @@ class RollRunner:
         restart = self.roll.restart
         if step.action is Action.RESTART and restart:
             self._print(f"Restarting {step.node_id}: {shlex.join(self._commands[step.node_id])}")
+            restart.failing_address = self._cluster.address  # until a probe of the new process succeeds
             exit_code = run_program(self._context, self._commands[step.node_id], self._timeout_seconds)
             self.roll.record_exit(restart, exit_code, time.monotonic())
             if exit_code == EXIT_CONNECTION_LOST:
@@ -111,9 +122,13 @@ class RollRunner:
             time.sleep(POLL_INTERVAL_SECONDS)
 
     def _probe_node(self, restart: Restart) -> None:
-        """Collect what `sys/ha-status` does not show: whether the node is sealed, and its uptime."""
+        """Collect what `sys/ha-status` does not show: whether the node is sealed, its uptime, and its addresses."""
+        if restart.is_proven:
+            restarted = find_restarted_member(restart, self._members)
+            restart.failing_address = self._cluster.find_failing_address(restart.node_id, restarted, self._members)
+            return
         member = self._members.get(restart.node_id)
-        if member is None or restart.is_proven:
+        if member is None:
             return
         if self._is_shamir and self._cluster.is_sealed(member.node_id):
             self.roll.extend_deadline(time.monotonic())  # key holders take as long as they need

@@ -54,3 +54,34 @@ def test_one_poll_finds_the_new_process_at_any_turn_of_round_robin(
     outcome = strongroom("operator", "roll", "-yes", "/bin/true", "{node}")
     assert f"proven: {is_proven}" in outcome.err
     assert ("have that hostname" in outcome.out) == has_warning
+
+
+@pytest.mark.parametrize("has_node_id", [True, False])
+@pytest.mark.parametrize(
+    ("before", "after", "is_failing"),
+    [("aacb", "acb", False), ("aacb", "ac", True), ("ac", "ac", False), ("b", "a", False), ("b", "", True)],
+)
+def test_node_must_return_to_a_load_balancer_that_used_it_beside_others(vault, has_node_id, before, after, is_failing):
+    def route_to(names):
+        vault.responses.clear()
+        vault.add_response("GET", "sys/ha-status", {}, status=200 if names else 503)
+        for name in names:
+            info = {"node_id": name} if has_node_id else {"host": {"hostname": f"host-{name}"}}
+            vault.add_response("GET", "sys/host-info", {"data": info})
+
+    members = parse_members({"nodes": [describe_node(name, api_address=vault.address) for name in "abc"]})
+    cluster = ClusterClient(SyncClient(Settings(address=vault.address)), members)
+    route_to(before)
+    cluster.discover_balanced_nodes(members)
+    route_to(after)
+    assert cluster.find_failing_address("b", members["b"], members) == (vault.address if is_failing else "")
+
+
+def test_node_must_return_to_its_own_address(vault):
+    members = parse_members({"nodes": [describe_node("b", api_address=vault.address)]})
+    vault.add_response("GET", "sys/ha-status", {})
+    vault.add_response("GET", "sys/seal-status", {"cluster_id": "first"})
+    cluster = ClusterClient(SyncClient(Settings(address=vault.address)), members)
+    assert not cluster.find_failing_address("b", members["b"], members)
+    del vault.responses["GET", "sys/seal-status"]
+    assert cluster.find_failing_address("b", members["b"], members) == vault.address

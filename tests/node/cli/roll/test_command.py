@@ -123,6 +123,20 @@ def test_restart_upgrade_and_rollback_through_haproxy_fail_no_request(tmp_path, 
     assert clients.count > 100
 
 
+def test_roll_stops_at_a_restarted_node_that_haproxy_cannot_use(tmp_path, monkeypatch):
+    with (
+        running_kv_cluster(tmp_path, seal=STATIC_SEAL, tls="optional") as cluster,
+        running_haproxy(tmp_path, cluster.tls_endpoints) as balancer,
+    ):
+        operator = Operator(cluster, balancer.address)
+        with operator.running("-yes", "-timeout=60s", *REQUEST_RESTART):
+            node = operator.take_request()
+            text = re.sub(r".*proxy_protocol.*\n", "", cluster.configuration(node, joins=True))
+            monkeypatch.setattr(cluster, "configuration", lambda *_, **__: text)
+            operator.restart(node)
+            operator.assert_exit(1, f"Timed out waiting for {node.name} to respond at {balancer.address}")
+
+
 def test_reboots_with_shamir_continue_after_an_interruption_and_a_change_of_leader(tmp_path):
     with running_kv_cluster(tmp_path, seal=SHAMIR, tls="required") as cluster:
         operator = Operator(cluster, cluster.standbys()[0].address)  # the first node to restart

@@ -253,3 +253,19 @@ def test_restarted_node_may_get_its_first_instance_id_from_an_upgraded_active_no
     assert cluster.run() == Step(Action.REPORT_RESTARTED, "b")
     cluster.nodes["b"]["instance_id"] = "second"
     assert cluster.run() == Step(Action.RESTART, "c")
+
+
+def test_restart_blocker_holds_all_running_nodes_unless_its_node_is_skipped(cluster):
+    cluster.nodes["a"] |= {"safe_to_stop": False, "restart_blockers": ["seal_unreachable"]}
+    assert cluster.run().reason == "b to be safe to stop (a: active, seal_unreachable)"
+    cluster.roll.pending.remove("a")
+    cluster.restart("b")
+
+
+def test_restarted_node_must_respond_at_its_former_addresses(cluster):
+    cluster.run_program("b")
+    cluster.nodes["b"]["instance_id"] = "second"
+    cluster.roll.restart.failing_address = "https://balancer"
+    assert cluster.run().reason.startswith("b to respond at https://balancer")
+    cluster.roll.restart.failing_address = ""
+    assert cluster.run() == Step(Action.REPORT_RESTARTED, "b")

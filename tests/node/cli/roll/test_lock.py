@@ -176,3 +176,11 @@ def test_token_must_be_able_to_release_the_lock(strongroom, vault, decisions, fr
     granted = {f"sys/{name}": ["root"] for name in ("ha-status", "step-down", "metrics", "host-info")}
     vault.add_response("POST", "sys/capabilities-self", {"data": granted | {LOCK_PATH: capabilities.split()}})
     assert ("decided" if is_accepted else f"cannot use {LOCK_PATH}") in strongroom(*COMMAND).err
+
+
+def test_no_step_is_taken_while_only_the_configured_address_fails(strongroom, vault, decisions, free_lock, monkeypatch):
+    monkeypatch.setattr(Roll, "extend_deadline", lambda roll, now: setattr(roll, "_deadline", now - 1))
+    monkeypatch.setattr(ClusterClient, "read_members", lambda _: {})
+    vault.add_response("GET", "sys/ha-status", status=502)
+    assert f"waiting for {vault.address} to respond (502" in strongroom(*COMMAND).err
+    assert not decisions
