@@ -44,6 +44,8 @@ class DiskHealth:
     @property
     def latency_seconds(self) -> float:
         """Return the typical duration of recent operations, or the age of one in flight if that is greater."""
+        if not self._ages and not any(self._durations):  # a leader reads this on every tick
+            return 0.0
         return max([median_low(self._durations), *self._ages.values()])
 
     def record_start(self, operation: str, age_seconds: float = 0.0) -> None:

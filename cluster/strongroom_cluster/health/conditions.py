@@ -77,14 +77,14 @@ ConditionNames = Annotated[tuple[Annotated[str, Meta(pattern=r"\A[a-z_]{1,40}\Z"
 
 
 class NodeConditions(frozenset[str]):
-    """The conditions that a node has at one moment."""
+    """The conditions that a node has at one moment. Idle nodes poll the properties, which return early if empty."""
 
     __slots__ = ()
 
     @property
     def severity(self) -> Severity:
         """Return the highest severity."""
-        return max((effects.severity for effects in self._list_effects()), default=Severity.NONE)
+        return max(effects.severity for effects in self._list_effects()) if self else Severity.NONE
 
     @property
     def rank(self) -> tuple[Severity, bool]:
@@ -94,17 +94,17 @@ class NodeConditions(frozenset[str]):
     @property
     def can_serve(self) -> bool:
         """Return whether the node passes its health check, without being the last resort."""
-        return all(effects.can_serve for effects in self._list_effects())
+        return not self or all(effects.can_serve for effects in self._list_effects())
 
     @property
     def can_read(self) -> bool:
         """Return whether the node's store is known to be current."""
-        return all(effects.can_read for effects in self._list_effects())
+        return not self or all(effects.can_read for effects in self._list_effects())
 
     @property
     def can_commit(self) -> bool:
         """Return whether the node counts towards the quorum of a write."""
-        return all(effects.can_commit for effects in self._list_effects())
+        return not self or all(effects.can_commit for effects in self._list_effects())
 
     @property
     def tolerable(self) -> "NodeConditions":
@@ -138,4 +138,8 @@ class ConditionMonitor:
 
     def read(self) -> NodeConditions:
         """Return the current conditions."""
-        return NodeConditions([condition for condition, is_present in self._detectors if is_present()])
+        conditions = HEALTHY
+        for condition, is_present in self._detectors:
+            if is_present():
+                conditions = NodeConditions({*conditions, condition})
+        return conditions

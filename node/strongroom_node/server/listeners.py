@@ -1,7 +1,7 @@
 """Conversion of listener configuration to HTTP settings, and reporting of certificate validity."""
 
 import datetime as dt
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -46,19 +46,26 @@ def collect_certificate_metrics(listeners: Iterable[Listener]) -> Iterator[Metri
         yield MetricReading(_NOT_AFTER_METRIC, not_after, (("listener", label),))
 
 
-def has_invalid_certificate(listeners: Iterable[Listener], api_addr: str, now: float) -> bool:
+def has_invalid_certificate(listeners: Collection[Listener], api_addr: str, now: float) -> bool:
     """Return whether clients reject the certificate of the listener at the port of `api_addr`, or else of any other.
 
     A listener that serves only metrics does not count.
     """
+    for listener in listeners:
+        context = listener.tls_context
+        if not isinstance(context, ServerContext) or context.validity is None:
+            continue
+        is_invalid = not context.validity[0] <= now <= context.validity[1] or _has_lost_all_names(context, api_addr)
+        # This runs many times a second, so the listeners are selected only once a certificate is invalid.
+        if is_invalid and listener in _list_client_listeners(listeners, api_addr):
+            return True
+    return False
+
+
+def _list_client_listeners(listeners: Iterable[Listener], api_addr: str) -> list[Listener]:
     candidates = [listener for listener in listeners if not listener.settings.metrics_only]
     advertised = [listener for listener in candidates if api_addr.rstrip("/").endswith(f":{listener.settings.port}")]
-    return any(
-        isinstance(context := listener.tls_context, ServerContext)
-        and context.validity is not None
-        and (not context.validity[0] <= now <= context.validity[1] or _has_lost_all_names(context, api_addr))
-        for listener in advertised or candidates
-    )
+    return advertised or candidates
 
 
 def _has_lost_all_names(context: ServerContext, api_addr: str) -> bool:
@@ -67,7 +74,9 @@ def _has_lost_all_names(context: ServerContext, api_addr: str) -> bool:
     A certificate that merely lacks that host may be right, because clients may use only a load balancer's name.
     """
     old, new = context.initial_names, context.names
-    if not (old and new) or any(_covers(new, name) for name in old) or any(_covers(old, name) for name in new):
+    if old == new or not (old and new):
+        return False
+    if any(_covers(new, name) for name in old) or any(_covers(old, name) for name in new):
         return False
     try:
         return _covers(old, urlsplit(api_addr).hostname or "")

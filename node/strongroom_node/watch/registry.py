@@ -248,7 +248,8 @@ class WatchRegistry:
                     # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a write.
                     async with asyncio.timeout(get_aligned_delay(_STATE_POLL_INTERVAL_SECONDS)):
                         await self._has_new_writes.wait()
-                self._terminate_outdated_watches(node_state())
+                if self._watches:
+                    self._terminate_outdated_watches(node_state())
                 if self._has_new_writes.is_set():
                     self._has_new_writes.clear()
                     await asyncio.sleep(
