@@ -136,7 +136,9 @@ class ReporterSupervisor:
         self._stdin_socket.sendall(reporter.encode_settings(self._credentials, addresses))  # about 2 KiB
         self._record_heartbeats_periodically()
 
-    def _record_heartbeats_periodically(self, delay: float = HEARTBEAT_INTERVAL_SECONDS) -> None:
+    def _record_heartbeats_periodically(self, delay: float | None = None) -> None:
+        if delay is None:
+            delay = get_aligned_delay(HEARTBEAT_INTERVAL_SECONDS)
         self.record_heartbeat()
         if self._heartbeat_handle is not None:
             self._heartbeat_handle.cancel()
