@@ -106,6 +106,9 @@ class NodeRecordStore:
     def __init__(self, barrier: Barrier, monotonic: Callable[[], float], now: Callable[[], float] = time.time) -> None:
         self.departures = DepartureStore(barrier, now)
         self._view = barrier.view("core/raft/nodes/")
+        self._barrier = barrier
+        self._node_ids: list[str] = []
+        self._listed_epoch: int | None = None
         self._monotonic = monotonic
         self._echo_times: dict[str, float] = {}
 
@@ -114,8 +117,13 @@ class NodeRecordStore:
         return self._view.get_cached(node_id, _decode_record) or NodeRecord()
 
     def all(self) -> dict[str, NodeRecord]:
-        """Return all records by node ID."""
-        return {name: self.find(name) for name in self._view.list_page("", limit=NODES_MAX)}
+        """Return all records by node ID. Idle nodes poll this, so the IDs are cached until the store changes."""
+        self._barrier.require_unsealed()
+        epoch = self._barrier.backend.epoch
+        if epoch != self._listed_epoch:
+            self._node_ids = self._view.list_page("", limit=NODES_MAX)
+            self._listed_epoch = epoch
+        return {name: self.find(name) for name in self._node_ids}
 
     async def store_record(self, node_id: str, reported_record: NodeRecord) -> None:
         """Store the record that a node reports, if it has changed. Call on the active node.

@@ -3,6 +3,8 @@
 import pytest
 
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore, build_own_record, is_valid_record
+from strongroom_storage.errors import BarrierSealed
+from strongroom_storage.view import StorageView
 
 RECORD = build_own_record("http://a:8200", "https://a:8201", "1.2")
 
@@ -63,3 +65,18 @@ async def test_deleting_a_node_record_also_clears_the_time_of_its_last_status_re
 def test_node_record_with_an_overlong_field_or_control_characters_is_invalid(field, text) -> None:
     assert is_valid_record(RECORD)
     assert not is_valid_record(NodeRecord(**{field: text}))
+
+
+async def test_nodes_are_listed_once_for_each_change_of_the_store(store, node_records, monkeypatch) -> None:
+    writer = NodeRecordStore(store.barrier, lambda: 0.0)
+    assert node_records.all() == {}
+    await writer.store_record("a", RECORD)
+    assert node_records.all() == {"a": RECORD}
+    with monkeypatch.context() as patch:
+        patch.delattr(StorageView, "list_page")
+        assert node_records.all() == {"a": RECORD}
+    await writer.delete_record("a")
+    assert node_records.all() == {}
+    store.barrier.seal()
+    with pytest.raises(BarrierSealed):
+        node_records.all()
