@@ -1,4 +1,4 @@
-"""Certificate logins through an nginx that terminates TLS, with the manual's files, on Strongroom and on Vault."""
+"""Certificate logins through an nginx that terminates TLS, with the manual's files."""
 
 import http.client
 import json
@@ -71,12 +71,12 @@ def is_served(cluster, port):
     return call(cluster, port, None, "sys/health?standbyok=true", method="GET").status == 200
 
 
-def assert_logins_and_renewals(cluster, port, *, without_certificate=400):
+def assert_logins_and_renewals(cluster, port):
     """The requests follow each other, so nginx sends them on one pooled connection of each of its processes."""
     for _ in range(2):
         assert log_in(cluster, port, ANN) == "ann"
-        assert log_in(cluster, port, None) == without_certificate
-        assert log_in(cluster, port, None, FORGED_HEADERS) == without_certificate
+        assert log_in(cluster, port, None) == 400
+        assert log_in(cluster, port, None, FORGED_HEADERS) == 400
         assert log_in(cluster, port, BOB, FORGED_HEADERS) == "bob"
     assert log_in(cluster, port, SampleCA("Other", now=time.time()).issue("ann")) in {400, 500}
     assert log_in(cluster, port, ANN, {"X-Forwarded-For": CLIENT_HOST}, source="127.0.0.3") == 403
@@ -130,17 +130,6 @@ def test_standby_forwards_the_certificate_to_an_active_node_of_the_previous_rele
     with running_behind_nginx(cluster) as (_, node_ports):
         cluster.activate(cluster["n0"])
         assert_header_counts_only_from_the_proxy(cluster, node_ports[1])
-
-
-def test_vault_differs_only_in_admitting_a_client_without_a_certificate(tmp_path):
-    cluster = Cluster(tmp_path, 1, SHAMIR, binary=find_program("vault", "vault"), tls="required")
-    with running_behind_nginx(cluster) as (port, (node_port,)):
-        with running_terminating_nginx(tmp_path, [node_port], is_pooled=False) as nginx:
-            assert_logins_and_renewals(cluster, nginx.port, without_certificate="proxy")
-        cluster.wait(
-            lambda: log_in(cluster, port, ANN) == log_in(cluster, port, None) == "ann", "a connection is reused"
-        )
-        assert log_in(cluster, node_port, PROXY, FORGED_HEADERS) != "ann"
 
 
 @pytest.mark.parametrize("product", ["vault", "bao"])

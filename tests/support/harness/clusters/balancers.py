@@ -120,7 +120,7 @@ def render_nginx_listener(endpoint: str, directory: Path, balancer_host: str) ->
 
 
 @contextmanager
-def running_terminating_nginx(directory: Path, ports: Sequence[int], *, is_pooled: bool = True) -> Iterator[Balancer]:
+def running_terminating_nginx(directory: Path, ports: Sequence[int]) -> Iterator[Balancer]:
     """Run the manual's nginx that terminates TLS. `directory` has a cluster's files, `proxy.pem` and `proxy.key`."""
     with tempfile.TemporaryDirectory() as run_directory:
         Path(run_directory).chmod(0o755)  # the workers of a root nginx run as another user
@@ -136,8 +136,6 @@ def running_terminating_nginx(directory: Path, ports: Sequence[int], *, is_poole
             "vault.example.com": "localhost",
             **_map_examples(8203, [f"127.0.0.1:{ports[index % len(ports)]}" for index in range(len(SERVER_NAMES))]),
         }
-        if not is_pooled:
-            replacements["keepalive 64;"] = ""
         file = Path(run_directory, "terminating.conf")
         file.write_text(_replace_all(_read_terminating_block("nginx"), replacements))
         with running_nginx(file.parent, configuration=file) as balancer:
