@@ -90,6 +90,8 @@ class ClusterJoiner:
                 self._admit_cloud_query(query)
                 if warnings := list_auto_join_warnings(target.discovery):
                     self._log_limiter.log(_log.warning, "join request has a key without effect", warning=warnings[0])
+            elif isinstance(query, PodQuery) and query.kubeconfig:  # its tokenFile could send any file to its server
+                raise BadRequest("a join request cannot name a kubeconfig; set auto_join in retry_join")
         client = self._create_client(targets, non_voter=non_voter)
         try:
             await self._request_and_accept_invitation(client)

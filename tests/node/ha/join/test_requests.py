@@ -53,15 +53,23 @@ async def test_only_the_latest_different_requests_are_retried_beside_retry_join(
 @pytest.mark.parametrize(
     ("size", "cause"), [(0, "no kubeconfig file"), (1, "not a kubeconfig"), (9 << 20, "too large")]
 )
-async def test_caller_gets_the_same_error_for_every_file_that_it_names(joiner, tmp_path, size, cause):
+async def test_caller_gets_the_same_error_for_every_invalid_kubeconfig(joiner, tmp_path, monkeypatch, size, cause):
     file = tmp_path / "file"
     if size:
         file.touch()
         os.truncate(file, size)
+    monkeypatch.setenv("KUBECONFIG", str(file))
     with capture_logs() as logs, pytest.raises(BadRequest) as error:
-        await joiner.handle_join_request({"auto_join": f"provider=k8s kubeconfig={file}"})
+        await joiner.handle_join_request({"auto_join": "provider=k8s"})
     assert str(error.value) == "failed to join raft cluster: the node's log has the cause"
     assert cause in str(logs)
+
+
+@pytest.mark.parametrize("should_retry", [False, True])
+async def test_request_that_names_a_kubeconfig_is_rejected(joiner, tmp_path, should_retry):
+    body = {"auto_join": f"provider=k8s kubeconfig={tmp_path}/file", "retry": should_retry}
+    with pytest.raises(BadRequest, match="cannot name a kubeconfig"):
+        await joiner.handle_join_request(body)
 
 
 def test_size_limit_applies_to_a_file_that_reports_no_size(tmp_path, monkeypatch):
