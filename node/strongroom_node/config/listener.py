@@ -187,7 +187,7 @@ class ListenerConfig:
     """Turn off the replication status endpoints, which need no token."""
     disable_request_limiter: bool = setting(values.read_boolean, default=False)
     redact_addresses: bool = setting(values.read_boolean, default=False)
-    """Hide the active node's addresses in `sys/leader`, even from a caller with a token."""
+    """Hide the addresses in `sys/leader` and the warnings in `sys/seal-status`, even from a caller with a token."""
     redact_cluster_name: bool = setting(values.read_boolean, default=False)
     """Hide the cluster's name in `sys/health` and the seal status."""
     redact_version: bool = setting(values.read_boolean, default=False)

@@ -129,6 +129,8 @@ def redact_status(path: str, response: EncodedResponse, fields: tuple[str, ...])
     status = msgspec.json.decode(response.body)
     if "leader_address" in fields and status.get("leader_address"):
         status["has_leader"] = True  # an empty address otherwise means that no node is active
+    if "leader_address" in fields:
+        status.pop("warnings", None)  # a node that waits to initialize names the peers that do not respond
     return build_json_response(status | {name: "" for name in fields if name in status}, response.status)
 
 

@@ -17,6 +17,8 @@ from strongroom_client.settings import Settings
 from strongroom_client.sync_client import SyncClient
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.core.ceremonies.bodies import InitBody, UnsealBody
+from strongroom_node.http.local import redact_status
+from strongroom_node.http.response import build_json_response
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.server.development import generate_certificates
 from strongroom_node.server.plan import load_server_plan
@@ -160,6 +162,14 @@ async def test_redact_setting_hides_only_its_fields(tmp_path, monkeypatch, setti
     assert {name for name, value in fields if value} == names - hidden
     status = responses[1].json()
     assert status["leader_address"] or status.get("has_leader"), "the UI would report that no node is active"
+
+
+@pytest.mark.parametrize(("field", "is_shown"), [("leader_address", False), ("version", True)])
+def test_redacted_addresses_include_the_peers_in_a_waiting_nodes_warning(field, is_shown):
+    status = {"self_init": {"state": "empty"}, "warnings": ["Waiting to initialize: 192.0.2.7 is unreachable"]}
+    body = redact_status("sys/seal-status", build_json_response(status), (field,)).body
+    assert (b"192.0.2.7" in body) == is_shown
+    assert b"self_init" in body, "the other nodes need the report"
 
 
 async def test_listener_accepts_only_the_configured_key_exchanges(tmp_path):
