@@ -10,8 +10,10 @@ has_systemd() { [ -d /run/systemd/system ]; }
 
 lock_builds() {
     mkdir -p "$base/builds"
-    exec 9< "$base/builds"
-    flock -w 300 9 || fail "another installation has locked $base/builds"
+    # Any user who can open the file could hold the lock, and so block an upgrade.
+    (umask 077; : >> "$base/lock")
+    exec 9>> "$base/lock"
+    flock -w 300 9 || fail "another installation has locked $base/lock"
 }
 
 # A server hides its memory map from its own user, but not its command line. The pattern must not be in grep's.

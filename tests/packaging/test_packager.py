@@ -55,3 +55,9 @@ def test_build_is_deleted_only_after_a_complete_search_for_its_processes(tmp_pat
     script = f'prefix=$0; . "$1"; grep() {{ return {exit_code}; }}; remove_unused_builds'
     subprocess.run(["sh", "-euc", script, tmp_path, FILES / "builds.sh"], check=True)
     assert build.exists() == is_kept
+
+
+def test_installation_locks_only_a_file_that_other_users_cannot_open(tmp_path):
+    script = 'prefix=$0; . "$1"; lock_builds; flock -n "$base/builds" true; ! flock -n "$base/lock" true'
+    subprocess.run(["sh", "-euc", script, tmp_path, FILES / "builds.sh"], check=True)
+    assert (tmp_path / "lib/strongroom/lock").stat().st_mode & 0o777 == 0o600

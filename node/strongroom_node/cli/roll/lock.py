@@ -18,6 +18,7 @@ def lock_cluster(cluster_id: str, home: str, *, warn: Callable[[str], None]) -> 
 
             path = Path(home, f".strongroom-roll-{hashlib.sha256(cluster_id.encode()).hexdigest()[:16]}.lock")
             try:
+                path.touch(0o600)  # any user who can open the file could hold the lock
                 fcntl.flock(stack.enter_context(path.open("ab")), fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise RollFailed(

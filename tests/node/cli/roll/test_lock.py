@@ -9,6 +9,7 @@ from support.samples.ha_status import describe_node
 from strongroom_node.cli.roll import runner
 from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
 from strongroom_node.cli.roll.decision import Action, Restart, Roll, Step
+from strongroom_node.cli.roll.lock import lock_cluster
 from strongroom_node.cli.roll.members import RollFailed
 from strongroom_node.cli.roll.runner import RollRunner
 
@@ -184,3 +185,9 @@ def test_no_step_is_taken_while_only_the_configured_address_fails(strongroom, va
     vault.add_response("GET", "sys/ha-status", status=502)
     assert f"waiting for {vault.address} to respond (502" in strongroom(*COMMAND).err
     assert not decisions
+
+
+@NEEDS_FLOCK
+def test_other_users_cannot_open_the_lock_file(tmp_path):
+    with lock_cluster("first", str(tmp_path), warn=pytest.fail):
+        assert [file.stat().st_mode & 0o777 for file in tmp_path.glob(".strongroom-roll-*")] == [0o600]
