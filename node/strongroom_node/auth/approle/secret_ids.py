@@ -64,7 +64,13 @@ async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: 
         "secret_id_num_uses": secret.uses_left,
         "secret_id_ttl": int(secret.ttl),
     }
-    return Response(data=data, accessor=secret.accessor)
+    response = Response(data=data, accessor=secret.accessor)
+    if (requested_ttl := request.get("ttl", role.secret_id_ttl)) > secret.ttl:
+        response.warn(
+            f"The secret ID expires after {int(secret.ttl)}s instead of {int(requested_ttl)}s, because of the mount's "
+            'max_lease_ttl. Raise that limit with "auth tune -max-lease-ttl", then create another secret ID.'
+        )
+    return response
 
 
 def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> SecretID:

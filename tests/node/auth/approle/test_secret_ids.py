@@ -110,3 +110,14 @@ async def test_pending_mfa_login_survives_the_last_use_of_its_secret_id(roles):
     before = roles.record_indexes(login)
     await roles.login("web", secret_id)
     assert roles.record_indexes(login) == before
+
+
+@pytest.mark.parametrize("path", ["secret-id", "custom-secret-id"])
+@pytest.mark.parametrize("is_role_ttl", [False, True])
+@pytest.mark.parametrize("excess_seconds", [0, 1])
+async def test_capped_secret_id_ttl_causes_a_warning(roles, path, is_role_ttl, excess_seconds):
+    ttl = int(roles.system.max_lease_ttl()) + excess_seconds
+    await roles.role(secret_id_ttl=ttl if is_role_ttl else 0)
+    fields = {"secret_id": "custom"} | ({} if is_role_ttl else {"ttl": ttl})
+    response = await roles.request("update", f"role/web/{path}", fields)
+    assert ("max_lease_ttl" in str(response.warnings)) == bool(excess_seconds)
