@@ -127,10 +127,18 @@ class AuditBroker:
             try:
                 await _wait_until_durable(audit_state, future)
             except AuditWriteFailed as write_error:
-                self.request_failures += 1
-                if isinstance(write_error, AuditWriteTimedOut):
-                    raise RequestAuditTimedOut from write_error
-                raise AuditFailed(REQUEST_NOT_AUDITED) from write_error
+                raise self._record_request_failure(write_error) from write_error
+
+    async def require_writable(self, request: Request) -> None:
+        """Raise AuditFailed if the spool would reject a request's entry now, without storing one."""
+        try:
+            await self.writer.record((), is_urgent=_is_device_request(request))
+        except AuditWriteFailed as write_error:
+            raise self._record_request_failure(write_error) from write_error
+
+    def _record_request_failure(self, error: AuditWriteFailed) -> AuditFailed:
+        self.request_failures += 1
+        return RequestAuditTimedOut() if isinstance(error, AuditWriteTimedOut) else AuditFailed(REQUEST_NOT_AUDITED)
 
     async def audit_response(self, request: Request, response: Response | None, error: BaseException | None) -> None:
         """Audit a response or error, and wait until the entry is durable.

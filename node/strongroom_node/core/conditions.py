@@ -45,12 +45,11 @@ class ConditionChecker:
         return True
 
     async def require_step_up_mfa(self, request: Request, method_names: Iterable[str]) -> None:
-        """Validate the request's `X-Vault-MFA` for every method. Raises PermissionDenied or NotActive.
+        """Validate the request's `X-Vault-MFA` for every method, on the active node. Raises PermissionDenied.
 
         The MFA methods are those of the namespace that issued the token, which stores the entity's MFA secrets and
         used passcodes. A login and a request therefore cannot use the same passcode.
         """
-        await self._require_active()  # only the active node can record the attempt
         entry = request.auth
         if entry is None:
             raise PermissionDenied

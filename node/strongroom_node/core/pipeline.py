@@ -3,6 +3,9 @@
 from collections.abc import Awaitable
 from typing import Any, Protocol
 
+from msgspec.structs import replace
+
+from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.core.components import Components
 from strongroom_node.core.conditions import ConditionChecker
 from strongroom_node.core.field_warnings import warn_of_ignored_fields
@@ -22,8 +25,10 @@ from strongroom_node.sdk.errors import (
     NotFound,
     PermissionDenied,
     PolicyDenied,
+    RequestError,
     RequestTooLarge,
     TooManyRequests,
+    Unavailable,
     UnsupportedOperation,
     UnsupportedPath,
 )
@@ -33,6 +38,7 @@ from strongroom_node.sdk.namespace import Namespace
 from strongroom_node.sdk.path import VERBS, Handler, Path, Where
 from strongroom_node.sdk.request import LISTS, Operation, Request
 from strongroom_node.sdk.response import Response
+from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.tokens.policies import NON_ASSIGNABLE_POLICIES
 from strongroom_node.tokens.record import LAST_USE
 from strongroom_storage.errors import NotActive
@@ -49,6 +55,7 @@ _HELP, _HEAD, _UPDATE, _ACTIVE, _ANY = (
     Where.ANY_NODE,
 )  # looking these up on the enum class costs five times as much
 _NO_MEDIA_TYPES: frozenset[str] = frozenset()
+_RETRYABLE_ERRORS = (TooManyRequests, Unavailable, AuditFailed)
 
 
 class ForeignTokenChecker(Protocol):
@@ -74,7 +81,7 @@ class Pipeline:
         self._check_quotas = node.quotas.check
         self._held_requests = HeldRequests(node.takeover_hold, components.leases)
 
-    async def handle(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912 -- all steps, in their order
+    async def handle(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912, PLR0915 -- all steps, in their order
         """Handle a request that belongs to this namespace, on the route that its router found for the path.
 
         None means success without a body. Raises RequestError for a rejected request, or StorageError.
@@ -103,13 +110,18 @@ class Pipeline:
                 if declaration is not None and declaration.query_exists is not None:
                     await self._query_create_or_update(request, route)
             try:
-                await self._authorize(request, route)
-            finally:
-                if request.auth is not None and request.auth.num_uses and not request.written:
+                has_passed_quotas = await self._authorize(request, route)
+            except RequestError as error:
+                if not isinstance(error, _RETRYABLE_ERRORS):  # as in Vault, a denied request consumes a use
                     await self._consume_token_use(request)
-            self._check_quotas(request, route)
-            if components.audit.is_enabled:
-                await components.audit.audit_request(request, has_side_effects=_has_side_effects(request, route))
+                raise
+            if request.auth is not None and request.auth.num_uses:
+                await self._admit_limited_use_token(request, route, request.auth, has_passed_quotas=has_passed_quotas)
+            else:
+                if not has_passed_quotas:
+                    self._check_quotas(request, route)
+                if components.audit.is_enabled:
+                    await components.audit.audit_request(request, has_side_effects=_has_side_effects(request, route))
             response = await self._call_engine(request, route)
             if response is not None and route is not None and _needs_postprocessing(request, response):
                 response = await self._postprocess_response(request, route, response)
@@ -184,9 +196,7 @@ class Pipeline:
         )
 
     async def _consume_token_use(self, request: Request) -> None:
-        """Count a use of a limited-use token, even for a denied request, unless the path needs no policy."""
-        needs_policy = request.declaration is None or request.declaration.needs_policy
-        if request.auth is not None and needs_policy:
+        if request.auth is not None and request.auth.num_uses and _counts_as_token_use(request):
             tokens = self._components.acl_resolver.get_token_store(request.auth)
             request.auth = await consume_token_use(self._components.takeover_hold, tokens, request.auth)
 
@@ -206,11 +216,12 @@ class Pipeline:
 
     # --- policy --------------------------------------------------------------------------------------
 
-    async def _authorize(self, request: Request, route: Route | None, validated_mfa: tuple[str, ...] = ()) -> None:
+    async def _authorize(self, request: Request, route: Route | None, validated_mfa: tuple[str, ...] = ()) -> bool:
+        """Raise RequestError unless the request is allowed. Return whether step-up MFA has checked the quotas."""
         declaration = request.declaration
         if declaration is not None and not declaration.needs_policy:
             request.is_allowed = True
-            return
+            return False
         entry = request.auth
         if entry is None:
             raise PermissionDenied
@@ -222,7 +233,7 @@ class Pipeline:
             request, decision, validated_mfa
         ):
             await self._validate_mfa_and_authorize(request, route, decision.mfa_methods)
-            return
+            return True
         request.granting_policies = decision.granting_policies
         request.granting_namespaces = decision.granting_namespaces
         if decision.page_limit:
@@ -231,11 +242,20 @@ class Pipeline:
                 request.data = {**request.data, "limit": decision.page_limit}
         if route is None:
             raise build_no_route_error(request.path)
+        return False
 
     async def _validate_mfa_and_authorize(
         self, request: Request, route: Route | None, methods: tuple[str, ...]
     ) -> None:
-        """Validate the second factors, and repeat the earlier checks, because an MFA push can take a minute."""
+        """Validate the second factors, and repeat the earlier checks, because an MFA push can take a minute.
+
+        The validation consumes the passcodes, so the rejections that a client may retry must precede it.
+        """
+        await self._require_active()  # only the active node can record the attempt
+        self._check_quotas(request, route)
+        if self._components.audit.is_enabled:
+            await self._components.audit.require_writable(request)
+        self._held_requests.require_allowed(request, route)
         await self._conditions.require_step_up_mfa(request, methods)
         self._authenticate(request)
         if request.operation is Operation.CREATE:
@@ -243,6 +263,29 @@ class Pipeline:
         self._resolve_create_or_update(request, route)
         await self._query_create_or_update(request, route)
         await self._authorize(request, route, methods)
+
+    # --- quota and audit -----------------------------------------------------------------------------
+
+    async def _admit_limited_use_token(
+        self, request: Request, route: Route | None, entry: TokenEntry, *, has_passed_quotas: bool
+    ) -> None:
+        """Check the quotas, audit the request, and only then consume a use, so that a rejection can be retried."""
+        components = self._components
+        audited_entry = entry
+        if _counts_as_token_use(request):
+            # A standby raises NotActive here, or both nodes would count and audit the request.
+            with components.acl_resolver.get_token_store(entry).view.transaction():
+                audited_entry = replace(entry, num_uses=entry.num_uses - 1 or LAST_USE)
+        if not has_passed_quotas:
+            self._check_quotas(request, route)
+        if components.audit.is_enabled:
+            request.auth = audited_entry  # a record's `remaining_uses` excludes the use of its request
+            try:
+                await components.audit.audit_request(request)
+            finally:
+                request.auth = entry
+        self._held_requests.require_allowed(request, route)
+        await self._consume_token_use(request)
 
     # --- engine --------------------------------------------------------------------------------------
 
@@ -359,6 +402,11 @@ class Pipeline:
             info = await components.wrapping.wrap(request, response)
             return Response(wrap_info=info, warnings=response.warnings)
         return response
+
+
+def _counts_as_token_use(request: Request) -> bool:
+    """Return whether a request consumes a use: its path needs a policy, and no earlier attempt has consumed one."""
+    return not request.written and (request.declaration is None or request.declaration.needs_policy)
 
 
 def _may_create_wrapping_token(request: Request) -> bool:

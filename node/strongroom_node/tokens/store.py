@@ -11,7 +11,7 @@ A token's `key` is its salted ID. Its `due` is the time at which the expiration 
 import hmac
 import math
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from hashlib import sha256
 from typing import Final
 
@@ -36,6 +36,7 @@ from strongroom_node.tokens.record import (
 )
 from strongroom_node.tokens.revocation import TokenTree, TokenTreeLookup
 from strongroom_node.tokens.ttl import GrantedTTL
+from strongroom_storage.errors import StorageError
 from strongroom_storage.scope import Scope
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
@@ -461,8 +462,13 @@ class TokenStore:
         return replace(entry, due=due)
 
     async def revoke_after_last_use(self, entry: TokenEntry) -> None:
-        """Revoke a token after the request that was its last use."""
-        await self.revoke(entry.key)
+        """Revoke a token after the request that was its last use.
+
+        A failed write must not discard that request's response, which may be the only copy of a wrapped secret. The
+        token is already unusable, and `consume_use` has scheduled its revocation.
+        """
+        with suppress(StorageError):
+            await self.revoke(entry.key)
 
     def require_existing(self, tx: Transaction, key: str) -> None:
         """Raise PermissionDenied unless the token is valid in the caller's transaction.

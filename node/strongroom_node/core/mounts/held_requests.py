@@ -42,6 +42,14 @@ class HeldRequests:
             return handler
         return partial(self._run_and_record_write, handler, route, declaration)
 
+    def require_allowed(self, request: Request, route: Route | None) -> None:
+        """Raise ClusterOnHold if the hold will reject the request when its engine is called."""
+        declaration = request.declaration
+        if route is None or declaration is None or (handler := declaration.handlers.get(request.operation)) is None:
+            return
+        if route.needs_hold_check or declaration.allowed_during_takeover_hold is False:
+            self.guard_handler(request, route, declaration, handler)
+
     def _is_exempt(self, request: Request, route: Route, declaration: Path) -> bool:
         """Return whether a request changes only what a catch-up preserves, or only a credential issued on hold."""
         if OnSecondary.LOCAL in declaration.on_secondary or request.path.startswith("sys/takeover/"):
