@@ -1,4 +1,4 @@
-"""Decide which external groups a caller leaves at a login, without shedding a restriction.
+"""Decide which external groups a caller leaves at an accepted login or renewal, without shedding a restriction.
 
 See docs/design/access.md#memberships-in-external-groups.
 """
@@ -6,8 +6,6 @@ See docs/design/access.md#memberships-in-external-groups.
 from collections.abc import Sequence
 from contextlib import suppress
 from enum import Flag, auto
-
-import structlog
 
 from strongroom_node.core.dependencies import DescendantAccess
 from strongroom_node.core.mounts.router import Route
@@ -18,10 +16,8 @@ from strongroom_node.policy.capability import DENY
 from strongroom_node.policy.parse import PolicyInvalid, parse_policy
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import NotFound, PermissionDenied
-from strongroom_node.sdk.internal._group_report import GroupReport, GroupSourceByRole
+from strongroom_node.sdk.internal._group_source import GroupSourceByRole
 from strongroom_node.sdk.login import Login
-
-_log = structlog.get_logger("identity")
 
 
 class _Effect(Flag):
@@ -67,37 +63,16 @@ async def select_groups_to_leave(
     return ids_to_leave
 
 
-async def apply_group_report(
-    identity: IdentityStore, descendants: DescendantAccess, route: Route, report: GroupReport, entity_id: str = ""
+async def sync_groups_at_renewal(
+    identity: IdentityStore, descendants: DescendantAccess, route: Route, entity_id: str, names: Sequence[str]
 ) -> None:
-    """Remove a caller from the external groups that a report lacks, so that earlier tokens lose them.
-
-    A renewal passes its token's `entity_id`. The groups that restrict access remain if the caller could have chosen
-    what the report lacks, or has moved to another such group, which only an accepted login or renewal joins.
-    """
-    entity = identity.get_entity(entity_id) if entity_id else _find_entity(identity, route, report.alias)
-    if entity is None:
-        return
-    other_roles = _find_unreported_groups(identity, route, entity, report.groups, report.role)
-    ids_to_leave = set(other_roles)
-    if not ids_to_leave:
-        return
-    new_ids = memberships.compute_external_changes(identity.view, route.mount.accessor, entity.id, report.groups)[0]
-    new_effects = await _load_effects(identity, descendants, new_ids)
-    is_conclusive = report.is_complete and not any(_Effect.RESTRICTS in effect for effect in new_effects.values())
-    doubtful_ids = [group_id for group_id, role in other_roles.items() if role or not is_conclusive]
-    for group_id, effect in (await _load_effects(identity, descendants, doubtful_ids)).items():
-        if _Effect.RESTRICTS in effect:
-            _log.warning("caller stays in a restrictive group", entity=entity.id, group=group_id)
-            ids_to_leave.remove(group_id)
-    if ids_to_leave:
-        await identity.leave_unreported_groups(route.mount, entity.id, report.groups, only=ids_to_leave)
-
-
-def _find_entity(identity: IdentityStore, route: Route, alias_name: str) -> Entity | None:
-    entity = identity.get_entity_by_alias(route.mount.accessor, alias_name) if alias_name else None
-    alias = None if entity is None else entity.get_alias(route.mount.accessor)
-    return entity if alias is not None and alias.has_spelling(alias_name) else None
+    """Apply the group names of an accepted renewal. A role that sees no groups leaves no restrictive one."""
+    ids_to_leave = None
+    if not names and isinstance(route.engine, GroupSourceByRole) and (entity := identity.get_entity(entity_id)):
+        group_ids = memberships.compute_external_changes(identity.view, route.mount.accessor, entity.id, names)[1]
+        effects = await _load_effects(identity, descendants, group_ids)
+        ids_to_leave = set(group_ids) - {key for key, effect in effects.items() if _Effect.RESTRICTS in effect}
+    await identity.sync_external_groups(route.mount, entity_id, names, groups_to_leave=ids_to_leave)
 
 
 def _find_unreported_groups(

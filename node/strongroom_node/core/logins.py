@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_node.core.components import Components
-from strongroom_node.core.external_groups import apply_group_report, get_login_role, select_groups_to_leave
+from strongroom_node.core.external_groups import get_login_role, select_groups_to_leave
 from strongroom_node.core.mounts.router import Route
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
@@ -19,11 +19,9 @@ from strongroom_node.identity.mfa.validator import LoginUser, MFAValidator, matc
 from strongroom_node.policy.template import IdentityContext
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied, Unavailable
-from strongroom_node.sdk.internal._group_report import GroupReport, collect_group_reports
 from strongroom_node.sdk.login import Login, require_unchanged
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.parsing.cidr import parse_cidrs
-from strongroom_node.sdk.path import Handler
 from strongroom_node.sdk.request import Request
 from strongroom_node.sdk.response import Auth, Response
 from strongroom_node.sdk.token import TokenEntry
@@ -50,15 +48,6 @@ class LoginProcessor:
         self._components = components
         self.mfa_validator = MFAValidator(components.identity.mfa, ServiceEnvironment(now=components.now))
         self._pending_logins = PendingLogins(components.identity.mfa)
-
-    async def run_handler(self, handler: Handler, route: Route, request: Request) -> Response | None:
-        """Run a handler that may be a login. If it rejects a caller who has left groups, end those memberships."""
-        with collect_group_reports() as reports:
-            try:
-                return await handler(route.engine, request)
-            finally:  # a handler can also reject a login with an error page
-                for report in reports:
-                    await apply_group_report(self._components.identity, self._components.descendants, route, report)
 
     async def complete_login(self, request: Request, route: Route, response: Response) -> None:
         """Set `response.auth` to the token for `response.login`, or to the login's MFA requirement.
@@ -178,13 +167,7 @@ class LoginProcessor:
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
         )
         alias_name = next(existing_aliases, login.alias)
-        try:
-            self._require_admission(route.mount, alias_name, login.former_aliases)
-        except PermissionDenied:
-            if login.groups is not None:
-                report = GroupReport(login.groups, alias_name, get_login_role(login))
-                await apply_group_report(self._components.identity, self._components.descendants, route, report)
-            raise
+        self._require_admission(route.mount, alias_name, login.former_aliases)
         entity_id = await identity.ensure_entity(
             route.mount,
             alias_name,

@@ -366,11 +366,7 @@ class Pipeline:
         if declaration is not None and declaration.where is _ACTIVE:
             # Check explicitly, because a standby blocks only storage writes and would allow other side effects.
             await self._require_active()
-        if declaration is None or not declaration.unauthenticated:
-            return await handler(route.engine, request)
-        if route.type.get_login_alias is None:
-            if route.mount.is_auth:
-                return await self._logins.run_handler(handler, route, request)
+        if declaration is None or not declaration.unauthenticated or route.type.get_login_alias is None:
             return await handler(route.engine, request)
         alias = route.type.get_login_alias(request)
         if not alias:

@@ -8,7 +8,7 @@ from strongroom_node.auth import registry as auth_registry
 from strongroom_node.core.approvals.child_tokens import ChildTokenAccess
 from strongroom_node.core.authorizer import Authorizers
 from strongroom_node.core.dependencies import DescendantAccess
-from strongroom_node.core.external_groups import apply_group_report
+from strongroom_node.core.external_groups import sync_groups_at_renewal
 from strongroom_node.core.mounts.router import Router
 from strongroom_node.core.mounts.table import MountTable
 from strongroom_node.expiration.worker import ExpirationWorker
@@ -17,7 +17,6 @@ from strongroom_node.policy.store import PolicyStore
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.engine import EngineType
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._group_report import collect_group_reports
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
 from strongroom_node.sdk.token_fields import TokenParams
@@ -115,19 +114,12 @@ class CoreTokenSupport:
             client_certificate=request.client_certificate,
             client_chain=request.client_chain,
         )
-        login = None
-        with collect_group_reports() as reports:
-            try:
-                response = await route.type.renew_login(route.engine, renewal)
-                login = None if response is None else response.login
-            finally:  # after a rejection, the token stays valid until it expires
-                if login is None or login.groups is None:
-                    for report in reports:
-                        await apply_group_report(self._identity, self._descendants, route, report, entry.entity_id)
+        response = await route.type.renew_login(route.engine, renewal)
+        login = None if response is None else response.login
         if login is None:
             return None
         if entry.entity_id and login.groups is not None:
-            await self._identity.sync_external_groups(route.mount, entry.entity_id, login.groups)
+            await sync_groups_at_renewal(self._identity, self._descendants, route, entry.entity_id, login.groups)
         if not login.token.max_ttl and (route.mount.is_external or route.mount.type not in auth_registry.BUILTIN):
             # A plugin may omit the limit at a renewal, which must not lift it.
             return msgspec.structs.replace(login.token, max_ttl=entry.max_ttl)

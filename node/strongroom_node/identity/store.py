@@ -232,23 +232,21 @@ class IdentityStore:
                     alias_index.put_entry(tx, alias)
             await tx.commit()
 
-    async def sync_external_groups(self, mount: Mount, entity_id: str, group_aliases: Sequence[str]) -> None:
+    async def sync_external_groups(
+        self,
+        mount: Mount,
+        entity_id: str,
+        group_aliases: Sequence[str],
+        *,
+        groups_to_leave: Container[str] | None = None,
+    ) -> None:
         """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
         entity = self.get_entity(entity_id)
-        if entity is None or not self._has_group_changes(mount, entity.id, group_aliases):
+        if entity is None or not self._has_group_changes(mount, entity.id, group_aliases, groups_to_leave):
             return
         with self.view.transaction() as tx:
             if entities.get(tx, entity.id) is not None:
-                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases)
-        await tx.commit()
-
-    async def leave_unreported_groups(
-        self, mount: Mount, entity_id: str, group_aliases: Sequence[str], *, only: Container[str]
-    ) -> None:
-        """Apply the removals of `sync_external_groups` to the groups whose IDs are in `only`."""
-        with self.view.transaction() as tx:
-            for group_id in memberships.compute_external_changes(tx, mount.accessor, entity_id, group_aliases, only)[1]:
-                groups.remove_member(tx, group_id, entity_id)
+                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave)
         await tx.commit()
 
     def _has_group_changes(

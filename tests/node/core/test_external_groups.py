@@ -1,4 +1,4 @@
-"""An accepted or rejected login ends the memberships that the provider no longer reports, but sheds no restriction."""
+"""Only an accepted login ends the memberships that the provider no longer reports, and it sheds no restriction."""
 
 import pytest
 from support.harness.clients.external_groups import create_external_group
@@ -47,12 +47,10 @@ async def bob(node):
 
 
 @pytest.mark.parametrize("bound_name", ["groups", "/groups"])
-@pytest.mark.parametrize(
-    ("claims", "remaining"), [({"groups": ["staff", "other"]}, {"staff"}), ({"groups": []}, set()), ({}, set())]
-)
-async def test_rejected_login_leaves_groups_and_joins_none(node, bob, bound_name, claims, remaining):
+@pytest.mark.parametrize("claims", [{"groups": ["staff", "other"]}, {"groups": ["stranger"]}, {"groups": []}, {}])
+async def test_rejected_login_changes_no_membership(node, bob, bound_name, claims):
     await node.request("update", "auth/jwt/role/ci", **ROLE | {"bound_claims": {bound_name: "search"}})
-    assert await reject_and_list_groups(node, bob, **claims) == remaining
+    assert await reject_and_list_groups(node, bob, **claims) == {"search", "staff"}
 
 
 async def test_login_that_does_not_prove_the_person_or_their_groups_changes_nothing(node, bob):
@@ -88,11 +86,12 @@ async def restricted_id(request, node, bob):
     return staff_id
 
 
-async def test_rejected_login_with_omitted_claim_or_another_role_sheds_no_restriction(node, bob, restricted_id):
+async def test_rejected_login_sheds_no_restriction(node, bob, restricted_id):
     await node.request("update", "auth/jwt/role/apps", **JWT_ROLE, groups_claim="apps", bound_claims={"apps": "a"})
-    assert await reject_and_list_groups(node, bob) == {"staff"}
-    assert await reject_and_list_groups(node, bob, role="apps", apps=[], groups=["staff"]) == {"staff"}
-    assert await reject_and_list_groups(node, bob, groups=[]) == set()
+    await node.request("update", "auth/jwt/role/same", **ROLE)
+    await node.request("update", "sys/policies/acl/other", policy=DENY)
+    for claims in ({}, {"role": "apps", "apps": []}, {"groups": ["other"]}, {"role": "same", "groups": []}):
+        assert await reject_and_list_groups(node, bob, **claims) == {"search", "staff"}, claims
 
 
 @pytest.mark.parametrize("has_writer", [True, False])
@@ -131,12 +130,10 @@ async def test_restrictive_group_is_kept_through_a_rename_until_its_alias_is_del
     assert list_groups(node, bob) == set()
 
 
-async def test_rejected_login_through_another_role_with_the_same_claim_leaves_a_restrictive_group(node, bob):
+async def test_earlier_token_of_a_rejected_leaver_cannot_read_what_their_group_denies(node):
     await node.request("update", "sys/policies/acl/staff", policy=DENY)
-    await node.request("update", "auth/jwt/role/same", **ROLE)
-    assert await reject_and_list_groups(node, bob, role="same", groups=[]) == set()
-
-
-async def test_rejected_login_after_a_move_between_restrictive_groups_keeps_the_former(node, bob, restricted_id):
-    await node.request("update", "sys/policies/acl/other", policy=DENY)
-    assert await reject_and_list_groups(node, bob, groups=["other"]) == {"staff"}
+    await node.request("update", "auth/jwt/role/ci", **ROLE | {"token_policies": "search"})
+    auth = await log_in(node, groups=["search", "staff"])
+    await reject_and_list_groups(node, auth.entity_id, groups=[])
+    with pytest.raises(PermissionDenied):
+        await node.request("read", "secret/data/db", auth.client_token)

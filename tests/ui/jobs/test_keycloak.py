@@ -161,12 +161,16 @@ def test_teams_sign_on_with_keycloak_and_people_lose_the_access_of_teams_that_th
         guide.tab.page.close()
 
         deployment.activate(deployment.standbys()[0])
-        # Ann has no group left, so Keycloak omits the claim. That also ends a membership whose policy has a deny.
+        # Ann has no group left, so Keycloak omits the claim. A rejected login changes no membership.
         api.write("identity/group/name/payments", policies=["keycloak-payments", "no-audit"])
         api.write("sys/policies/acl/no-audit", policy='path "sys/audit*" { capabilities = ["deny"] }')
         for name, team in (("ann", "/payments"), ("flo", "/search")):
             keycloak.set_membership(name, team, is_member=False)
             assert sign_on.log_in(name) is None
+            assert sign_on.list_readable(logins[name]) == access[name]
+            group_path = f"identity/group/name{team}"
+            members = set(api.read(group_path)["member_entity_ids"]) - {logins[name]["entity_id"]}
+            api.write(group_path, member_entity_ids=sorted(members), remove_external_members=True)
             assert sign_on.list_readable(logins[name]) == set()
         assert sign_on.list_readable(logins["bob"]) == {"search"}
         # While payments both grants and denies, a role that reads no groups rejects its members.

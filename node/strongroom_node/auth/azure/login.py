@@ -8,7 +8,6 @@ from strongroom_node.auth.azure.resources import verify_resource
 from strongroom_node.auth.azure.tenant import IdentityClaims
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.login import Login, Renewal, require_unchanged
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -34,11 +33,7 @@ async def login(engine: AzureAuthEngine, request: Request) -> Response | None:
     claimed_resource.validate()
     config = CONFIG.get(engine.view)
     claims = await engine.get_verifier(config).verify(token, engine.require_setting(config, "resource"))
-    try:
-        check_identity(role, claims)
-    except BadRequest:
-        report_groups(GroupReport(claims.groups, claims.oid, is_complete=bool(claims.groups)))
-        raise
+    check_identity(role, claims)
     if role.binds_resource:
         verified = await verify_resource(engine, role, claims, claimed_resource)
     else:

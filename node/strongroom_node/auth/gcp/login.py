@@ -12,7 +12,6 @@ from strongroom_node.sdk.cloud.gcp.iam import ServiceAccount
 from strongroom_node.sdk.cloud.rest import CloudError
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.jwt.jws import TOKEN_CHARACTERS_MAX
 from strongroom_node.sdk.login import Login, Renewal, require_same_policies, require_unchanged
 from strongroom_node.sdk.path import Path
@@ -113,9 +112,7 @@ async def renew(engine: GCPAuthEngine, request: Request) -> Response | None:
     if role.type != GCE and subject.instance is not None and not role.allow_gce_inference:
         raise BadRequest("the role no longer allows GCE inference")
     _, groups = await _authorize(engine, role, subject)
-    if groups is None:
-        report_groups(GroupReport((), is_complete=False))
-    return Response(login=Renewal(token=role.token, groups=groups))
+    return Response(login=Renewal(token=role.token, groups=groups or []))
 
 
 PATHS = (

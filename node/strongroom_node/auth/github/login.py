@@ -7,7 +7,6 @@ from strongroom_node.auth.github.config import store_organization_id
 from strongroom_node.auth.github.engine import CONFIG, Config, GitHubEngine, collect_policies
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.login import Login, require_same_policies, require_unchanged
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Request
@@ -48,7 +47,6 @@ async def _build_login_for_org_member(engine: GitHubEngine, config: Config, requ
         None,
     )
     if organization is None:
-        report_groups(GroupReport((), caller.login, is_complete=False))  # a token's scopes can hide organizations
         raise PermissionDenied("user is not part of required org")
     if not config.organization_id:
         await store_organization_id(engine, config, organization.id)
@@ -73,7 +71,6 @@ async def renew(engine: GitHubEngine, request: Request) -> Response | None:
     if token is None or config is None:
         raise BadRequest("failed to renew entry: the configuration was deleted")
     login = await _build_login_for_org_member(engine, config, request, str(request.secret_data.get("token", "")))
-    report_groups(GroupReport(login.groups or ()))
     require_same_policies(token, login.token)
     return Response(login=login)
 

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -11,7 +10,6 @@ from strongroom_node.auth.jwt.record import CONFIG, ROLES, Role
 from strongroom_node.auth.jwt.remedies import suggest_claim_remedy
 from strongroom_node.sdk.diagnosis._notes import note_claims, note_failure
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.internal._previous_alias import PREVIOUS_ALIAS_KEY
 from strongroom_node.sdk.jwt.claims import (
     LEEWAY_SECONDS,
@@ -143,35 +141,10 @@ def read_user_claim(claims: Claims, role: Role) -> str:
     return user
 
 
-def build_login(claims: Claims, role_name: str, role: Role, provider: str = "", *, is_complete: bool = False) -> Login:
-    """Build the login for verified claims: the user, groups and metadata. Raises BadRequest.
-
-    `is_complete` means that the caller cannot have made the provider omit a claim.
-    """
+def build_login(claims: Claims, role_name: str, role: Role, provider: str = "") -> Login:
+    """Build the login for verified claims: the user, groups and metadata. Raises BadRequest."""
     note_claims(claims)
-    try:
-        check_bound_claims(claims, role)
-        return _map_claims(claims, role_name, role, provider)
-    except BadRequest:
-        with suppress(BadRequest):  # the claims do not prove who the caller is, or have invalid groups
-            _report_groups(claims, role_name, role, provider, is_complete=is_complete)
-        raise
-
-
-def _report_groups(claims: Claims, role_name: str, role: Role, provider: str, *, is_complete: bool) -> None:
-    """Report the groups of a caller whom nothing else excludes. Keycloak omits the claim for a user without groups."""
-    name = role.groups_claim.removeprefix("/")
-    has_claim = find_claim(claims, role.groups_claim) is not None
-    is_overage = find_claim(claims, f"/_claim_names/{name}") or claims.get("hasgroups")  # too many for a token
-    if not name or (is_overage and not has_claim):
-        return
-    other_claims = {key: value for key, value in role.bound_claims.items() if key.removeprefix("/") != name}
-    check_bound_claims(claims, msgspec.structs.replace(role, bound_claims=other_claims))
-    groups = _read_groups(claims, role.groups_claim, provider) if has_claim else []
-    report_groups(GroupReport(groups, read_user_claim(claims, role), role_name, is_complete=has_claim or is_complete))
-
-
-def _map_claims(claims: Claims, role_name: str, role: Role, provider: str) -> Login:
+    check_bound_claims(claims, role)
     user = read_user_claim(claims, role)
     metadata = {"role": role_name}
     for source, target in role.claim_mappings.items():

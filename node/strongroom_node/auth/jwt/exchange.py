@@ -43,8 +43,6 @@ class ProviderClaims:
 
     claims: Claims = field(repr=False)
     access_token: str = field(default="", repr=False)
-    is_complete: bool = False
-    """Whether the provider granted all of the role's scopes, which a user can remove from the authorization URL."""
 
 
 def find_state(engine: JWTEngine, request: Request) -> OAuthState | None:
@@ -122,7 +120,7 @@ async def build_login(
     engine.require_unchanged(issuer, pending_login.role, role)
     if role.verbose_oidc_logging:
         _log.debug("claims of an oidc login", role=pending_login.role, names=sorted(id_claims))
-    return claims.build_login(id_claims, pending_login.role, role, issuer.config.provider, is_complete=user.is_complete)
+    return claims.build_login(id_claims, pending_login.role, role, issuer.config.provider)
 
 
 async def complete_login(engine: JWTEngine, pending_login: OAuthState, login: Login) -> Response:
@@ -141,9 +139,8 @@ async def read_claims(
     metadata = await issuer.metadata.get()
     id_claims = await verify_id_token(engine, issuer, pending_login, role, str(tokens.get("id_token", "")))
     access_token = str(tokens.get("access_token") or "")
-    has_all_scopes = set(role.scope.split()) <= {"openid", *str(tokens.get("scope", "")).split()}
     if not metadata.userinfo_endpoint or not access_token:
-        return ProviderClaims(id_claims, access_token, has_all_scopes)
+        return ProviderClaims(id_claims, access_token)
     try:
         userinfo = await issuer.provider.fetch_userinfo(metadata, access_token)
     except WebRequestFailed as error:
@@ -153,7 +150,7 @@ async def read_claims(
         return ProviderClaims(id_claims, access_token)
     if userinfo.get("sub") != id_claims.get("sub"):  # section 5.3.2
         return ProviderClaims(id_claims, access_token)
-    return ProviderClaims({**id_claims, **userinfo}, access_token, has_all_scopes)
+    return ProviderClaims({**id_claims, **userinfo}, access_token)
 
 
 async def verify_id_token(

@@ -8,7 +8,6 @@ from strongroom_node.auth.ldap.lookup import BIND_FAILED_MESSAGE, DirectoryUser,
 from strongroom_node.sdk.diagnosis._notes import note_failure, suggest_connection_remedy
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied, format_multierror
 from strongroom_node.sdk.fields import Text
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.ldap._failures import is_transient, translate_transient_error
 from strongroom_node.sdk.ldap.connection import DirectoryErrorResult, DirectoryFailed
 from strongroom_node.sdk.ldap.filters import FilterInvalid
@@ -67,7 +66,6 @@ async def renew(engine: LDAPEngine, request: Request) -> Response | None:
     directory_user = await _authenticate(engine, username, password)
     groups, mappings = _resolve_groups_and_mappings(engine, username, directory_user)
     params = engine.get_config().token.with_policies(_collect_policies(mappings))
-    report_groups(GroupReport(groups))
     require_same_policies(token, params)
     return Response(login=Renewal(groups=groups, token=params))
 

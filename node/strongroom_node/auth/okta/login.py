@@ -30,7 +30,6 @@ from strongroom_node.sdk.api import (
     UpstreamFailed,
     Where,
 )
-from strongroom_node.sdk.internal._group_report import GroupReport, report_groups
 from strongroom_node.sdk.login import require_same_policies, require_unchanged
 from strongroom_node.sdk.names.validation import encode_key_segment, is_normalized_username, lower_case
 from strongroom_node.sdk.token_fields import sanitize_policies
@@ -77,7 +76,6 @@ async def renew(engine: OktaEngine, request: Request) -> Response | None:
         transaction = await OktaAPI(engine.client, config).verify_password(username, password)
         _require_authenticated(transaction.status, is_password_sufficient=True)
         login = await _build_login(engine, config, transaction, username, password)
-    report_groups(GroupReport(login.groups or ()))
     require_same_policies(token, login.token)
     return Response(login=login)
 

@@ -303,11 +303,11 @@ async def test_a_workload_identity_does_not_satisfy_a_scale_set_binding(node, az
         await log_in(node, token, vmss_name="web")
 
 
-async def test_login_that_bound_groups_reject_ends_external_memberships(node, azure, vm):
+async def test_login_that_bound_groups_reject_changes_no_membership(node, azure, vm):
     await create_external_group(node, "azure", "g1")
     await write_role(node, bound_group_ids="g1")
     auth = await log_in(node, azure.issue_token(vm, groups=["g1"]))
     assert auth.identity_policies == ["g1"]
     with pytest.raises(BadRequest, match="groups not authorized"):
         await log_in(node, azure.issue_token(vm, groups=["g2"]))
-    assert await list_identity_policies(node, auth) == []
+    assert await list_identity_policies(node, auth) == ["g1"]

@@ -185,7 +185,7 @@ async def test_login_requests_exactly_the_urls_that_vault_requests(mount, github
 
 
 @pytest.mark.parametrize(("organizations", "is_renewal"), [([], False), ([], True), (["acme"], True)])
-async def test_rejected_login_or_renewal_ends_external_memberships(mount, github, organizations, is_renewal):
+async def test_rejected_login_or_renewal_changes_no_membership(mount, github, organizations, is_renewal):
     config = mount.engine.get_config()
     async with running_node() as node:
         await node.request("update", "sys/auth/github", type="github")
@@ -203,4 +203,4 @@ async def test_rejected_login_or_renewal_ends_external_memberships(mount, github
             await node.expect_error("update", "auth/token/renew-self", auth.client_token)
         else:
             await node.expect_error("update", "auth/github/login", "", token=token)
-        assert await list_identity_policies(node, auth) == []
+        assert await list_identity_policies(node, auth) == ["dev"]

@@ -10,7 +10,6 @@ from support.harness.connection_guard import restrict_connections
 
 from strongroom_node.auth.jwt import ENGINE, state
 from strongroom_node.auth.jwt.engine import TokenIssuer
-from strongroom_node.auth.jwt.provider import ProviderClient
 from strongroom_node.sdk.errors import (
     BadRequest,
     PermissionDenied,
@@ -18,7 +17,6 @@ from strongroom_node.sdk.errors import (
     SystemUnreachable,
     UnsupportedOperation,
 )
-from strongroom_node.sdk.internal._group_report import GroupReport, collect_group_reports
 from strongroom_node.sdk.path import Where
 from strongroom_node.sdk.web import WebResponse
 from strongroom_storage.errors import NotActive
@@ -283,20 +281,3 @@ async def test_provider_failure_in_the_code_exchange_is_not_the_callers_error(
     with pytest.raises(SystemUnreachable, match=f"Error exchanging oidc code: .* status {status}") as raised:
         await oidc_mount.finish(callback)
     assert type(raised.value) is error_type
-
-
-@pytest.mark.parametrize(("granted", "is_complete"), [("teams openid", True), ("openid", False), ("", False)])
-async def test_missing_groups_claim_is_conclusive_only_with_all_scopes(
-    oidc_mount, provider, monkeypatch, granted, is_complete
-):
-    exchange_code = ProviderClient.exchange_code
-
-    async def grant_scopes(*arguments):
-        return await exchange_code(*arguments) | {"scope": granted}
-
-    monkeypatch.setattr(ProviderClient, "exchange_code", grant_scopes)
-    fields = {"user_claim": "email", "groups_claim": "teams", "oidc_scopes": "teams", "allowed_redirect_uris": BACK}
-    await oidc_mount.request("update", "role/people", fields)
-    with collect_group_reports() as reports, pytest.raises(BadRequest, match="claim not found"):
-        await oidc_mount.finish(provider.browse(await oidc_mount.start_login()))
-    assert reports == [GroupReport([], "ann@example.org", "people", is_complete)]

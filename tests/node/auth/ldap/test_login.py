@@ -9,7 +9,6 @@ from support.servers.slapd import BASE, PEOPLE
 from strongroom_node.auth.ldap import ENGINE
 from strongroom_node.auth.ldap import login as login_module
 from strongroom_node.sdk.errors import BadRequest, CredentialsInvalid, PermissionDenied
-from strongroom_node.sdk.internal._group_report import GroupReport, collect_group_reports
 from strongroom_node.sdk.ldap import filters
 from strongroom_node.sdk.ldap.connection import Connection
 from strongroom_node.sdk.ldap.filters import escape
@@ -196,9 +195,8 @@ async def test_renewal_authenticates_against_the_directory_again(ldap):
     login = (await ldap.login("ann")).login
     renewed = (await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "dev"))).login
     assert renewed.groups == ["dev", "ops"]
-    with collect_group_reports() as reports, pytest.raises(BadRequest, match="policies have changed"):
+    with pytest.raises(BadRequest, match="policies have changed"):
         await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "other"))
-    assert reports == [GroupReport(["dev", "ops"])]
     login.internal["password"] = "of last month"
     with pytest.raises(BadRequest, match=WRONG):
         await ENGINE.renew_login(ldap.engine, build_renewal(login, "default", "dev"))

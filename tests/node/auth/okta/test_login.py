@@ -180,7 +180,7 @@ async def test_logins_in_flight_are_limited_and_a_failed_one_frees_its_slot(node
     assert "too many concurrent Okta logins" in str(errors[0])
 
 
-async def test_rejected_renewal_ends_external_memberships_and_adds_none(node, okta):
+async def test_rejected_renewal_changes_no_membership(node, okta):
     await create_external_group(node, "okta", "search")
     okta.groups = [*okta.groups, "search"]
     auth = (await node.request(*LOGIN, password=PASSWORD)).auth
@@ -188,4 +188,4 @@ async def test_rejected_renewal_ends_external_memberships_and_adds_none(node, ok
     await create_external_group(node, "okta", "Shop")
     okta.groups = ["Shop"]
     assert "have changed" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
-    assert await list_identity_policies(node, auth) == []
+    assert await list_identity_policies(node, auth) == ["search"]

@@ -93,13 +93,13 @@ async def test_administrator_removes_only_members_that_the_provider_did_not_add(
     assert await okta.list_members(team_id) == {ann}
 
 
-async def test_login_that_is_rejected_as_unprovisioned_leaves_groups(okta, node):
+async def test_login_that_is_rejected_as_unprovisioned_changes_no_membership(okta, node):
     await create_team(node)
     auth = await okta.log_in("guest", groups=["team"])
     await okta.configure(reject_unprovisioned_logins=True)
     with pytest.raises(PermissionDenied):
         await okta.log_in("guest", groups=[])
-    assert await list_identity_policies(node, auth) == []
+    assert await list_identity_policies(node, auth) == ["team"]
 
 
 @pytest.mark.parametrize("kind", ["external", "internal", "nested"])
