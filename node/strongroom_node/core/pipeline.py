@@ -372,13 +372,13 @@ class Pipeline:
         if not alias:
             return await handler(route.engine, request)
         lockout = self._components.lockout
-        lockout.check(route.mount, alias)
+        lockout.check(route.mount, alias, request.remote_address)
         try:
             response = await handler(route.engine, request)
         except CredentialsInvalid:
-            lockout.record_failure(route.mount, alias)
+            lockout.record_failure(route.mount, alias, request.remote_address)
             raise
-        lockout.record_success(route.mount, alias)
+        lockout.record_success(route.mount, alias, request.remote_address)
         return response
 
     # --- token and wrap ------------------------------------------------------------------------------

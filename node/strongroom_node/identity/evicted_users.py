@@ -2,7 +2,7 @@
 
 Otherwise 50,000 logins with bogus names would reset a real user's counter. Each entry has one slot, which a secret hash
 selects, so a client cannot aim at it. An entry is lost only when another one takes its slot. That takes a million
-failed logins on average, for which a node needs about as long as a counter lasts.
+evictions on average, for which a node needs about as long as a counter lasts. A failed login causes at most two.
 """
 
 import hashlib
@@ -22,13 +22,13 @@ class EvictedUsers:
         self._hash_key = secrets.token_bytes(16)
         self._slots = bytearray()
 
-    def put(self, namespace_id: str, user: tuple[str, str], count: int, time: float) -> None:
+    def put(self, namespace_id: str, user: tuple[str, ...], count: int, time: float) -> None:
         """Store a user's entry, replacing any other in its slot."""
         self._slots = self._slots or bytearray(_SLOT_COUNT * _SLOT.size)
         offset, fingerprint = self._locate(namespace_id, user)
         _SLOT.pack_into(self._slots, offset, fingerprint, count, time)
 
-    def pop(self, namespace_id: str, user: tuple[str, str]) -> tuple[int, float] | None:
+    def pop(self, namespace_id: str, user: tuple[str, ...]) -> tuple[int, float] | None:
         """Remove and return a user's count and time."""
         if not self._slots:
             return None
@@ -39,6 +39,6 @@ class EvictedUsers:
         _SLOT.pack_into(self._slots, offset, b"", 0, 0)
         return count, time
 
-    def _locate(self, namespace_id: str, user: tuple[str, str]) -> tuple[int, bytes]:
+    def _locate(self, namespace_id: str, user: tuple[str, ...]) -> tuple[int, bytes]:
         digest = hashlib.blake2b(repr((namespace_id, user)).encode(), key=self._hash_key, digest_size=16).digest()
         return int.from_bytes(digest[8:]) % _SLOT_COUNT * _SLOT.size, digest[:8]

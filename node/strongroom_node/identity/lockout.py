@@ -3,12 +3,17 @@
 The state is in memory on the active node, which handles all logins. It is bounded: a flood of bogus usernames evicts
 the oldest entries of the flooded mount into `EvictedUsers`, from which a user's next login restores them. Names that do
 not exist are counted and evicted like the others, because any difference would reveal which users exist.
+
+Many hosts share an AppRole's role ID, so its failures are counted twice: for each client address, and with a higher
+threshold for all addresses together. One host with an expired secret ID therefore locks out only itself.
 """
 
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
+
+import structlog
 
 from strongroom_node.identity.evicted_users import EvictedUsers
 from strongroom_node.sdk.diagnosis._notes import note_failure
@@ -18,15 +23,21 @@ from strongroom_node.sdk.names.validation import NAME_CHARACTERS_MAX, fold_case,
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sdk.parsing.durations import DurationInvalid, parse_duration
 
+_log = structlog.get_logger("identity")
+
 T = TypeVar("T")
 
 COUNTERS_MAX: Final = 50_000
 LOCKOUTS_MAX: Final = 50_000
 _SWEEP_INTERVAL_SECONDS: Final = 1.0
 """Minimum interval between scans of a full table for expired lockouts. One scan takes up to 16 ms."""
+_SHARED_THRESHOLD_FACTOR: Final = 10
+"""How many addresses' worth of failures lock a role ID out everywhere. This limits guesses at a custom secret ID."""
+LOG_LINES_PER_MINUTE_MAX: Final = 100
+"""Clients without a token can start a lockout with every few requests, which must not flood the log."""
 
-UserKey = tuple[str, str]
-"""A mount accessor and an alias name.
+UserKey = tuple[str, ...]
+"""A mount accessor, an alias name and, if the entry applies to only one client address, that address.
 
 The name is case-folded and stripped of accents, because some auth methods ignore case and accents.
 """
@@ -77,7 +88,7 @@ def describe_lockout(stored: Mapping[str, Any]) -> dict[str, int | bool]:
 
 @dataclass(frozen=True, slots=True)
 class LoginFailures:
-    """The number of failed logins, and the time of the last one (Unix seconds)."""
+    """The number of failed logins, and the Unix time of the last one; for all addresses of a role ID, of the first."""
 
     count: int
     last_failure_at: float
@@ -116,7 +127,7 @@ class _UserTable(Generic[T]):
             return None
         self.size -= 1
         queues = self._eviction_queues[namespace_id]
-        accessor, _ = user
+        accessor = user[0]
         del queues[accessor][user]
         if not queues[accessor]:
             del queues[accessor]
@@ -128,7 +139,7 @@ class _UserTable(Generic[T]):
     def put(self, namespace_id: str, user: UserKey, value: T) -> None:
         self.pop(namespace_id, user)
         self._by_namespace.setdefault(namespace_id, {})[user] = value
-        accessor, _ = user
+        accessor = user[0]
         self._eviction_queues.setdefault(namespace_id, {}).setdefault(accessor, OrderedDict())[user] = None
         self.size += 1
         if self.size > self.entries_max:
@@ -151,6 +162,8 @@ class LockoutTables:
         self.locked: _UserTable[float] = _UserTable(LOCKOUTS_MAX, on_evict=self._evict_lockout)
         self._swept_at = -_SWEEP_INTERVAL_SECONDS
         self._evicted = EvictedUsers()
+        self._log_minute = 0.0
+        self._log_line_count = 0
 
     def _evict_counter(self, namespace_id: str, user: UserKey, failures: LoginFailures) -> None:
         self._evicted.put(namespace_id, user, failures.count, failures.last_failure_at)
@@ -173,6 +186,15 @@ class LockoutTables:
             self._delete_expired_lockouts(now)
         self.locked.put(namespace_id, user, locked_until)
 
+    def log_lockout(self, now: float, **fields: object) -> None:
+        """Log the start of a lockout, unless this minute has had too many."""
+        if now // 60 != self._log_minute:
+            self._log_minute = now // 60
+            self._log_line_count = 0
+        self._log_line_count += 1
+        if self._log_line_count <= LOG_LINES_PER_MINUTE_MAX:
+            _log.warning("user locked out; see sys/locked-users", **fields)
+
     def _delete_expired_lockouts(self, now: float) -> None:
         for namespace_id in self.locked.list_namespace_ids():
             users = self.locked.get_users(namespace_id)
@@ -183,9 +205,8 @@ class LockoutTables:
         """Count the locked-out users of all namespaces."""
         locked = self.locked
         return sum(
-            expires_at > now
+            len({user[:2] for user, expires_at in locked.get_users(namespace_id).items() if expires_at > now})
             for namespace_id in locked.list_namespace_ids()
-            for expires_at in locked.get_users(namespace_id).values()
         )
 
 
@@ -214,9 +235,12 @@ class UserLockout:
         """Return a mount's lockout settings."""
         return resolve_lockout_settings(self.server_config, mount)
 
-    def check(self, mount: Mount, alias: str) -> None:
+    def check(self, mount: Mount, alias: str, address: str = "") -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
-        user = build_user_key(mount.accessor, alias)
+        for user in _list_user_keys(mount, alias, address):
+            self._require_unlocked(mount, user)
+
+    def _require_unlocked(self, mount: Mount, user: UserKey) -> None:
         self._tables.restore_user(self._namespace_id, user)
         expires_at = self._locked.get_users(self._namespace_id).get(user)
         if expires_at is None:
@@ -230,34 +254,49 @@ class UserLockout:
             )
             raise PermissionDenied
 
-    def record_failure(self, mount: Mount, alias: str) -> None:
+    def record_failure(self, mount: Mount, alias: str, address: str = "") -> None:
         """Record a failed login.
 
         Raises PermissionDenied if the user was locked out while this login was in flight. Otherwise an attacker who
         sends many guesses concurrently would learn which one was correct.
         """
-        self.check(mount, alias)
+        self.check(mount, alias, address)
         settings = self.get_settings(mount)
         if settings.disabled:
             return
-        now, user = self._now(), build_user_key(mount.accessor, alias)
-        failures = count_failure(settings, self._failures.pop(self._namespace_id, user), now)
-        if failures.count >= settings.threshold:
+        now = self._now()
+        users = _list_user_keys(mount, alias, address)
+        for user in users:
+            is_shared = user != users[0]
+            previous = self._failures.pop(self._namespace_id, user)
+            failures = count_failure(settings, previous, now)
+            if is_shared and previous is not None and failures.count > 1:
+                # A fixed window: otherwise two hosts that keep retrying would reach any threshold in the end.
+                failures = LoginFailures(failures.count, previous.last_failure_at)
+            if failures.count < settings.threshold * (_SHARED_THRESHOLD_FACTOR if is_shared else 1):
+                self._failures.put(self._namespace_id, user, failures)
+                continue
             self._tables.lock_user(self._namespace_id, user, now + settings.duration, now)
-            return
-        self._failures.put(self._namespace_id, user, failures)
+            self._tables.log_lockout(  # without the alias, which may be a role ID or a mistyped password
+                now,
+                mount=mount.path,
+                mount_accessor=mount.accessor,
+                remote_address=address,
+                all_addresses=user == users[-1],
+                seconds=settings.duration,
+            )
 
-    def record_success(self, mount: Mount, alias: str) -> None:
+    def record_success(self, mount: Mount, alias: str, address: str = "") -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
-        self.check(mount, alias)
-        self._failures.pop(self._namespace_id, build_user_key(mount.accessor, alias))
+        self.check(mount, alias, address)
+        for user in _list_user_keys(mount, alias, address):
+            self._failures.pop(self._namespace_id, user)
 
     def unlock(self, accessor: str, alias: str) -> None:
-        """Clear a user's lockout and failure counter."""
+        """Clear a user's lockouts and failure counters, at all addresses."""
         user = build_user_key(accessor, alias)
         self._tables.restore_user(self._namespace_id, user)
-        self._locked.pop(self._namespace_id, user)
-        self._failures.pop(self._namespace_id, user)
+        self._delete_entries(user)
 
     def list_namespace_ids(self) -> list[str]:
         """Return the IDs of all namespaces that may have locked-out users."""
@@ -266,19 +305,28 @@ class UserLockout:
     def list_locked(self, now: float, namespace_id: str = "") -> dict[str, list[str]]:
         """Return the locked-out aliases by mount accessor. `namespace_id` defaults to this namespace."""
         locked_users: dict[str, list[str]] = {}
-        for (accessor, alias), expires_at in self._locked.get_users(namespace_id or self._namespace_id).items():
-            if expires_at > now:
-                locked_users.setdefault(accessor, []).append(alias)
+        users = self._locked.get_users(namespace_id or self._namespace_id)
+        for accessor, alias in dict.fromkeys(user[:2] for user, expires_at in users.items() if expires_at > now):
+            locked_users.setdefault(accessor, []).append(alias)
         return locked_users
 
     def delete_for_mount(self, accessor: str) -> None:
         """Delete the counters and lockouts of a mount's users."""
+        self._delete_entries((accessor,))
+
+    def _delete_entries(self, prefix: tuple[str, ...]) -> None:
         for table in (self._failures, self._locked):
-            for user in [user for user in table.get_users(self._namespace_id) if user[0] == accessor]:
+            for user in [user for user in table.get_users(self._namespace_id) if user[: len(prefix)] == prefix]:
                 table.pop(self._namespace_id, user)
 
 
-def build_user_key(accessor: str, alias: str) -> UserKey:
+def _list_user_keys(mount: Mount, alias: str, address: str) -> tuple[UserKey, ...]:
+    """Return the keys under which a login counts: the narrowest first, and the one for all addresses last."""
+    user = build_user_key(mount.accessor, alias)
+    return ((*user, address), user) if mount.type == "approle" else (user,)
+
+
+def build_user_key(accessor: str, alias: str) -> tuple[str, str]:
     """Normalize the alias, so that variants that an LDAP server treats as one name share one failure counter.
 
     The result is truncated, because normalization turns some characters into as many as 18.

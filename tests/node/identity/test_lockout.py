@@ -269,3 +269,11 @@ def test_full_lockout_table_is_scanned_at_most_once_a_second(clock, monkeypatch)
         lockout.record_failure(userpass_mount(lockout_threshold=1), f"user-{number}")
         clock.advance(0.125)
     assert len(scans) == 2
+
+
+def test_wrong_passwords_from_different_addresses_share_one_failure_counter(clock):
+    lockout = UserLockout(clock)
+    for host in range(5):
+        lockout.record_failure(userpass_mount(), "ann", f"192.0.2.{host}")
+    with pytest.raises(PermissionDenied):
+        lockout.check(userpass_mount(), "ann", "192.0.2.99")

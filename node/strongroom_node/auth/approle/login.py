@@ -96,7 +96,7 @@ async def renew(engine: AppRoleEngine, request: Request) -> Response | None:
 
 
 def resolve_login_alias(request: Request) -> str:
-    """Return the role ID, or "" if it is too long to be valid. User lockout counts failed logins per role ID."""
+    """Return the role ID for user lockout, or "" if it is too long to be valid."""
     role_id = str(request.fields.get("role_id", "")).strip()  # or each padding would get its own count
     return role_id if len(role_id) <= ROLE_ID_CHARACTERS_MAX else ""
 
