@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.core.external_groups import get_login_role, select_groups_to_leave
 from strongroom_node.core.mounts.router import Route
+from strongroom_node.identity.memberships import GroupUpdate, plan_update
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
 from strongroom_node.identity.mfa.pending import PendingLogin, PendingLogins
@@ -42,7 +43,7 @@ INLINE_MFA_REQUIRED: Final = (
 
 
 class LoginProcessor:
-    """Completes logins in this order: entity lookup, MFA, identity policies, mount TTL limits, token creation."""
+    """Completes logins in this order: entity lookup, MFA, memberships, mount TTL limits, token creation."""
 
     def __init__(self, components: Components) -> None:
         self._components = components
@@ -61,11 +62,11 @@ class LoginProcessor:
         if request.inline_entry is not None:
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
-        entity_id = await self._resolve_entity(login, route)
+        entity_id, update = await self._resolve_entity(login, route)
         # The generation is read before any further wait, so that an offboarding during the login invalidates its token.
         generation = self._components.identity.resolve(entity_id).generation if entity_id else 0
         login = _apply_display_name_and_ip_binding(login, mount, request.remote_address)
-        enforcements = await self._find_enforcements(mount, entity_id)
+        enforcements = await self._find_enforcements(mount, entity_id, update)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = parse_request_headers(request.headers) if enforcements else {}
@@ -85,17 +86,15 @@ class LoginProcessor:
                 record_indexes=record_indexes,
                 entity_generation=generation,
                 enforcements=enforcements,
+                group_update=update,
             )
-            requirement = {
-                "mfa_request_id": request_id,
-                "mfa_constraints": await self.mfa_validator.describe_requirement(enforcements, entity_id),
-            }
-            response.auth = Auth(mfa_requirement=requirement)
+            constraints = await self.mfa_validator.describe_requirement(enforcements, entity_id)
+            response.auth = Auth(mfa_requirement={"mfa_request_id": request_id, "mfa_constraints": constraints})
             response.warn(MFA_REQUIRED)
             return
         if enforcements:
             try:
-                user = LoginUser(self._require_identity(entity_id), request.remote_address)
+                user = LoginUser(self._require_identity(entity_id, mount, update), request.remote_address)
                 await self.mfa_validator.validate(enforcements, user, factors)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
@@ -103,6 +102,7 @@ class LoginProcessor:
             if not self._components.identity.is_current(entity_id, generation):  # it may change during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
+        await self._apply_group_update(mount, entity_id, update)
         entry = await self._issue_token(
             login, entity_id, generation, mount, request.path, response, is_inline=request.is_inline_login
         )
@@ -120,8 +120,10 @@ class LoginProcessor:
         entity_id = pending_login.entity_id
         generation = pending_login.entity_generation
         scope = ChallengeScope(Purpose.LOGIN, login_id)
-        user = LoginUser(self._require_identity(entity_id), pending_login.address, scope, pending_login.new_secrets)
-        enforcements = await self._find_enforcements(mount, entity_id)
+        update = pending_login.group_update
+        context = self._require_identity(entity_id, mount, update)
+        user = LoginUser(context, pending_login.address, scope, pending_login.new_secrets)
+        enforcements = await self._find_enforcements(mount, entity_id, update)
         method_ids = await self.mfa_validator.validate(enforcements, user, factors)
         components.takeover_hold.catch_up.require_not_running()  # its state may lack the used passcode
         if await self._pending_logins.consume(login_id) is None:
@@ -131,6 +133,7 @@ class LoginProcessor:
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
         if new_secrets := {key: secret for key, secret in user.new_secrets.items() if key in method_ids}:
             await store_new_secrets(components.identity.mfa, user.identity.id, new_secrets)
+        await self._apply_group_update(mount, entity_id, update)
         response = Response()
         await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response)
         return response
@@ -141,7 +144,8 @@ class LoginProcessor:
         if not self._components.identity.is_current(pending_login.entity_id, pending_login.entity_generation):
             raise PermissionDenied
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
-        return LoginUser(self._require_identity(pending_login.entity_id), pending_login.address)
+        context = self._require_identity(pending_login.entity_id, mount, pending_login.group_update)
+        return LoginUser(context, pending_login.address)
 
     def _require_pending_login(self, login_id: str) -> tuple[PendingLogin, Mount]:
         pending_login = self._pending_logins.get(login_id)
@@ -155,36 +159,48 @@ class LoginProcessor:
         view = self._components.scope.view(mount.storage_prefix)
         return {key: view.get_modify_index(key) for key in records}
 
-    async def _resolve_entity(self, login: Login, route: Route) -> str:
+    async def _resolve_entity(self, login: Login, route: Route) -> tuple[str, GroupUpdate | None]:
         """Return the caller's entity ID, creating the entity if needed; "" without an alias.
 
-        Raises PermissionDenied.
+        If MFA could still reject the login, its changes of membership are returned instead of written, because they
+        would apply to the caller's earlier tokens. Raises PermissionDenied.
         """
         if not login.alias:
-            return ""
+            return "", None
         identity = self._components.identity
         existing_aliases = (
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
         )
         alias_name = next(existing_aliases, login.alias)
         self._require_admission(route.mount, alias_name, login.former_aliases)
+        ids_to_leave = await select_groups_to_leave(identity, self._components.descendants, route, login)
+        role = get_login_role(login)
+        may_need_mfa = identity.mfa.has_enforcements()
         entity_id = await identity.ensure_entity(
             route.mount,
             alias_name,
             login.alias_metadata,
-            login.groups,
+            None if may_need_mfa else login.groups,
             is_user_input="{username}" in route.type.login_path or route.type.is_case_insensitive,
             former_names=login.former_aliases,
             custom_metadata=login.token.alias_custom_metadata,
-            groups_to_leave=await select_groups_to_leave(identity, self._components.descendants, route, login),
-            role=get_login_role(login),
+            groups_to_leave=() if may_need_mfa else ids_to_leave,
+            role=role,
         )
         if login.former_aliases:  # the alias with a former name may have been another caller's
             self._require_admission(route.mount, alias_name, ())
         if not identity.is_active(entity_id):
             note_failure("The credential is valid, but its entity is disabled.", f"Enable the entity {entity_id}.")
             raise PermissionDenied
-        return entity_id
+        if not may_need_mfa:
+            return entity_id, None
+        return entity_id, plan_update(identity.view, route.mount.accessor, entity_id, login.groups, ids_to_leave, role)
+
+    async def _apply_group_update(self, mount: Mount, entity_id: str, update: GroupUpdate | None) -> None:
+        if update is not None:
+            await self._components.identity.sync_external_groups(
+                mount, entity_id, update.names_to_join, groups_to_leave=update.ids_to_leave, role=update.role
+            )
 
     def _require_admission(self, mount: Mount, alias_name: str, former_names: tuple[str, ...]) -> None:
         if not self._components.identity.is_login_admitted(mount.accessor, alias_name, former_names):
@@ -194,7 +210,7 @@ class LoginProcessor:
             )
             raise PermissionDenied("your identity provider has not provisioned this user")
 
-    async def _find_enforcements(self, mount: Mount, entity_id: str) -> list[Enforcement]:
+    async def _find_enforcements(self, mount: Mount, entity_id: str, update: GroupUpdate | None) -> list[Enforcement]:
         """Return the enforcements that match a login, by their targets and the entity's groups at the same moment.
 
         With earlier groups, an entity that moves from one enforced group to another could match neither enforcement.
@@ -203,26 +219,27 @@ class LoginProcessor:
         if not mfa.has_enforcements():
             return []
         for _ in range(_ENFORCEMENT_SCANS_MAX):
-            identity_ids = self._list_identity_ids(entity_id)
+            identity_ids = self._list_identity_ids(entity_id, mount, update)
             scan = await mfa.scan_enforcements(select=partial(matches_login, mount, identity_ids))
-            if identity_ids == self._list_identity_ids(entity_id):
+            if identity_ids == self._list_identity_ids(entity_id, mount, update):
                 return list(scan.finish().values())
         raise Unavailable("the entity's groups kept changing during the login; try again")
 
-    def _list_identity_ids(self, entity_id: str) -> frozenset[str]:
+    def _list_identity_ids(self, entity_id: str, mount: Mount, update: GroupUpdate | None) -> frozenset[str]:
         """Return the IDs by which an enforcement can target an entity. Raise PermissionDenied unless it is active."""
         if not entity_id:
             return frozenset()
         entity = self._components.identity.resolve(entity_id)
-        if not entity.is_active or entity.context is None:
+        if not entity.is_active:
             raise PermissionDenied
-        return frozenset([entity.context.id, *entity.merged_ids, *[group.id for group in entity.context.groups]])
+        context = self._require_identity(entity_id, mount, update)
+        return frozenset([context.id, *entity.merged_ids, *[group.id for group in context.groups]])
 
-    def _require_identity(self, entity_id: str) -> IdentityContext:
+    def _require_identity(self, entity_id: str, mount: Mount, update: GroupUpdate | None) -> IdentityContext:
         context = self._components.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
-        return context
+        return context if update is None else self._components.identity.preview_groups(context, mount, update)
 
     async def _issue_token(
         self,

@@ -23,7 +23,7 @@ from strongroom_node.sdk.token_fields import TokenParams
 from strongroom_node.tokens.engine import ENGINE
 from strongroom_node.tokens.mount import TokenEngine
 from strongroom_node.tokens.store import TokenStore
-from strongroom_node.tokens.ttl import TTLLimits
+from strongroom_node.tokens.ttl import RequestedTTL, TTLLimits, compute_ttl
 
 
 class CoreTokenSupport:
@@ -98,7 +98,7 @@ class CoreTokenSupport:
         """Return the lease limits of the mount that serves a path."""
         return self._router.get_mount_ttl_limits(path)
 
-    async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
+    async def renew_login(self, entry: TokenEntry, request: Request, now: float) -> TokenParams | None:
         """Let the auth method that issued a token approve its renewal, or reject it by raising."""
         route = self._router.find(entry.path)
         if route is None or route.type.renew_login is None:
@@ -118,12 +118,16 @@ class CoreTokenSupport:
         login = None if response is None else response.login
         if login is None:
             return None
-        if entry.entity_id and login.groups is not None:
-            await sync_groups_at_renewal(self._identity, self._descendants, route, entry.entity_id, login.groups)
-        if not login.token.max_ttl and (route.mount.is_external or route.mount.type not in auth_registry.BUILTIN):
+        params = login.token
+        if not params.max_ttl and (route.mount.is_external or route.mount.type not in auth_registry.BUILTIN):
             # A plugin may omit the limit at a renewal, which must not lift it.
-            return msgspec.structs.replace(login.token, max_ttl=entry.max_ttl)
-        return login.token
+            params = msgspec.structs.replace(params, max_ttl=entry.max_ttl)
+        if entry.entity_id and login.groups is not None:
+            # A renewal past a lowered maximum TTL must be rejected before it changes a membership.
+            requested_ttl = RequestedTTL(period=params.period, max_ttl=params.max_ttl)
+            compute_ttl(requested_ttl, self.get_mount_ttl_limits(entry.path), entry.creation_time, now)
+            await sync_groups_at_renewal(self._identity, self._descendants, route, entry.entity_id, login.groups)
+        return params
 
     def start_tidy(self, kind: str) -> bool:
         """Start a tidy operation for tokens or leases. Return False if one is already running."""

@@ -4,11 +4,30 @@ See docs/design/access.md#memberships-in-external-groups.
 """
 
 from collections.abc import Container, Iterable
+from typing import NamedTuple
 
 from strongroom_node.identity import groups, keys, scim
 from strongroom_node.identity.groups import RecordReader
 from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
+
+
+class GroupUpdate(NamedTuple):
+    """The changes of membership that a login makes once it has passed MFA. A pending login stores it as an array."""
+
+    names_to_join: list[str] | None
+    """None if the login read no groups."""
+    ids_to_leave: list[str]
+    role: str
+
+
+def plan_update(
+    source: RecordReader, accessor: str, entity_id: str, names: list[str] | None, only: Container[str] | None, role: str
+) -> GroupUpdate | None:
+    """Return what `set_external_groups` would change, if anything. Applying only that undoes no change since then."""
+    ids_to_join, ids_to_leave = compute_external_changes(source, accessor, entity_id, names, only)
+    new_names = [group.alias.name for key in ids_to_join if (group := groups.get(source, key)) and group.alias]
+    return GroupUpdate(names and new_names, ids_to_leave, role) if ids_to_join or ids_to_leave else None
 
 
 def compute_external_changes(

@@ -211,7 +211,8 @@ class IdentityStore:
             else:
                 self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
             entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
-            memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
+            if not entity.disabled:  # its login will be rejected
+                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
         if not await tx.commit():
             # A concurrent login wrote the same data; wait until it is applied and readable.
             await wait_for_seen_writes()
@@ -236,9 +237,10 @@ class IdentityStore:
         self,
         mount: Mount,
         entity_id: str,
-        group_aliases: Sequence[str],
+        group_aliases: Sequence[str] | None,
         *,
         groups_to_leave: Container[str] | None = None,
+        role: str = "",
     ) -> None:
         """Synchronize an entity's external groups with those that a mount reports. Ignore a deleted entity."""
         entity = self.get_entity(entity_id)
@@ -246,8 +248,21 @@ class IdentityStore:
             return
         with self.view.transaction() as tx:
             if entities.get(tx, entity.id) is not None:
-                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave)
-        await tx.commit()
+                memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
+        if not await tx.commit():
+            await wait_for_seen_writes()
+
+    def preview_groups(
+        self, context: IdentityContext, mount: Mount, update: memberships.GroupUpdate
+    ) -> IdentityContext:
+        """Return an entity's context with the direct and inherited groups that it would have after an update."""
+        ids_to_join, ids_to_leave = memberships.compute_external_changes(
+            self.view, mount.accessor, context.id, update.names_to_join, update.ids_to_leave
+        )
+        group_ids = {*groups.list_direct_groups(self.view, context.id), *ids_to_join}.difference(ids_to_leave)
+        group_ids.update(groups.list_ancestors(self.view, group_ids))
+        member_groups = filter(None, map(self.get_group, sorted(group_ids)))
+        return replace(context, groups=tuple(map(_build_group_context, member_groups)))
 
     def _has_group_changes(
         self, mount: Mount, entity_id: str, group_aliases: Sequence[str] | None, only: Container[str] | None = None

@@ -194,7 +194,7 @@ async def _resolve_renewal_ttls(engine: TokenEngine, request: Request, entry: To
     """Return the TTL settings that currently apply to a token, from its role or the auth method that issued it."""
     unchanged_ttl = RequestedTTL(ttl=entry.ttl, period=entry.period, max_ttl=entry.max_ttl)
     if not entry.path.startswith("auth/token/"):
-        params = await engine.support.renew_login(entry, request)
+        params = await engine.support.renew_login(entry, request, engine.store.now())
         return (
             unchanged_ttl
             if params is None

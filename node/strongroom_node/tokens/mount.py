@@ -32,7 +32,7 @@ class TokenSupport(Protocol):
     def get_mount_ttl_limits(self, path: str) -> TTLLimits:
         """Return the default and maximum lease TTL of the mount that serves a path."""
 
-    async def renew_login(self, entry: TokenEntry, request: Request) -> TokenParams | None:
+    async def renew_login(self, entry: TokenEntry, request: Request, now: float) -> TokenParams | None:
         """Return the current token parameters from the auth method that issued a token, or None if it has none.
 
         Raises an error if the auth method denies the renewal.

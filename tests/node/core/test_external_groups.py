@@ -1,20 +1,22 @@
 """Only an accepted login ends the memberships that the provider no longer reports, and it sheds no restriction."""
 
 import pytest
+from support.fakes.authenticator import Authenticator
 from support.harness.clients.external_groups import create_external_group
 from support.harness.inline_auth import JWT_CONFIG, JWT_ROLE, sign_jwt
 from support.harness.node import running_node
 
 from strongroom_node.identity import groups, keys
+from strongroom_node.identity.mfa.pending import PendingLogins
 from strongroom_node.sdk.errors import BadRequest, PermissionDenied
 
 ROLE = {**JWT_ROLE, "groups_claim": "groups", "bound_claims": {"groups": "search", "verified": True}}
 DENY = 'path "secret/*" { capabilities = ["deny"] }'
 
 
-async def log_in(node, name="bob", role="ci", **claims):
+async def log_in(node, name="bob", role="ci", headers=None, **claims):
     jwt = sign_jwt(name, node.now(), **{"verified": True, **claims})
-    return (await node.request("update", "auth/jwt/login", "", jwt=jwt, role=role)).auth
+    return (await node.request("update", "auth/jwt/login", "", jwt=jwt, role=role, headers=headers or {})).auth
 
 
 async def reject_and_list_groups(node, bob, **claims):
@@ -103,7 +105,7 @@ async def test_role_that_cannot_see_a_restrictive_group_keeps_it(node, bob, rest
         await tx.commit()
     for role in ("plain", "plain", "teams", "teams"):
         auth = await log_in(node, role=role, teams=[])
-        assert list_groups(node, bob) == {"staff"}
+        assert list_groups(node, bob) == ({"search", "staff"} if auth.mfa_requirement else {"staff"})
         assert bool(auth.mfa_requirement) == identity.mfa.has_enforcements()
     await log_in(node, role="same", groups=[])
     assert list_groups(node, bob) == set()
@@ -137,3 +139,68 @@ async def test_earlier_token_of_a_rejected_leaver_cannot_read_what_their_group_d
     await reject_and_list_groups(node, auth.entity_id, groups=[])
     with pytest.raises(PermissionDenied):
         await node.request("read", "secret/data/db", auth.client_token)
+
+
+async def test_login_of_a_disabled_entity_changes_no_membership(node, bob):
+    await node.request("update", f"identity/entity/id/{bob}", disabled=True)
+    with pytest.raises(PermissionDenied):
+        await log_in(node, groups=["search", "other"])
+    assert list_groups(node, bob) == {"search", "staff"}
+
+
+async def test_login_from_an_unbound_address_changes_no_membership(node, bob):
+    await node.request("update", "auth/jwt/role/ci", **ROLE, token_bound_cidrs="192.0.2.0/24")
+    with pytest.raises(PermissionDenied):
+        await log_in(node, groups=["search", "other"])
+    assert list_groups(node, bob) == {"search", "staff"}
+
+
+async def enforce_mfa(node, bob, group_name):
+    """Require MFA of a group's parent, and return the method's ID and Bob's passcode."""
+    group_id = (await node.request("read", f"identity/group/name/{group_name}")).data["id"]
+    parent_id = (await node.request("update", "identity/group", member_group_ids=group_id)).data["id"]
+    method_id = (await node.request("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
+    path = "identity/mfa/login-enforcement/parent"
+    await node.request("update", path, mfa_method_ids=method_id, identity_group_ids=parent_id)
+    secret = await node.request("update", "identity/mfa/method/totp/admin-generate", method_id=method_id, entity_id=bob)
+    return method_id, Authenticator(secret.data["url"], node.now).passcode()
+
+
+async def validate_mfa(node, auth, method_id, passcode):
+    fields = {"mfa_request_id": auth.mfa_requirement["mfa_request_id"], "mfa_payload": {method_id: [passcode]}}
+    return (await node.request("update", "sys/mfa/validate", "", **fields)).auth
+
+
+@pytest.mark.parametrize("enforced_group", ["search", "other"])
+@pytest.mark.parametrize("is_two_phase", [False, True])
+async def test_login_changes_memberships_only_after_mfa(node, bob, enforced_group, is_two_phase):
+    async def log_in_with(passcode):
+        if is_two_phase:
+            return await validate_mfa(node, await log_in(node, groups=["search", "other"]), method_id, passcode)
+        return await log_in(node, groups=["search", "other"], headers={"X-Vault-MFA": f"{method_id}:{passcode}"})
+
+    await node.request("update", "sys/policies/acl/staff", policy=DENY)
+    earlier_token = (await log_in(node, groups=["search", "staff"])).client_token
+    method_id, passcode = await enforce_mfa(node, bob, enforced_group)
+    with pytest.raises(PermissionDenied):
+        await log_in_with("wrong")
+    with pytest.raises(PermissionDenied):
+        await node.request("read", "secret/data/db", earlier_token)
+    assert list_groups(node, bob) == {"search", "staff"}
+    assert (await log_in_with(passcode)).identity_policies == ["other", "search"]
+
+
+async def test_pending_login_does_not_undo_a_removal_during_mfa(node, bob):
+    factor = await enforce_mfa(node, bob, "other")
+    auth = await log_in(node, groups=["search", "staff", "other"])
+    await log_in(node, groups=["search"])
+    await validate_mfa(node, auth, *factor)
+    assert list_groups(node, bob) == {"search", "other"}
+
+
+async def test_older_node_completes_no_pending_login_whose_groups_it_would_ignore(node, bob, monkeypatch):
+    factor = await enforce_mfa(node, bob, "other")
+    auth = await log_in(node, groups=["search", "other"])
+    monkeypatch.setattr(PendingLogins, "get", lambda self, key: self._find_login(self._view, key)[1])  # as in 0.7.0
+    with pytest.raises(BadRequest, match="log in again"):
+        await validate_mfa(node, auth, *factor)

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from strongroom_node.identity.keys import is_id
+from strongroom_node.identity.memberships import GroupUpdate
 from strongroom_node.identity.mfa import records
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.sdk.crypto.totp import TOTP
@@ -31,6 +32,12 @@ _EXPIRED_DELETIONS_MAX: Final = 16
 """Number of expired logins that each new login deletes, so that no background cleanup is needed."""
 _MILLISECONDS_PER_SECOND: Final = 1000
 _HASHED_ID_FORMAT: Final = 6
+_GROUP_UPDATE: Final = "pending-group-update"
+"""The key of a login's `GroupUpdate` in `auth`.
+
+Releases up to 0.7.0 would ignore it, and so skip the MFA and the denials of the new groups. The same key therefore has
+an impossible index in `record_indexes`, for which such an active node makes the caller log in again.
+"""
 
 
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,6 +61,11 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
     def entity_id(self) -> str:
         """Return the ID of the caller's entity."""
         return str(self.auth["entity_id"])
+
+    @property
+    def group_update(self) -> GroupUpdate | None:
+        """Return the changes of membership that wait for the validation."""
+        return GroupUpdate(*self.auth[_GROUP_UPDATE]) if _GROUP_UPDATE in self.auth else None
 
     @property
     def login(self) -> Login:
@@ -92,6 +104,7 @@ class PendingLogins:
         record_indexes: dict[str, int],
         entity_generation: int = 0,
         enforcements: Iterable[records.Enforcement] = (),
+        group_update: GroupUpdate | None = None,
     ) -> str:
         """Store a login that must still satisfy `enforcements`, and return its ID."""
         request_id, now = random_uuid(), self._now()
@@ -103,6 +116,9 @@ class PendingLogins:
             "token_type": login.token.type,
             "entity_id": entity_id,
         }
+        if group_update is not None:
+            auth[_GROUP_UPDATE] = group_update
+            record_indexes = {**record_indexes, _GROUP_UPDATE: -1}
         pending = PendingLogin(
             auth=auth,
             path=path,
@@ -134,7 +150,10 @@ class PendingLogins:
 
     def get(self, login_id: str) -> PendingLogin | None:
         """Return a pending login, or None if it is unknown or has expired."""
-        return self._find_login(self._view, login_id)[1]
+        pending = self._find_login(self._view, login_id)[1]
+        if pending is not None:
+            pending.record_indexes.pop(_GROUP_UPDATE, None)
+        return pending
 
     async def add_new_secret(self, login_id: str, method_id: str, secret: TOTP) -> None:
         """Attach a TOTP secret to a pending login, in place of an earlier one.

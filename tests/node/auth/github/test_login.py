@@ -204,3 +204,21 @@ async def test_rejected_login_or_renewal_changes_no_membership(mount, github, or
         else:
             await node.expect_error("update", "auth/github/login", "", token=token)
         assert await list_identity_policies(node, auth) == ["dev"]
+
+
+async def test_renewal_past_a_lowered_max_ttl_changes_no_membership(mount, github):
+    config = mount.engine.get_config()
+    async with running_node() as node:
+        await node.request("update", "sys/auth/github", type="github")
+        await node.request("update", "auth/github/config", organization="acme", base_url=config.base_url)
+        await create_external_group(node, "github", "dev")
+        token = github.token("ann", ["acme"], {"acme": ["dev"]})
+        auth = (await node.request("update", "auth/github/login", "", token=token)).auth
+        github.users[token] = github.users[github.token("ann", ["acme"], {"acme": []})]
+        node.time += 60
+        await node.request("update", "auth/github/config", token_max_ttl=60)
+        assert "past the max TTL" in str(await node.expect_error("update", "auth/token/renew-self", auth.client_token))
+        assert await list_identity_policies(node, auth) == ["dev"]
+        await node.request("update", "auth/github/config", token_max_ttl=120)
+        await node.request("update", "auth/token/renew-self", auth.client_token)
+        assert await list_identity_policies(node, auth) == []
