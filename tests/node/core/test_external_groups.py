@@ -204,3 +204,10 @@ async def test_older_node_completes_no_pending_login_whose_groups_it_would_ignor
     monkeypatch.setattr(PendingLogins, "get", lambda self, key: self._find_login(self._view, key)[1])  # as in 0.7.0
     with pytest.raises(BadRequest, match="log in again"):
         await validate_mfa(node, auth, *factor)
+
+
+async def test_group_sync_ignores_a_deleted_entity(node, bob):
+    components = node.core.components
+    await node.request("delete", f"identity/entity/id/{bob}")
+    await components.identity.sync_external_groups(components.mounts.all()["auth/jwt/"], bob, ["other"])
+    assert not (await node.request("read", "identity/group/name/other")).data["member_entity_ids"]

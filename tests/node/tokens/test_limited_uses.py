@@ -32,8 +32,16 @@ from strongroom_cluster import group_commit
 from strongroom_node.audit.broker import AuditFailed
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.ha import forwarder
-from strongroom_node.sdk.errors import ClusterOnHold, InvalidToken, PermissionDenied, PolicyDenied, TooManyRequests
+from strongroom_node.sdk.errors import (
+    ClusterOnHold,
+    InvalidToken,
+    NotFound,
+    PermissionDenied,
+    PolicyDenied,
+    TooManyRequests,
+)
 from strongroom_node.sdk.internal._overload import Overloaded
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_storage.errors import LogBusy, NotActive
 
 UNWRAP, SECRET, QUOTA = "sys/wrapping/unwrap", "secret/data/x", "sys/quotas/rate-limit/q"
@@ -419,3 +427,31 @@ async def test_unwrap_returns_the_secret_if_the_spent_token_cannot_be_revoked(no
     response = await node.request("update", UNWRAP, token)
     assert json.loads(response.raw.body)["data"]["data"] == CONTENT
     assert "not valid" in str(await node.expect_error("update", UNWRAP, token))
+
+
+async def test_step_up_request_counts_against_no_quota_on_a_standby(node):
+    token, headers = await create_step_up_caller(node, SECRET, 0)
+    await node.request("update", QUOTA, rate=1)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(node.core.namespaces.root.pipeline, "_require_active", fail_with(NotActive()))
+        with pytest.raises(NotActive):
+            await node.request("read", SECRET, token, headers=headers)
+    await node.request("read", SECRET, token, headers=headers)
+    assert isinstance(await node.expect_error("read", SECRET), TooManyRequests)
+
+
+@pytest.mark.parametrize(("path", "text"), [("missing/x", "no handler"), ("sys/missing", "unsupported path")])
+async def test_step_up_request_for_an_unknown_path_or_without_a_passcode_consumes_a_use(node, path, text):
+    token, headers = await create_step_up_caller(node, path, 3)
+    assert isinstance(await node.expect_error("read", path, token), PermissionDenied)
+    assert text in str(await node.expect_error("read", path, token, headers=headers))
+    assert count_uses(node, token) == 1
+
+
+async def test_rebuilt_response_and_path_without_a_policy_consume_no_use(node):
+    await node.policy("deleter", rule(SECRET, "delete"))
+    token = await node.token("deleter", num_uses=3)
+    with pytest.raises(NotFound):  # the engine does not know the key
+        await node.core.dispatcher.handle(Request(Operation.DELETE, SECRET, token=token, written=("key",)))
+    await node.request("read", "sys/internal/ui/mounts", token)
+    assert count_uses(node, token) == 3

@@ -73,3 +73,11 @@ async def test_lockouts_are_logged_without_the_role_id_up_to_a_limit(node, monke
     lines = [(line["remote_address"], line["all_addresses"]) for line in logs if "locked out" in line["event"]]
     assert lines == [("192.0.2.1", False), ("192.0.2.3", False)]
     assert ROLE_ID not in str(logs)
+
+
+async def test_locked_out_login_consumes_no_secret_id_use(node):
+    secret_id = (await node.request("update", "auth/approle/role/web/secret-id", num_uses=1)).data["secret_id"]
+    await fail_logins(node, [1] * 5)
+    with pytest.raises(PermissionDenied):
+        await log_in(node, 1, secret_id)
+    await log_in(node, 2, secret_id)
