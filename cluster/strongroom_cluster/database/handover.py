@@ -1,4 +1,4 @@
-"""Move the leadership of a database storage to a healthier or faster node (docs/design/consensus.md#who-leads).
+"""Move the leadership of a database storage to a healthier node (docs/design/consensus.md#who-leads).
 
 A leader cannot name its successor: it releases its lease, and the healthiest node is the first to campaign.
 """
@@ -16,9 +16,9 @@ from strongroom_cluster.database.sleep import sleep_unless_woken
 from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
 from strongroom_cluster.health.conditions import Condition, Severity
 from strongroom_cluster.health.handover import (
+    CUT_OFF_SECONDS,
     REPORT_AGE_SECONDS_MAX,
     SETTLE_SECONDS,
-    SLOW_PERIOD_SECONDS,
     HandoverPolicy,
     NodeReport,
     can_take_over,
@@ -98,7 +98,7 @@ class DatabaseHandover:
             for node_id, report in self.list_peer_reports().items()
             if report.age_seconds <= REPORT_AGE_SECONDS_MAX and report.conditions.can_read
         }
-        # Commits need no other node. But a slow standby campaigns as soon as a fast one, so all must be fast.
+        # Commits need no other node. But any standby may win the campaign, so all must be cut off.
         quorum = len(peers) if own.conditions.can_commit else 1
         is_corrupt = Condition.QUARANTINED in own.conditions
         now = self._monotonic()
@@ -114,6 +114,6 @@ class DatabaseHandover:
         if is_due or self._policy.select_successors(own, peers, quorum, now):
             _log.warning("releasing leadership", reason=own.reason, latency_seconds=own.latency_seconds)
             await self._log.transfer_leadership()
-        elif now >= self._partitioned_since + SLOW_PERIOD_SECONDS:
+        elif now >= self._partitioned_since + CUT_OFF_SECONDS:
             _log.warning("releasing leadership", reason="this node has lost its connections to all standbys")
             await self._log.transfer_leadership()

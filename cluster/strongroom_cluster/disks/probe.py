@@ -14,7 +14,7 @@ _SECTOR: Final = bytes(512)
 
 
 class DiskProbe:
-    """Syncs an unnamed file in `directory` once a second, while the node has peers and no other sync is in flight."""
+    """Syncs an unnamed file in `directory` once a second, while the node has peers."""
 
     def __init__(self, watch: DiskWatch, directory: Path) -> None:
         self._watch = watch
@@ -22,6 +22,11 @@ class DiskProbe:
         self._thread = DiskThread(watch, "probe")
         self._file: IO[bytes] | None = None
         self._is_running = False
+        self._sync_seconds = 0.0
+
+    def measure_sync_seconds(self) -> float:
+        """Return how long a sync takes now."""
+        return max(self._sync_seconds, self._watch.health.latency_seconds)
 
     async def run(self) -> None:
         """Probe until cancelled."""
@@ -29,11 +34,15 @@ class DiskProbe:
         try:
             while True:
                 await sleep_aligned(PROBE_INTERVAL_SECONDS)
-                if self._watch.has_peers() and not self._watch.health.operations:
-                    self._thread.start(self._sync_file, lambda _seconds, _error: self._close_if_stopped())
+                if self._watch.has_peers() and not self._thread.is_busy:
+                    self._thread.start(self._sync_file, self._record_sync)
         finally:
             self._is_running = False
             self._close_if_stopped()
+
+    def _record_sync(self, seconds: float, _error: Exception | None) -> None:
+        self._sync_seconds = seconds
+        self._close_if_stopped()
 
     def _sync_file(self) -> None:
         """Write and sync a sector. An error is ignored: the journal and the spool report a full or failed disk."""

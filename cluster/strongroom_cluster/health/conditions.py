@@ -17,6 +17,7 @@ class Condition(StrEnum):
     READS_FAILING = "reads_failing"
     FORWARDING_FAILING = "forwarding_failing"
     SITE_UNCONFIRMED = "site_unconfirmed"
+    SLOW = "slow"
     CLOCK_WRONG = "clock_wrong"
     CERTIFICATE_INVALID = "certificate_invalid"
     DESCRIPTORS_EXHAUSTED = "descriptors_exhausted"
@@ -56,6 +57,7 @@ EFFECTS: Final[dict[str, Effects]] = {
     Condition.READS_FAILING:         Effects(Severity.NONE,      can_serve=False, can_read=False, can_commit=True),
     Condition.FORWARDING_FAILING:    Effects(Severity.NONE,      can_serve=False, can_read=True,  can_commit=True),
     Condition.SITE_UNCONFIRMED:      Effects(Severity.NONE,      can_serve=False, can_read=True,  can_commit=True),
+    Condition.SLOW:                  Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.CLOCK_WRONG:           Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.CERTIFICATE_INVALID:   Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.DESCRIPTORS_EXHAUSTED: Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=False),

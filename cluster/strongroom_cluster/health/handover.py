@@ -19,23 +19,17 @@ URGENT_RETRY_SECONDS: Final = 2.0
 REPEAT_SECONDS: Final = 60.0
 """The same for tolerable conditions that have caused a handover before: the leader's own work may bring them about."""
 
-SLOW_SECONDS: Final = 1.0
-"""The latency at which a disk is slow. An audited write waits for three syncs, far longer than a failover takes."""
-
-SLOW_RATIO: Final = 4.0
-"""How many times faster than a slow leader its successor must be."""
+SLOW_RETRY_SECONDS: Final = 5.0
+"""The same for a slow leader, whose transfer may well time out. Its peers' votes already prevent circling."""
 
 HUNG_RATIO: Final = 2.0
 """How many times faster than a hung leader its successor must be. Disks that hang together never differ this much."""
 
-SLOW_PERIOD_SECONDS: Final = 10.0
-"""How long a slow leader must have faster peers without interruption, so that a burst of slow syncs moves nothing."""
+CUT_OFF_SECONDS: Final = 10.0
+"""How long the standbys must be unable to connect to their leader without interruption."""
 
-SLOW_COOLDOWN_SECONDS: Final = 300.0
-"""The minimum time between a node's handovers for slowness, in case the leader's own load slows any disk.
-
-Both limits also apply to a leader that its standbys cannot connect to, because its successor may be no different.
-"""
+CUT_OFF_COOLDOWN_SECONDS: Final = 300.0
+"""The minimum time between a node's handovers for that reason, because its successor may be no different."""
 
 REPORT_AGE_SECONDS_MAX: Final = 3.0
 """The age at which a peer's report is ignored. Reports arrive at least every two seconds."""
@@ -51,29 +45,19 @@ class NodeReport(NamedTuple):
     age_seconds: float = 0.0
 
     @property
-    def is_slow(self) -> bool:
-        """Return whether the disk is slow."""
-        return (self.latency_seconds or 0.0) >= SLOW_SECONDS
-
-    @property
     def reason(self) -> str:
         """Return why this node would hand over, for the log."""
-        if self.is_slow and not self.conditions.severity:
-            return "the disk is slow"
         return ", ".join(sorted(self.conditions)) or "the standbys cannot connect to this node"
 
 
 def is_clearly_faster(own: NodeReport, peer: NodeReport) -> bool:
-    """Return whether a peer's disk is so much better than this node's that the peer should lead."""
-    is_hung = Condition.DISK_HUNG in own.conditions
-    own_seconds = own.latency_seconds or 0.0
+    """Return whether a peer's disk is so much better than this node's hung one that the peer should lead."""
     if not peer.conditions.can_commit:
         return False
     if peer.latency_seconds is None:
-        return is_hung  # an unknown disk is better than a hung one, but maybe not than a slow one
-    if is_hung:  # the peer's disk may have hung since its report
-        return (peer.latency_seconds + peer.age_seconds) * HUNG_RATIO <= max(own_seconds, DEADLINE_SECONDS)
-    return own_seconds >= max(SLOW_SECONDS, peer.latency_seconds * SLOW_RATIO)
+        return True
+    peer_seconds = peer.latency_seconds + peer.age_seconds  # the peer's disk may have hung since its report
+    return peer_seconds * HUNG_RATIO <= max(own.latency_seconds or 0.0, DEADLINE_SECONDS)
 
 
 def can_take_over(own: NodeConditions, peer: NodeConditions) -> bool:
@@ -89,17 +73,13 @@ def _gains_only_commits(own: NodeConditions) -> bool:
 def _list_healthier_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
     if Condition.DISK_HUNG in own.conditions:
         peers = {name: peer for name, peer in peers.items() if is_clearly_faster(own, peer)}
-    if own.conditions.can_read and own.conditions.can_commit:
+    if own.conditions.can_read and own.conditions.can_commit and Condition.SLOW not in own.conditions:
         # A peer that cannot read may be far behind, and each transfer to it would block writes until its timeout.
+        # But a slow leader may itself be the reason.
         peers = {name: peer for name, peer in peers.items() if peer.conditions.can_read}
     if _gains_only_commits(own.conditions) and sum(peer.conditions.can_commit for peer in peers.values()) < quorum:
         return []
     return [name for name, peer in peers.items() if peer.conditions.rank < own.conditions.rank]
-
-
-def _list_faster_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
-    faster = [name for name, peer in peers.items() if is_clearly_faster(own, peer)]
-    return [name for name in faster if len(faster) >= quorum and peers[name].conditions.rank <= own.conditions.rank]
 
 
 def _list_cut_off_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum: int) -> list[str]:
@@ -107,7 +87,7 @@ def _list_cut_off_peers(own: NodeReport, peers: Mapping[str, NodeReport], quorum
     cut_off = {name: peer for name, peer in peers.items() if Condition.FORWARDING_FAILING in peer.conditions}
     if len(cut_off) < quorum or Condition.FORWARDING_FAILING in own.conditions:
         return []
-    return [name for name, peer in cut_off.items() if peer.conditions.rank <= own.conditions.rank and not peer.is_slow]
+    return [name for name, peer in cut_off.items() if peer.conditions.rank <= own.conditions.rank]
 
 
 def _select_best(own: NodeReport, peers: Mapping[str, NodeReport], names: list[str]) -> list[str]:
@@ -122,32 +102,38 @@ class HandoverPolicy:
     def __init__(self) -> None:
         self._severity = Severity.NONE
         self._handover_cause = HEALTHY
-        self._checked_at = self._due_at = self._handover_at = self._slow_handover_at = -inf
-        self._slow_since = inf
+        self._checked_at = self._due_at = self._handover_at = self._cut_off_handover_at = -inf
+        self._cut_off_since = inf
 
     def select_successors(self, own: NodeReport, peers: Mapping[str, NodeReport], quorum: int, now: float) -> list[str]:
         """Return the best peers to hand over to now, or none. `quorum` peers can commit without this node."""
         severity = own.conditions.severity
         is_urgent = severity >= Severity.CORRUPT
-        if severity is not self._severity or now - self._checked_at > _CHECK_GAP_SECONDS_MAX:
+        has_gap = now - self._checked_at > _CHECK_GAP_SECONDS_MAX and Condition.SLOW not in own.conditions
+        if severity is not self._severity or has_gap:
             self._due_at = now if is_urgent else now + SETTLE_SECONDS
-            self._slow_since = inf
+            self._cut_off_since = inf
         self._severity = severity
         self._checked_at = now
         peers = {name: peer for name, peer in peers.items() if peer.age_seconds <= REPORT_AGE_SECONDS_MAX}
         healthier = _select_best(own, peers, _list_healthier_peers(own, peers, quorum))
-        preferred = _list_faster_peers(own, peers, quorum) or _list_cut_off_peers(own, peers, quorum)
-        preferred = _select_best(own, peers, preferred)
+        preferred = _select_best(own, peers, _list_cut_off_peers(own, peers, quorum))
         if not healthier:
             self._due_at = now + SETTLE_SECONDS  # nodes that share a condition also recover one after another
-        self._slow_since = min(self._slow_since, now) if preferred else inf
-        is_repeated = severity is Severity.TOLERABLE and own.conditions == self._handover_cause
-        retry_seconds = URGENT_RETRY_SECONDS if is_urgent else REPEAT_SECONDS if is_repeated else RETRY_SECONDS
-        if now >= max(self._due_at, self._handover_at + retry_seconds):
+        self._cut_off_since = min(self._cut_off_since, now) if preferred else inf
+        if now >= max(self._due_at, self._handover_at + self._get_retry_seconds(own.conditions)):
             self._handover_cause = own.conditions
             self._handover_at = now
             return healthier
-        if now >= max(self._slow_since + SLOW_PERIOD_SECONDS, self._slow_handover_at + SLOW_COOLDOWN_SECONDS):
-            self._slow_handover_at = now
+        if now >= max(self._cut_off_since + CUT_OFF_SECONDS, self._cut_off_handover_at + CUT_OFF_COOLDOWN_SECONDS):
+            self._cut_off_handover_at = now
             return preferred
         return []
+
+    def _get_retry_seconds(self, conditions: NodeConditions) -> float:
+        if conditions.severity >= Severity.CORRUPT:
+            return URGENT_RETRY_SECONDS
+        if Condition.SLOW in conditions:
+            return SLOW_RETRY_SECONDS
+        is_repeated = conditions.severity is Severity.TOLERABLE and conditions == self._handover_cause
+        return REPEAT_SECONDS if is_repeated else RETRY_SECONDS

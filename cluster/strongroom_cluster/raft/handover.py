@@ -1,4 +1,4 @@
-"""Move the leadership to a healthier or faster voter. No I/O, so it works while the disk hangs.
+"""Move the leadership to a healthier voter. No I/O, so it works while the disk hangs.
 
 See docs/design/consensus.md#who-leads.
 """
@@ -76,7 +76,7 @@ class RaftHandover:
             return
         quorum = self._configuration.members.quorum
         has_sick_peer = any(peer.reported_conditions for peer in self._configuration.progress.values())
-        peers = self._list_voter_reports(current_time) if own.conditions or own.is_slow or has_sick_peer else {}
+        peers = self._list_voter_reports(current_time) if own.conditions or has_sick_peer else {}
         successors = self._policy.select_successors(own, peers, quorum, current_time)
         if not successors:
             return

@@ -139,6 +139,14 @@ class NodeRecordStore:
             tx.put(node_id, msgpack.encode(record))
         await tx.commit()
 
+    def confirm_record(self, node_id: str, reported_record: NodeRecord) -> bool:
+        """Count an echo that needs no write, and return whether this is one. The first in each term never is."""
+        stored = self.find(node_id)
+        if node_id not in self._echo_times or stored != replace(reported_record, non_voter=stored.non_voter):
+            return False
+        self._echo_times[node_id] = self._monotonic()
+        return True
+
     async def set_non_voter(self, node_id: str, *, non_voter: bool) -> None:
         """Set whether a node is a permanent non-voter."""
         with self._view.transaction() as tx:

@@ -1,8 +1,7 @@
-"""The conditions, disk status and replication lag of each node, for `sys/ha-status` and the autopilot state.
+"""This node's view of its peers: their conditions, disk status and replication lag.
 
-A standby adds its status to each echo (its periodic report to the active node). Older nodes ignore the extra fields.
-The active node keeps the statuses only in memory, because storing them would cost a log entry per node every two
-seconds.
+Every node receives its peers' reports. The active node also receives echoes, which add the details, and are all that
+0.6.0 sends. The view is only in memory, because storing it would cost a log entry per node every second.
 """
 
 import shutil
@@ -14,11 +13,12 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from msgspec import DecodeError, Struct, msgpack, to_builtins
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
-from strongroom_cluster.health.conditions import Condition, ConditionNames, NodeConditions
+from strongroom_cluster.health.conditions import HEALTHY, Condition, ConditionNames, NodeConditions
 from strongroom_cluster.health.handover import NodeReport
 from strongroom_node.ha.forwarder import KIND_FIELD
+from strongroom_node.ha.peers.report import PeerReport
 
 ECHO_HEADER: Final = {KIND_FIELD: "echo"}
 
@@ -34,6 +34,9 @@ has failed.
 
 STATUS_AGE_SECONDS_MAX: Final = 10.0
 """The age above which a status is no longer reported: five echo intervals."""
+
+SILENT_AFTER_SECONDS: Final = 5.0
+"""The age above which a peer's report no longer counts, so that one lost query changes nothing."""
 
 SAMPLES_MAX: Final = 1800
 """Maximum number of samples of the applied index. At one per echo interval, they cover at least an hour of lag."""
@@ -73,7 +76,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
         return NodeConditions(condition for condition, is_present in fields.items() if is_present)
 
 
-class _Report(NamedTuple):
+class _Echo(NamedTuple):
     status: NodeStatus
     time: float
     active_node_index: int
@@ -112,7 +115,10 @@ class StatusTracker:
         self.read_status = read_status
         self.node_id = node_id
         self._monotonic = monotonic
-        self._reports: dict[str, _Report] = {}
+        self.slow_nodes: frozenset[str] = frozenset()
+        """The nodes that are voted slow. Such a node may be late to report that itself."""
+        self._echoes: dict[str, _Echo] = {}
+        self._peer_reports: dict[str, tuple[PeerReport, float]] = {}
         self._samples: deque[tuple[int, float]] = deque(maxlen=SAMPLES_MAX)
         """Increasing log indexes, each with the time at which this node was first seen to have applied it."""
 
@@ -128,12 +134,51 @@ class StatusTracker:
             status = msgpack.decode(payload, type=NodeStatus)
         except DecodeError:
             status = NodeStatus()
-        self._reports[node_id] = _Report(status, self._monotonic(), self.read_status().applied_index or 0)
+        self._echoes[node_id] = _Echo(status, self._monotonic(), self.read_status().applied_index or 0)
+
+    def record_report(self, node_id: str, report: PeerReport) -> None:
+        """Record the report in another node's query or response."""
+        self._peer_reports[node_id] = (report, self._monotonic())
+
+    def list_reports(self, age_seconds_max: float = SILENT_AFTER_SECONDS) -> dict[str, PeerReport]:
+        """Return the latest report of each peer, unless that is too old."""
+        oldest = self._monotonic() - age_seconds_max
+        return {node_id: report for node_id, (report, time) in self._peer_reports.items() if time >= oldest}
+
+    def list_silent_peers(self) -> set[str]:
+        """Return the peers that have stopped reporting. The connections to a frozen process stay open."""
+        return self._peer_reports.keys() - self.list_reports().keys()
+
+    def find_conditions(self, node_id: str) -> NodeConditions:
+        """Return the conditions of a peer that is not silent, even if it cannot connect to this node."""
+        health = self._find_health(node_id)
+        return health.conditions if health and health.age_seconds <= SILENT_AFTER_SECONDS else HEALTHY
+
+    def _find_health(self, node_id: str) -> NodeReport | None:
+        """Return a peer's health from its latest report or echo, whichever is newer."""
+        echo = self._echoes.get(node_id)
+        latency_seconds = echo.status.disk_latency_seconds if echo else None
+        report, time = self._peer_reports.get(node_id, (None, 0.0))
+        # 0.7.0 has its disk's latency only in the echo, so that one counts while it is current.
+        if echo and (report is None or time < echo.time + (0.0 if report.pace else ECHO_INTERVAL_SECONDS)):
+            conditions = echo.status.get_conditions()
+            time = echo.time
+        elif report:
+            conditions = NodeConditions(report.conditions)
+            latency_seconds = report.disk_latency_seconds if report.pace else latency_seconds
+        else:
+            return None
+        if node_id in self.slow_nodes:
+            conditions = NodeConditions({*conditions, Condition.SLOW})
+        return NodeReport(conditions, latency_seconds, self._monotonic() - time)
 
     def find_recent_status(self, node_id: str, age_seconds_max: float = STATUS_AGE_SECONDS_MAX) -> NodeStatus | None:
-        """Return the status in another node's latest echo, unless that is too old."""
-        report = self._reports.get(node_id)
-        return report.status if report and self._monotonic() - report.time < age_seconds_max else None
+        """Return the status in another node's latest echo with its current conditions, unless the echo is too old."""
+        report = self._echoes.get(node_id)
+        health = self._find_health(node_id)
+        if report is None or health is None or self._monotonic() - report.time >= age_seconds_max:
+            return None
+        return replace(report.status, conditions=tuple(sorted(health.conditions)))
 
     def find_status(self, node_id: str) -> NodeStatus | None:
         """Return this node's status, or another node's recent one."""
@@ -144,26 +189,25 @@ class StatusTracker:
         return bool((self.describe(node_id)["lag_seconds"] or 0) > seconds_max)
 
     def list_peer_reports(self) -> dict[str, NodeReport]:
-        """Return the health in the latest echo of each other node."""
-        return {
-            node_id: NodeReport(status.get_conditions(), status.disk_latency_seconds, self._monotonic() - reported_at)
-            for node_id, (status, reported_at, _) in self._reports.items()
-            if node_id != self.node_id
-        }
+        """Return the latest health of each other node."""
+        node_ids = {*self._echoes, *self._peer_reports} - {self.node_id}
+        return {node_id: health for node_id in node_ids if (health := self._find_health(node_id))}
 
     def describe(self, node_id: str, replicated_index: int = 0) -> dict[str, Any]:
         """Return a node's conditions, disk status and lag, with None for what is unknown.
 
         `replicated_index` is the last index that the node acknowledged to the Raft leader. Without it, the lag is
-        measured at the time of the node's last echo. If that echo is stale, its index is compared with this node's
-        current index, so that the lag keeps growing.
+        measured at the time of the node's last echo. If that echo is stale, its last reported index is compared with
+        this node's current index, so that the lag keeps growing.
         """
         own_status, now = self.read_status(), self._monotonic()
-        own_report = _Report(own_status, now, own_status.applied_index or 0)
-        report = own_report if node_id == self.node_id else self._reports.get(node_id, _Report(NodeStatus(), now, 0))
+        own_report = _Echo(own_status, now, own_status.applied_index or 0)
+        report = own_report if node_id == self.node_id else self._echoes.get(node_id, _Echo(NodeStatus(), now, 0))
         is_fresh = now - report.time <= STATUS_AGE_SECONDS_MAX
-        status = report.status if is_fresh else NodeStatus()
+        status = own_status if node_id == self.node_id else self.find_recent_status(node_id) or NodeStatus()
         index = replicated_index or report.status.applied_index
+        if not (is_fresh or replicated_index) and node_id in self._peer_reports:
+            index = self._peer_reports[node_id][0].applied_index or index
         reference = report if is_fresh and not replicated_index else own_report
         lag_entries = None if index is None else max(reference.active_node_index - index, 0)
         return {

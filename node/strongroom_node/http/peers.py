@@ -16,8 +16,8 @@ from strongroom_cluster.forwarding.outcome import (
 )
 from strongroom_node.core.ceremonies import endpoints, seal_peers
 from strongroom_node.ha.address_change import ADDRESS_QUERY
-from strongroom_node.ha.clock.monitor import CLOCK_QUERY_KIND
 from strongroom_node.ha.forwarder import CLIENT_REQUEST_HEADER, KIND_FIELD, REDIRECT_FIELD, TERM_FIELD
+from strongroom_node.ha.peers.report import EXCHANGE_KIND
 from strongroom_node.ha.replica_checks import REPLICA_CHECK_KIND
 from strongroom_node.ha.root_key_distribution import ROOT_KEY_KINDS
 from strongroom_node.ha.uploads import UPLOAD_KIND, UploadReceiver
@@ -68,11 +68,8 @@ class PeerRequestHandler:
     def _list_any_node_handlers(self, core: "Core", member: ClusterMember) -> dict[str, _AnyNodeHandler]:
         """Return the handlers of the messages that a standby serves too, by kind."""
 
-        async def report_clock(_message: ForwardedRequest) -> ForwardedResponse:
-            conditions = core.store.conditions.read()
-            # A non-voter cannot take over, so it must not take all voters out of service.
-            is_healthy = conditions.can_serve and member.node_id not in member.log.members.learners
-            return ForwardedResponse({}, core.clock_monitor.encode_report(conditions, is_healthy=is_healthy))
+        async def exchange_reports(message: ForwardedRequest) -> ForwardedResponse:
+            return ForwardedResponse({}, core.peer_exchange.handle_query(message.peer, message.payload))
 
         async def report_address(_message: ForwardedRequest) -> ForwardedResponse:
             return ForwardedResponse({}, member.own_record.cluster_address.encode())
@@ -84,7 +81,7 @@ class PeerRequestHandler:
             )
 
         return {
-            CLOCK_QUERY_KIND: report_clock,
+            EXCHANGE_KIND: exchange_reports,
             ADDRESS_QUERY[KIND_FIELD]: report_address,
             **dict.fromkeys(ROOT_KEY_KINDS, member.root_key_distributor.handle_message),
             **dict.fromkeys(seal_peers.REQUEST_KINDS, handle_seal_request),

@@ -10,6 +10,7 @@ from strongroom_node.core.bootstrap import PRODUCT_VERSION
 from strongroom_node.core.ceremonies import NodeInfo, SealManager
 from strongroom_node.core.components import Components
 from strongroom_node.ha.clock.monitor import ClockMonitor
+from strongroom_node.ha.peers.exchange import Participant
 from strongroom_node.sites.admission import CoreSiteGate
 
 
@@ -48,6 +49,7 @@ def build_health_status(
     is_initialized: bool,
     is_active: bool,
     cluster_conflict: str,
+    participant: Participant,
 ) -> dict[str, Any]:
     """Return the body of `sys/health`. `site_gate` supplies the fields that depend on the replication role."""
     info = get_node_info(components)
@@ -70,7 +72,7 @@ def build_health_status(
         state |= site_gate.describe_health()
     if info.is_on_hold:
         state["on_hold"] = True
-    state |= _describe_conditions(store, clock_monitor, cluster_conflict)
+    state |= _describe_conditions(store, clock_monitor, participant, cluster_conflict)
     if lagging_count := sum(delivery.is_lagging for delivery in audit_manager.deliveries):
         state["lagging_audit_devices"] = lagging_count
     if not is_sealed and (missing_count := len(audit_manager.declared.list_missing())):
@@ -80,7 +82,9 @@ def build_health_status(
     return state
 
 
-def _describe_conditions(store: NodeStore, clock_monitor: ClockMonitor, cluster_conflict: str) -> dict[str, Any]:
+def _describe_conditions(
+    store: NodeStore, clock_monitor: ClockMonitor, participant: Participant, cluster_conflict: str
+) -> dict[str, Any]:
     """Return a field for each condition. `last_resort` means that the tolerable ones do not fail the health check."""
     conditions = store.conditions.read()
     fields: dict[str, Any] = dict.fromkeys(sorted(map(str, conditions)), True)
@@ -92,6 +96,9 @@ def _describe_conditions(store: NodeStore, clock_monitor: ClockMonitor, cluster_
         fields[Condition.CLUSTER_CONFLICT] = cluster_conflict
     if Condition.DISK_HUNG in conditions:
         fields["disk_hung_operation"] = store.disk_watch.health.hung_operation
-    if conditions.tolerable and not clock_monitor.has_healthy_peer:
+    if conditions.tolerable and not any(
+        participant.has_healthy_majority if condition == Condition.SLOW else clock_monitor.has_healthy_peer
+        for condition in conditions.tolerable
+    ):
         fields["last_resort"] = True
     return fields

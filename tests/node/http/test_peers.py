@@ -6,9 +6,6 @@ import msgspec
 import pytest
 
 from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
-from strongroom_cluster.health.conditions import ConditionMonitor
-from strongroom_cluster.membership import Members
-from strongroom_node.ha.clock.monitor import CLOCK_QUERY_KIND
 from strongroom_node.ha.forwarder import KIND_FIELD, TERM_FIELD
 from strongroom_node.ha.wire import encode_request
 from strongroom_node.http.peers import PeerRequestHandler
@@ -68,17 +65,3 @@ async def test_unknown_commit_outcome_is_propagated_to_the_standby_only_if_it_fo
     assert int(await core.receive("request", payload)) >= 500
     with pytest.raises(ForwardOutcomeUnknown):
         await core.receive("request", payload, "7")
-
-
-@pytest.mark.parametrize(("node_id", "is_healthy"), [("voter", True), ("learner", False)])
-async def test_only_a_voter_reports_that_it_can_replace_a_node_with_a_tolerable_condition(node_id, is_healthy):
-    core = FakeCore(is_active=False)
-    core.cluster.node_id = node_id
-    core.cluster.log = SimpleNamespace(members=Members({"voter": "a:1"}, {"learner": "b:1"}))
-    core.store = SimpleNamespace(conditions=ConditionMonitor())
-    core.clock_monitor = SimpleNamespace(encode_report=lambda conditions, *, is_healthy: (conditions, is_healthy))
-    response = await PeerRequestHandler(core)(SimpleNamespace(header={KIND_FIELD: CLOCK_QUERY_KIND}))
-    assert response.payload == (set(), is_healthy)
-    core.store.conditions.add_detector("forwarding_failing", lambda: True)
-    response = await PeerRequestHandler(core)(SimpleNamespace(header={KIND_FIELD: CLOCK_QUERY_KIND}))
-    assert response.payload == ({"forwarding_failing"}, False)

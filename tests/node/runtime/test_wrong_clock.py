@@ -5,14 +5,16 @@ import time
 
 import pytest
 from cryptography import x509
+from msgspec import msgpack
 from support.harness.polling import wait_until
 from support.harness.raft_node import running_raft_node
 
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_node.core.ceremonies.seal_peers import Peer
-from strongroom_node.ha.clock.monitor import WRONG_CLOCK_GRACE_SECONDS, ClockMonitor
+from strongroom_node.ha.clock.monitor import WRONG_CLOCK_GRACE_SECONDS
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import STEP_SETTLE_SECONDS
+from strongroom_node.ha.peers.report import PeerReport
 from strongroom_node.http.local import is_healthy
 from strongroom_node.runtime.gauges import collect_readings_without_scan
 from strongroom_node.sdk.errors import PermissionDenied, Unavailable
@@ -37,8 +39,7 @@ def add_right_peers(node, gate=None):
     async def respond(*_arguments):
         if gate is not None:
             await gate.wait()
-        clock = NodeClock(lambda: time.time() + node.shifts["elapsed"])
-        return ForwardedResponse({}, ClockMonitor(clock, None, dict).encode_report(is_healthy=True))
+        return ForwardedResponse({}, msgpack.encode(PeerReport(time.time() + node.shifts["elapsed"], None, True)))
 
     node.cluster.list_peers = lambda: dict.fromkeys("bc", Peer("", respond))
 
@@ -51,14 +52,14 @@ async def test_single_node_revokes_and_rotates_nothing_for_a_step_that_does_not_
     token, cas, monitor = await create_token(node), node.cluster.ca_store.all, node.core.clock_monitor
     work_count = len(monitor._scheduled_work)
     node.shifts["skew"] = YEAR
-    await monitor.poll()
+    await node.core.peer_exchange.poll()
     assert MetricReading("clock.disputed", 1.0) in collect_readings_without_scan(node.core)
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token=token), PermissionDenied)
     await node.cluster.ca_store.maintain([])
     assert (node.cluster.ca_store.all, is_healthy(node.core)) == (cas, True)
     assert (work_count, len(monitor._scheduled_work)) == (9, 0)
     node.shifts["skew"] = 0
-    await monitor.poll()
+    await node.core.peer_exchange.poll()
     assert (await node.request("read", "auth/token/lookup-self", token=token)).data["ttl"] > 0
 
 
@@ -67,7 +68,7 @@ async def test_single_node_expires_tokens_and_rotates_its_ca_once_a_step_has_las
     cas = node.cluster.ca_store.all
     node.shifts["skew"] = YEAR
     for node.shifts["elapsed"] in (0, STEP_SETTLE_SECONDS):
-        await node.core.clock_monitor.poll()
+        await node.core.peer_exchange.poll()
     await node.cluster.ca_store.maintain([])
     assert node.cluster.ca_store.all != cas
     await wait_until(lambda: not node.core.components.expiration._index.view.walk("due", limit=1))
@@ -75,7 +76,7 @@ async def test_single_node_expires_tokens_and_rotates_its_ca_once_a_step_has_las
 
 async def set_skew(node, seconds):
     node.shifts["skew"] = seconds
-    await node.core.clock_monitor.poll()
+    await node.core.peer_exchange.poll()
 
 
 @pytest.mark.parametrize(
@@ -113,7 +114,7 @@ async def test_outvoted_node_fails_its_health_check_and_rejects_a_token_that_has
     add_right_peers(node)
     node.shifts["skew"] = -YEAR
     for node.shifts["elapsed"] in (3601, 3601 + WRONG_CLOCK_GRACE_SECONDS):
-        await node.core.clock_monitor.poll()
+        await node.core.peer_exchange.poll()
     assert isinstance(await node.expect_error("read", "auth/token/lookup-self", token=token), PermissionDenied)
     assert not is_healthy(node.core)
     (status,) = (await node.request("read", "sys/ha-status")).data["nodes"]

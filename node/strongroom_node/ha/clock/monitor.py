@@ -1,30 +1,19 @@
 """Compare this node's clock with those of the other members, and act on the result."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Coroutine
 from typing import Any, Final
 
 import structlog
-from msgspec import DecodeError, Struct, msgpack
 
 from strongroom_cluster.errors import ProposalRejected
-from strongroom_cluster.forwarding.outcome import ForwardOutcomeUnknown, ForwardRejected
-from strongroom_cluster.health.conditions import HEALTHY, ConditionNames, NodeConditions
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import ClockReading, ClockVerdict, ClockVote, do_clocks_agree
-from strongroom_node.ha.forwarder import KIND_FIELD
-from strongroom_node.ha.wire import ForwardFunction
+from strongroom_node.ha.peers.report import PeerReport
 from strongroom_node.sdk.errors import Unavailable
-from strongroom_storage.aligned_timers import get_aligned_delay
-from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
-
-CLOCK_QUERY_KIND: Final = "clock"
-
-POLL_INTERVAL_SECONDS: Final = 1.0
 
 QUERY_TIMEOUT_SECONDS: Final = 2.0
 """The longest round trip of a reading, whose error is at most half of that."""
@@ -44,33 +33,18 @@ WRONG_CLOCK_GRACE_SECONDS: Final = 10.0
 Loop = Callable[[], Coroutine[Any, Any, None]]
 
 
-class _ClockReport(Struct, frozen=True):
-    """The response to a clock query. Times are Unix seconds."""
-
-    system_time: float
-    confirmed_time: float | None
-    is_healthy: bool
-    conditions: ConditionNames = ()
-
-
 class ClockMonitor:
-    """Sets a node's clock while `run` is running. Call `reset` when the node is sealed.
+    """Sets a node's clock from the readings of the `PeerExchange`. Call `reset` when the node is sealed.
 
-    `list_peers` returns the function that sends a message to each other member. Without a `clock`, the owner
-    supplies the time, which is always trusted.
+    Without a `clock`, the owner supplies the time, which is always trusted.
     """
 
-    def __init__(
-        self,
-        clock: NodeClock | None,
-        log: OrderedLog,
-        list_peers: Callable[[], Mapping[str, ForwardFunction]],
-    ) -> None:
-        self._is_enabled = clock is not None
+    def __init__(self, clock: NodeClock | None, log: OrderedLog) -> None:
+        self.is_enabled = clock is not None
         self._clock = clock or NodeClock()
+        self.read_steady = self._clock.read_steady
         self._ordered_log = log
-        self._list_peers = list_peers
-        self._poll_requested = asyncio.Event()
+        self.check_requested = asyncio.Event()
         self._checked = asyncio.Event()
         self._trusted = asyncio.Event()
         self._scheduled_work: set[asyncio.Task[None]] = set()
@@ -78,15 +52,13 @@ class ClockMonitor:
 
     def reset(self) -> None:
         """Return to the system clock, and require a new comparison."""
-        self.is_checked = not self._is_enabled
+        self.is_checked = not self.is_enabled
         """Whether the clocks have been compared since the unseal, so that requests may be served."""
         self.is_wrong = False
         """Whether the system clock has been outvoted for longer than the grace period."""
         self._vote = ClockVote()
         self._verdict: ClockVerdict | None = None
-        self._peers: Mapping[str, ForwardFunction] = {}
         self._readings: dict[str, tuple[ClockReading, float]] = {}  # each with its time on the steady clock
-        self._responders: dict[str, ConditionNames] = {}  # all since the unseal, with their latest conditions
         self._trusted_from = self._wrong_from = float("inf")
         self._checked.clear()
         self._trusted.clear()
@@ -97,7 +69,7 @@ class ClockMonitor:
     @property
     def is_trusted(self) -> bool:
         """Return whether the time is certain enough to expire, delete or rotate anything."""
-        return self._trusted.is_set() or not self._is_enabled
+        return self._trusted.is_set() or not self.is_enabled
 
     @property
     def is_disputed(self) -> bool:
@@ -113,19 +85,6 @@ class ClockMonitor:
             for reading, _ in self._readings.values()
         )
 
-    def list_silent_peers(self) -> set[str]:
-        """Return the peers that have stopped responding. The connections to a frozen process stay open."""
-        return self._responders.keys() - self._readings.keys()
-
-    def list_peer_conditions(self) -> dict[str, NodeConditions]:
-        """Return the conditions of the responding peers, including those that cannot connect to this node."""
-        now = self._clock.read_steady()
-        return {
-            node_id: NodeConditions(self._responders[node_id])
-            for node_id, (_, received_at) in self._readings.items()
-            if now - received_at <= READING_TTL_SECONDS
-        }
-
     def measure_skew_seconds(self, node_id: str | None = None) -> float | None:
         """Return how far a peer's system clock, or by default this node's, is ahead of the cluster's time."""
         if self._verdict is None:
@@ -138,24 +97,23 @@ class ClockMonitor:
     def describe_health(self) -> dict[str, Any]:
         """Return the fields for `sys/health`. `server_time_utc` is the system clock, even while that is not in use."""
         fields: dict[str, Any] = {"clock_skew_ms": int((self.measure_skew_seconds() or 0) * 1000)}
-        if self._is_enabled:
+        if self.is_enabled:
             fields["server_time_utc"] = int(self._clock.read_system())
         if self.is_disputed:
             fields["clock_disputed"] = True
         return fields
 
-    def encode_report(self, conditions: NodeConditions = HEALTHY, *, is_healthy: bool) -> bytes:
-        """Return the response to a peer's query."""
+    def read_times(self) -> tuple[float, float | None]:
+        """Return the system time, and the confirmed time if there is one."""
         offset = self._vote.confirmed_offset
-        confirmed_time = None if offset is None else self._clock.read_steady() + offset
-        return msgpack.encode(_ClockReport(self._clock.read_system(), confirmed_time, is_healthy, tuple(conditions)))
+        return self._clock.read_system(), None if offset is None else self._clock.read_steady() + offset
 
     # Work that depends on the time
 
     async def wait_until_checked(self) -> None:
         """Wait for the first comparison since the unseal."""
         if not self.is_checked:
-            self._poll_requested.set()
+            self.check_requested.set()
             await self._checked.wait()
 
     async def require_checked(self) -> None:
@@ -176,7 +134,7 @@ class ClockMonitor:
                 if self.is_trusted and await self._run_scheduled_work(loop):
                     return
 
-        return run_while_trusted if self._is_enabled else loop
+        return run_while_trusted if self.is_enabled else loop
 
     async def _run_scheduled_work(self, loop: Loop) -> bool:
         """Run a loop, and return whether it finished without being paused."""
@@ -201,26 +159,10 @@ class ClockMonitor:
 
     # The comparison
 
-    async def run(self) -> None:
-        """Compare the clocks until cancelled."""
-        while self._is_enabled:
-            self._poll_requested.clear()
-            await self.poll()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(get_aligned_delay(POLL_INTERVAL_SECONDS)):
-                    await self._poll_requested.wait()
-
-    async def poll(self) -> None:
-        """Query all peers once, and set the time."""
-        has_quorum = self._vote.confirmed_offset is None and await self._probe_quorum()
-        with suppress(StorageError):  # the node records may be corrupt, or encrypted with a key that is yet to arrive
-            self._peers = self._list_peers()
-        async with asyncio.TaskGroup() as group:
-            for node_id, send in self._peers.items():
-                group.create_task(self._query_peer(node_id, send))
-        await self._apply_readings(has_quorum=has_quorum)
-
-    async def _probe_quorum(self) -> bool:
+    async def probe_quorum(self) -> bool:
+        """Return whether the time is unconfirmed although the log has a quorum. Call this before the readings."""
+        if self._vote.confirmed_offset is not None:
+            return False
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
                 await self._ordered_log.read_index()
@@ -228,13 +170,8 @@ class ClockMonitor:
             return False
         return True
 
-    async def _query_peer(self, node_id: str, send: ForwardFunction) -> None:
-        sent_at = self._clock.read_steady()
-        try:
-            response = await send({KIND_FIELD: CLOCK_QUERY_KIND}, b"", QUERY_TIMEOUT_SECONDS)
-            report = msgpack.decode(response.payload, type=_ClockReport)
-        except (ForwardRejected, ForwardOutcomeUnknown, DecodeError):  # 0.6.0 does not know this query
-            return
+    def record_reading(self, node_id: str, report: PeerReport, sent_at: float) -> None:
+        """Record the response that has just arrived. `sent_at` is the query's time on the steady clock."""
         received_at = self._clock.read_steady()
         if received_at - sent_at > QUERY_TIMEOUT_SECONDS:  # this process was paused
             return
@@ -242,11 +179,9 @@ class ClockMonitor:
         confirmed_offset = None if report.confirmed_time is None else report.confirmed_time - read_at
         reading = ClockReading(report.system_time - read_at, confirmed_offset, report.is_healthy)
         self._readings[node_id] = (reading, received_at)
-        self._responders[node_id] = report.conditions
-        if not self.is_checked:  # do not let requests wait for an unreachable peer
-            await self._apply_readings(has_quorum=False)
 
-    async def _apply_readings(self, *, has_quorum: bool) -> None:
+    async def apply_readings(self, peers: Collection[str], *, has_quorum: bool) -> None:
+        """Set the time. `peers` are all other members."""
         now = self._clock.read_steady()
         system_offset = self._clock.measure_system_offset()
         was_disputed = self.is_disputed
@@ -254,19 +189,17 @@ class ClockMonitor:
         self._readings = {
             node_id: (reading, received_at)
             for node_id, (reading, received_at) in self._readings.items()
-            if node_id in self._peers
+            if node_id in peers
             and (now - received_at <= READING_TTL_SECONDS or (was_disputed and reading.system_offset < system_offset))
         }
         readings = [reading for reading, _ in self._readings.values()]
-        verdict = self._verdict = self._vote.decide(
-            system_offset, readings, len(self._peers) + 1, now, has_quorum=has_quorum
-        )
+        verdict = self._verdict = self._vote.decide(system_offset, readings, len(peers) + 1, now, has_quorum=has_quorum)
         if verdict.is_disputed:
             await self._pause_scheduled_work()  # first, so that none of it sees the disputed time
         self._clock.set_offset(verdict.offset)
         is_confirmed = self._vote.confirmed_offset is not None
         if is_confirmed or has_quorum:
-            delay_seconds = 0.0 if is_confirmed or not self._peers else UNCONFIRMED_DELAY_SECONDS
+            delay_seconds = 0.0 if is_confirmed or not peers else UNCONFIRMED_DELAY_SECONDS
             self._trusted_from = min(self._trusted_from, now + delay_seconds)
             self.is_checked = True
             self._checked.set()

@@ -190,6 +190,14 @@ DESCRIPTORS_EXHAUSTED: Final = ProblemType(
     ),
 )
 
+NODE_SLOW: Final = ProblemType(
+    "node_slow",
+    "warning",
+    "The node responds much more slowly than the others",
+    "Check the quotas, burst credits and errors of its machine, volume and network. It returns to service by itself.",
+    DESCRIPTORS_EXHAUSTED.alert,
+)
+
 READS_FAILING: Final = ProblemType(
     "reads_failing",
     "warning",
@@ -252,6 +260,7 @@ NO_FAILURE_TOLERANCE: Final = ProblemType(
         "node_unreachable",
         "node_sealed",
         "nodes_disconnected",
+        "node_slow",
         "node_lagging",
         "reads_failing",
         "forwarding_failing",

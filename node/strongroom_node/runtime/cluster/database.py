@@ -10,8 +10,6 @@ import structlog
 
 from strongroom_cluster.database.store import DatabaseStore
 from strongroom_cluster.errors import ClusterError
-from strongroom_cluster.health.conditions import Condition
-from strongroom_cluster.health.handover import NodeReport
 from strongroom_cluster.health.incidents import Incident
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.ha.node_records import NodeRecord
@@ -75,7 +73,7 @@ class DatabaseCoordination:
         self.membership = self
         self.is_restore_in_progress = False
         store.log.after_apply(self._after_apply)
-        store.handover.list_peer_reports = self._list_peer_reports
+        store.handover.list_peer_reports = member.statuses.list_peer_reports
         store.refresh_addresses = self.refresh_addresses
 
     # --- lifecycle
@@ -257,18 +255,6 @@ class DatabaseCoordination:
 
     def list_connected_voters(self) -> None:
         """Return None: the database elects the leader."""
-
-    def is_forwarding_failing(self, node_id: str) -> bool:
-        """Return whether a standby reports that condition over this node's connection to it."""
-        return Condition.FORWARDING_FAILING in self._member.list_peer_conditions().get(node_id, ())
-
-    def _list_peer_reports(self) -> dict[str, NodeReport]:
-        """Return the health of the standbys. One that cannot forward sends no echoes either."""
-        return self._member.statuses.list_peer_reports() | {
-            node_id: NodeReport(conditions, latency_seconds=None)
-            for node_id, conditions in self._member.list_peer_conditions().items()
-            if Condition.FORWARDING_FAILING in conditions
-        }
 
     def list_responsive_voters(self) -> Collection[str]:
         """Return this node, and the standbys that are connected and send timely echoes."""

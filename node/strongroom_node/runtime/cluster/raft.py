@@ -10,7 +10,6 @@ import structlog
 
 from strongroom_cluster.formats import FORMAT_LIMIT_MIN, OLDEST_FORMAT
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
-from strongroom_cluster.health.conditions import Condition
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.raft.store import RaftStore
 from strongroom_node.backup.snapshots.restorer import RaftRestoreTarget
@@ -262,10 +261,6 @@ class RaftCoordination:
     def list_connected_voters(self) -> tuple[str, ...]:
         """Return the other voters to which this node has a Raft connection."""
         return tuple(sorted(self._log.status().connected & self._log.members.voters.keys()))
-
-    def is_forwarding_failing(self, node_id: str) -> bool:
-        """Return whether a follower reports that condition over its Raft connection."""
-        return Condition.FORWARDING_FAILING in self._log.get_peer_conditions(node_id)
 
     def list_responsive_voters(self) -> Collection[str]:
         """Return the voters that can commit now."""

@@ -55,12 +55,12 @@ def list_standby_problems(member: ClusterMember, active_since: float) -> list[Pr
                 replace(problem, since=active_since)
                 for problem in (*report_conditions(status.get_conditions(), {}, node_id), unknown)
             ]
-        problems += reported
+        problems += [problem for problem in reported if problem.code != nodes.NODE_SLOW.code]  # see `MemberChecks`
     return problems
 
 
 class MemberChecks:
-    """Finds silent, lagging, disconnected and corrupt members, and the loss of the failure tolerance."""
+    """Finds slow, silent, lagging, disconnected and corrupt members, and the loss of the failure tolerance."""
 
     def __init__(
         self, member: ClusterMember, measure_active_seconds: Callable[[], float], now: Callable[[], float]
@@ -102,6 +102,9 @@ class MemberChecks:
         responsive = member.coordination.list_responsive_voters()
         reporting = {node_id for node_id, status in statuses.items() if status is not None}
         for node_id, status in statuses.items():
+            if Condition.SLOW in member.statuses.find_conditions(node_id):  # its echoes may be late
+                yield nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
+                continue
             if status is None:
                 yield self._report_silence(node_id)
                 continue
@@ -124,9 +127,10 @@ class MemberChecks:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
         silent_seconds = self._measure_active_seconds() if echo_age_seconds is None else echo_age_seconds
         since = self._now() - silent_seconds
-        if Condition.DATABASE_DIVERGED in self._member.list_peer_conditions().get(node_id, ()):  # it knows no leader
+        conditions = self._member.statuses.find_conditions(node_id)
+        if Condition.DATABASE_DIVERGED in conditions:  # it knows no leader
             return database.DATABASE_DIVERGED.report(node=node_id, since=since)
-        if self._member.coordination.is_forwarding_failing(node_id):
+        if Condition.FORWARDING_FAILING in conditions:
             return nodes.FORWARDING_FAILING.report(node=node_id, since=since)
         api_state, cluster_state = self._port_states.get(node_id, ("", ""))
         if (api_state, cluster_state) == (_OPEN, _CLOSED):

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from strongroom_cluster.health.conditions import EFFECTS, HEALTHY, Condition, Severity
+from strongroom_cluster.health.conditions import EFFECTS, Condition, Severity
 from strongroom_cluster.health.incidents import Incident
 from strongroom_node.audit.delivery import DeviceDelivery
 from strongroom_node.problems.declared import database, nodes, security
@@ -21,6 +21,7 @@ TYPES_BY_CONDITION: Final = {
     Condition.READS_FAILING.value: nodes.READS_FAILING,
     Condition.FORWARDING_FAILING.value: nodes.FORWARDING_FAILING,
     Condition.SITE_UNCONFIRMED.value: nodes.SITE_UNCONFIRMED,
+    Condition.SLOW.value: nodes.NODE_SLOW,
     Condition.CLOCK_WRONG.value: nodes.CLOCK_WRONG,
     Condition.CERTIFICATE_INVALID.value: security.CERTIFICATE_INVALID,
     Condition.DESCRIPTORS_EXHAUSTED.value: nodes.DESCRIPTORS_EXHAUSTED,
@@ -43,7 +44,7 @@ _TYPES_BY_INCIDENT: Final = {
 
 _CONDITIONS_THAT_FAIL_WRITES: Final = {
     name for name, each in EFFECTS.items() if each.severity >= Severity.REJECTING and each.can_read
-}
+} | {Condition.SLOW}
 """Those that an active node can have. A node that cannot read is not active."""
 
 
@@ -63,6 +64,7 @@ def check_conditions(core: Core) -> Iterator[Problem]:
     skew = f"it is {format_period(abs(skew_seconds))} {'ahead' if skew_seconds > 0 else 'behind'}"
     details: dict[str, str] = {
         Condition.AUDIT_FAILING: core.audit_manager.writer.failure_reason,
+        Condition.SLOW: core.peer_exchange.participant.describe_slowness(core.cluster.node_id),
         Condition.CLOCK_WRONG: skew,
         Condition.DISK_FULL: directory,
         Condition.DISK_HUNG: directory,
@@ -182,6 +184,8 @@ def _list_public_problems(core: Core) -> list[Problem]:
         problems.append(nodes.NO_ACTIVE_NODE.report(cause))
     else:
         # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
-        reported = core.cluster.list_peer_conditions().get(core.cluster.log.leader or "", HEALTHY)
-        problems += report_conditions(reported & _CONDITIONS_THAT_FAIL_WRITES, {}, "(active)")
+        leader = core.cluster.log.leader or ""
+        reported = core.cluster.statuses.find_conditions(leader) & _CONDITIONS_THAT_FAIL_WRITES
+        details = {Condition.SLOW.value: core.cluster.participant.describe_slowness(leader)}
+        problems += report_conditions(reported, details, "(active)")
     return order_problems(problems)

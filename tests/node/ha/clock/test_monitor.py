@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
+from msgspec import msgpack
 from support.harness.clocks import FakeClock
 from support.harness.polling import wait_until
 
@@ -19,6 +20,8 @@ from strongroom_node.ha.clock.monitor import (
 )
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import STEP_SETTLE_SECONDS
+from strongroom_node.ha.peers.exchange import Participant, PeerExchange
+from strongroom_node.ha.peers.report import PeerReport
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_storage.errors import BarrierSealed
 
@@ -34,7 +37,8 @@ class Member:
         self._cluster, self._name = cluster, name
         boot_time = cluster.time() - 1000 * (1 + len(cluster.members))
         self.clock = NodeClock(lambda: cluster.time() + self.skew, lambda: cluster.time() - boot_time)
-        self.monitor = ClockMonitor(self.clock, self, lambda: self.list_peers())  # noqa: PLW0108
+        self.monitor = ClockMonitor(self.clock, self)
+        self.exchange = PeerExchange(self.monitor, lambda: self.list_peers(), Participant())  # noqa: PLW0108
 
     def list_peers(self):
         return {name: member.respond for name, member in self._cluster.members.items() if name != self._name}
@@ -46,7 +50,7 @@ class Member:
     async def respond(self, _header, _payload, _timeout_seconds):
         if not self.is_reachable:
             raise ForwardRejected("unreachable")
-        return ForwardedResponse({}, self.monitor.encode_report(is_healthy=self.is_healthy))
+        return ForwardedResponse({}, msgpack.encode(PeerReport(*self.monitor.read_times(), self.is_healthy)))
 
     @property
     def error_seconds(self):
@@ -62,13 +66,13 @@ def create_cluster(names):
 
 async def poll_after(cluster, member, seconds):
     cluster.time.advance(seconds)
-    await member.monitor.poll()
+    await member.exchange.poll()
 
 
 @pytest.mark.parametrize("skew", [YEAR, -YEAR])
 async def test_step_of_one_system_clock_never_reaches_the_time_in_use(skew):
     cluster, a, _, _ = create_cluster("abc")
-    await a.monitor.poll()
+    await a.exchange.poll()
     a.skew = skew
     assert a.error_seconds == 0
     await poll_after(cluster, a, 1)
@@ -85,14 +89,14 @@ async def test_worker_reads_the_time_that_the_core_process_set():
     for clock in (a.clock, worker_clock):
         clock.share_offset(cell)
     a.skew = -YEAR
-    await a.monitor.poll()
+    await a.exchange.poll()
     assert worker_clock.now() == cluster.time()
 
 
 async def test_outvoted_clock_is_wrong_after_the_grace_period_until_it_is_corrected():
     cluster, a, b, _ = create_cluster("abc")
     a.skew, b.is_healthy = YEAR, False
-    await a.monitor.poll()
+    await a.exchange.poll()
     await poll_after(cluster, a, WRONG_CLOCK_GRACE_SECONDS - 1)
     assert not a.monitor.is_wrong
     await poll_after(cluster, a, 1)
@@ -117,7 +121,7 @@ async def test_peer_with_the_same_wrong_clock_does_not_count_as_healthy():
 async def test_node_with_a_wrong_clock_serves_the_right_time_if_no_other_can(attribute):
     cluster, a, b, c = create_cluster("abc")
     a.skew = YEAR
-    await a.monitor.poll()
+    await a.exchange.poll()
     for peer in (b, c):
         setattr(peer, attribute, False)
     await poll_after(cluster, a, YEAR)
@@ -126,7 +130,7 @@ async def test_node_with_a_wrong_clock_serves_the_right_time_if_no_other_can(att
 
 async def test_reading_outlasts_a_lost_query_but_not_its_ttl():
     cluster, a, b = create_cluster("ab")
-    await a.monitor.poll()
+    await a.exchange.poll()
     b.is_reachable = False
     await poll_after(cluster, a, READING_TTL_SECONDS)
     assert a.monitor.measure_skew_seconds("b") == 0
@@ -143,13 +147,13 @@ async def test_reading_that_was_delayed_by_a_pause_is_ignored():
         return response
 
     a.list_peers = lambda: {"b": respond_late}
-    await a.monitor.poll()
+    await a.exchange.poll()
     assert a.monitor.measure_skew_seconds("b") is None
 
 
 async def test_unreadable_node_records_leave_the_last_peers_in_use():
     cluster, a, _, _ = create_cluster("abc")
-    await a.monitor.poll()
+    await a.exchange.poll()
 
     def fail():
         raise BarrierSealed("stale keys")
@@ -168,7 +172,7 @@ async def test_node_that_starts_cut_off_serves_nothing_until_it_has_compared_clo
         await a.monitor.require_checked()
     assert not a.monitor.is_trusted
     b.is_reachable = c.is_reachable = True
-    await a.monitor.poll()
+    await a.exchange.poll()
     await a.monitor.require_checked()
     assert (a.error_seconds, a.monitor.is_trusted) == (0, True)
 
@@ -176,7 +180,7 @@ async def test_node_that_starts_cut_off_serves_nothing_until_it_has_compared_clo
 async def test_first_comparison_does_not_wait_for_a_silent_peer():
     _, a, b, _ = create_cluster("abc")
     a.list_peers = lambda: {"b": b.respond, "c": lambda *_arguments: asyncio.Event().wait()}
-    poll = asyncio.ensure_future(a.monitor.poll())
+    poll = asyncio.ensure_future(a.exchange.poll())
     await a.monitor.require_checked()
     assert not poll.done()
     poll.cancel()
@@ -190,7 +194,7 @@ async def test_node_among_older_ones_serves_at_once_and_starts_scheduled_work_af
 
     c.is_reachable = False
     a.list_peers = lambda: {"b": respond_as_older_active_node, "c": c.respond}
-    await a.monitor.poll()
+    await a.exchange.poll()
     assert (a.monitor.is_checked, a.monitor.is_trusted) == (True, False)
     await poll_after(cluster, a, UNCONFIRMED_DELAY_SECONDS)
     assert a.monitor.is_trusted
@@ -214,13 +218,13 @@ async def test_node_that_has_served_alone_keeps_its_time_when_a_wrong_clock_appe
 async def test_dispute_outlasts_the_loss_of_the_peer_only_on_the_node_whose_clock_is_later(skew, is_trusted):
     cluster, a, b = create_cluster("ab")
     a.skew = skew
-    await a.monitor.poll()
+    await a.exchange.poll()
     b.is_reachable = False
     for _ in range(2):
         await poll_after(cluster, a, STEP_SETTLE_SECONDS)
         assert a.monitor.is_trusted == is_trusted
     del cluster.members["b"]
-    await a.monitor.poll()
+    await a.exchange.poll()
     assert a.monitor.is_trusted
 
 
@@ -255,10 +259,10 @@ async def test_scheduled_work_stops_before_a_disputed_time_is_set_and_resumes_on
     task = asyncio.ensure_future(a.monitor.pause_while_untrusted(work)())
     await asyncio.sleep(0)
     assert not events
-    await a.monitor.poll()
+    await a.exchange.poll()
     await wait_until(lambda: events)
     a.skew = YEAR
-    await a.monitor.poll()
+    await a.exchange.poll()
     assert (a.error_seconds, a.monitor.describe_health()["clock_disputed"]) == (YEAR, True)
     await poll_after(cluster, a, STEP_SETTLE_SECONDS - 1)
     assert events == [("started", 0), ("stopped", 0)]
@@ -272,7 +276,7 @@ async def test_scheduled_work_stops_before_a_disputed_time_is_set_and_resumes_on
 
 async def test_error_of_scheduled_work_reaches_its_supervisor():
     _, a = create_cluster("a")
-    await a.monitor.poll()
+    await a.exchange.poll()
 
     async def fail():
         raise BarrierSealed("sealed")
