@@ -15,7 +15,7 @@ def report(*conditions, latency=0.0):
 
 
 FAST = report()
-SLOW = report(latency=3.0)
+SLOW = report(Condition.SLOW)
 HUNG = report(Condition.DISK_HUNG, latency=5.0)
 AUDIT = report(Condition.AUDIT_FAILING)
 UNREADABLE = report(Condition.READS_FAILING)
@@ -54,8 +54,8 @@ class FakeLog:
         (HUNG, [HUNG, HUNG], False),
         (HUNG, [], False),
         (SLOW, [FAST, FAST], True),
-        (SLOW, [FAST, SLOW], False),
-        (SLOW, [FAST, OLDER], False),
+        (SLOW, [FAST, SLOW], True),  # the slow standby campaigns later
+        (SLOW, [SLOW, SLOW], False),
         (SLOW, [], False),
         (FAST, [FAST], False),
         (AUDIT, [AUDIT, FAST], True),
@@ -92,6 +92,7 @@ async def test_leader_stays_if_a_standby_only_notices_each_database_outage_later
     [
         (report(Condition.READS_FAILING), True, 0),
         (report(Condition.CLOCK_WRONG), True, 0.5),
+        (SLOW, True, 0.5),
         (AUDIT, True, 1),
         (AUDIT, False, 0),
         (HUNG, True, None),

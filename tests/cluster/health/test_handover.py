@@ -1,4 +1,4 @@
-"""A leader hands over only to nodes that are healthier or clearly faster, and rarely."""
+"""A leader hands over only to nodes that are healthier, and rarely."""
 
 from itertools import pairwise
 
@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions
 from strongroom_cluster.health.handover import (
-    SLOW_COOLDOWN_SECONDS,
-    SLOW_PERIOD_SECONDS,
+    CUT_OFF_COOLDOWN_SECONDS,
+    CUT_OFF_SECONDS,
     HandoverPolicy,
     NodeReport,
     can_take_over,
@@ -22,7 +22,8 @@ def report(*conditions, latency=0.0, age=0.0):
 
 
 FAST = report()
-SLOW = report(latency=3.0)
+SLOW = report(Condition.SLOW)
+CUT_OFF = report(Condition.FORWARDING_FAILING)
 HUNG = report(Condition.DISK_HUNG, latency=5.0)
 AUDIT = report(Condition.AUDIT_FAILING)
 
@@ -57,12 +58,11 @@ def test_disks_that_hang_together_are_not_clearly_faster(hung_seconds, detection
 @pytest.mark.parametrize(
     ("own", "peer", "is_better"),
     [
-        (report(latency=0.75), FAST, False),
-        (report(latency=1.0), FAST, True),
-        (SLOW, report(latency=0.75), True),
-        (SLOW, report(latency=1.0), False),
+        (report(latency=3.0), FAST, False),  # its peers decide whether that is slow
+        (SLOW, FAST, True),
+        (SLOW, SLOW, False),
         (SLOW, report(age=3.1), False),
-        (SLOW, report(latency=None), False),
+        (SLOW, report(Condition.READS_FAILING), True),
         (SLOW, AUDIT, False),
         (HUNG, report(latency=None), True),
         (HUNG, report(latency=None, age=3.1), False),
@@ -88,25 +88,30 @@ def test_peer_is_better_only_by_a_recent_report_and_a_wide_margin(own, peer, is_
 
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(1, 400)), max_size=6))
-def test_slow_leader_hands_over_only_after_the_full_period_and_at_most_once_per_cooldown(phases):
+def test_cut_off_leader_hands_over_only_after_the_full_period_and_at_most_once_per_cooldown(phases):
     policy = HandoverPolicy()
-    slow_by_second = [is_slow for is_slow, seconds in phases for _ in range(seconds)]
+    cut_off_by_second = [is_cut_off for is_cut_off, seconds in phases for _ in range(seconds)]
     handovers = [
         second
-        for second, is_slow in enumerate(slow_by_second)
-        if policy.select_successors(SLOW if is_slow else FAST, {"b": FAST}, 1, second)
+        for second, is_cut_off in enumerate(cut_off_by_second)
+        if policy.select_successors(FAST, {"b": CUT_OFF if is_cut_off else FAST}, 1, second)
     ]
-    period = int(SLOW_PERIOD_SECONDS)
-    assert all(second >= period and all(slow_by_second[second - period : second + 1]) for second in handovers)
-    assert all(later - earlier >= SLOW_COOLDOWN_SECONDS for earlier, later in pairwise(handovers))
-    assert handovers or not any(is_slow and seconds > period for is_slow, seconds in phases)
+    period = int(CUT_OFF_SECONDS)
+    assert all(second >= period and all(cut_off_by_second[second - period : second + 1]) for second in handovers)
+    assert all(later - earlier >= CUT_OFF_COOLDOWN_SECONDS for earlier, later in pairwise(handovers))
+    assert handovers or not any(is_cut_off and seconds > period for is_cut_off, seconds in phases)
 
 
-@pytest.mark.parametrize("own", [SLOW, AUDIT])
-def test_time_without_checks_does_not_count(own):
+@pytest.mark.parametrize(("own", "peer"), [(FAST, CUT_OFF), (AUDIT, FAST)])
+def test_time_without_checks_does_not_count(own, peer):
     policy = HandoverPolicy()
-    assert not policy.select_successors(own, {"b": FAST}, 1, 0)
-    assert not policy.select_successors(own, {"b": FAST}, 1, 60)
+    assert not policy.select_successors(own, {"b": peer}, 1, 0)
+    assert not policy.select_successors(own, {"b": peer}, 1, 60)
+
+
+def test_slow_leader_hands_over_although_its_checks_are_rare_and_soon_retries():
+    policy = HandoverPolicy()
+    assert [now for now in range(0, 12, 2) if policy.select_successors(SLOW, {"b": FAST}, 1, now)] == [4, 10]
 
 
 def test_hung_leader_hands_over_at_once_if_enough_peers_are_faster():
@@ -133,18 +138,15 @@ def test_urgent_handover_waits_for_a_peer_that_has_only_just_recovered():
     assert [policy.select_successors(full, {"b": FAST}, 1, now) for now in (1, 2, 3)] == [[], [], ["b"]]
 
 
-CUT_OFF = report(Condition.FORWARDING_FAILING)
-
-
 @pytest.mark.parametrize(
     ("other", "successors"),
     [
         (FAST, []),
         (CUT_OFF, ["a", "b"]),
         (report(Condition.FORWARDING_FAILING, Condition.AUDIT_FAILING), ["a"]),
-        (report(Condition.FORWARDING_FAILING, latency=3.0), ["a"]),
+        (report(Condition.FORWARDING_FAILING, Condition.SLOW), ["a"]),
     ],
 )
 def test_leader_hands_over_once_if_a_quorum_cannot_forward_to_it(other, successors):
-    handovers = list_handovers(FAST, {"a": CUT_OFF, "b": other}, quorum=2, seconds=int(SLOW_COOLDOWN_SECONDS))
-    assert handovers == ({SLOW_PERIOD_SECONDS: successors} if successors else {})
+    handovers = list_handovers(FAST, {"a": CUT_OFF, "b": other}, quorum=2, seconds=int(CUT_OFF_COOLDOWN_SECONDS))
+    assert handovers == ({CUT_OFF_SECONDS: successors} if successors else {})

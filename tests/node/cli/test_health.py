@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 from support.servers.server import free_port
 
+from strongroom_client.errors import ClientError
 from strongroom_node.cli.commands import health
 from strongroom_node.cli.manual_links import find_manual_root
 from strongroom_node.problems.declared import nodes, security
@@ -77,6 +78,16 @@ def test_missing_details_are_never_reported_as_healthy(vault, strongroom, public
 def test_unreachable_server_is_critical(strongroom):
     outcome = strongroom("operator", "health", VAULT_ADDR=f"http://127.0.0.1:{free_port()}")
     assert (outcome.code, "connection refused" in outcome.out.splitlines()[0]) == (4, True)
+
+
+def test_timeout_behind_a_node_that_responds_does_not_blame_the_address():
+    def call(_method, path):
+        if path == DETAILS:
+            raise ClientError("timeout")
+        return SimpleNamespace(data=lambda: {"problems": [nodes.NODE_SLOW.report(node="(active)").describe()]})
+
+    cause, failure = health.fetch_problems(SimpleNamespace(call=call))
+    assert (cause["code"], failure["code"], "VAULT_ADDR" in failure["remedy"]) == ("node_slow", "no_response", False)
 
 
 def test_watch_prints_each_change_until_it_is_interrupted(vault, strongroom, monkeypatch):

@@ -2,9 +2,13 @@
 
 import msgspec
 import pytest
+from msgspec.structs import replace
+from support.harness.raft_node import running_raft_node
 
+from strongroom_cluster.health.slowness import Pace
 from strongroom_node.ha.node_records import NodeRecord, decode_echo
 from strongroom_node.ha.node_status import STATUS_AGE_SECONDS_MAX, NodeStatus, StatusTracker, encode_echo
+from strongroom_node.ha.peers.report import PeerReport
 
 RECORD = NodeRecord(hostname="b")
 
@@ -72,3 +76,32 @@ def test_echo_uses_the_field_names_that_earlier_releases_read():
     fields = msgspec.msgpack.decode(echo)
     assert (fields["trusts"], fields["shows"]) == ("new", "old")
     assert decode_echo(echo) == record
+
+
+def test_all_readers_get_the_conditions_of_the_latest_message():
+    node = ActiveNode()
+    tracker = node.tracker
+    tracker.record_echo("b", encode_echo(RECORD, NodeStatus(applied_index=10, conditions=())))
+    node.advance(1, 5)
+    tracker.record_report("b", PeerReport(0, None, False, ("audit_failing",), applied_index=14, pace=Pace()))
+    assert tracker.describe("b")["conditions"] == ["audit_failing"]
+    assert tracker.find_conditions("b") == tracker.list_peer_reports()["b"].conditions == {"audit_failing"}
+    node.advance(STATUS_AGE_SECONDS_MAX, 0)
+    assert (tracker.find_conditions("b"), tracker.describe("b")["lag_entries"]) == (set(), 1)
+
+
+async def test_echo_in_a_query_is_accepted_only_if_it_needs_no_write(tmp_path):
+    async with running_raft_node(tmp_path) as node:
+        member = node.cluster
+        record = member.node_records.find(member.node_id)
+
+        def accept(node_id, **changes):
+            return member.accept_echo(node_id, encode_echo(replace(record, **changes), NodeStatus()))
+
+        await member.node_records.store_record("removed", record)
+        assert accept(member.node_id)
+        assert not accept(member.node_id, hostname="other")
+        assert not accept("removed")
+        assert not member.accept_echo(member.node_id, b"\xc1")
+        member.node_records.reset_echo_times()
+        assert not accept(member.node_id)

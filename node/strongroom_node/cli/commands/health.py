@@ -39,6 +39,11 @@ _NO_TOKEN_CHECK: Final = frozenset(
 )
 """The public problems of a node that cannot check a token."""
 
+_LATE_RESPONSE_REMEDY: Final = (
+    "A node responds at this address, but it or the active node is slow or has just failed. Repeat the command: such"
+    " a node leaves service within 30 seconds."
+)
+
 _INDENT: Final = " " * len("CRITICAL  ")
 
 Entry = dict[str, Any]
@@ -47,9 +52,11 @@ Entry = dict[str, Any]
 def fetch_problems(client: SyncClient) -> list[Entry]:
     """Return the cluster's problems, or else the public ones of the node that responds, and why there are no more."""
     public: list[Entry] = []
+    remedy = nodes.NO_RESPONSE.remedy
     try:
         with suppress(APIError, DryRun):  # an earlier version lacks this path, and no policy needs it
             public = client.call("GET", "sys/problems/public").data().get("problems", [])
+        remedy = _LATE_RESPONSE_REMEDY
         reason = "this node cannot check a token"
         if _NO_TOKEN_CHECK.isdisjoint(entry["code"] for entry in public):
             details = client.call("GET", "sys/problems").data().get("problems")
@@ -66,7 +73,7 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
             404: "the server's version or this namespace has no sys/problems",
         }.get(error.status, " ".join(error.errors))
     except ClientError as error:
-        return [*public, nodes.NO_RESPONSE.report(str(error)).describe()]
+        return [*public, nodes.NO_RESPONSE.report(str(error)).describe() | {"remedy": remedy}]
     return [*public, nodes.NOT_CHECKED.report(reason, subject="the other nodes and the mounts").describe()]
 
 
