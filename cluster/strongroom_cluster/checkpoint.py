@@ -10,10 +10,10 @@ from typing import Final
 
 import structlog
 
+from strongroom_cluster.disks.sync_speed import SyncSpeed
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.history import CommittedEntry, JournalReader, LogHistory
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 from strongroom_storage.backends.lmdb_verify import is_mostly_free, verify_file, write_compact_copy

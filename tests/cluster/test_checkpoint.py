@@ -9,9 +9,9 @@ from support.harness.polling import wait_until
 
 from strongroom_cluster import checkpoint
 from strongroom_cluster.checkpoint import CHECKPOINT_PREFIX, Checkpointer, create_checkpoint, list_checkpoints
+from strongroom_cluster.disks.sync_speed import SyncSpeed
 from strongroom_cluster.fsm import StateMachine
 from strongroom_cluster.journal import FileJournal
-from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_storage.backends.lmdb import DATA_FILE, LMDBBackend
 from strongroom_storage.backends.lmdb_copy import LMDBSnapshot
 

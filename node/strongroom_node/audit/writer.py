@@ -10,9 +10,9 @@ from typing import Final, Protocol
 
 import structlog
 
+from strongroom_cluster.disks.sync_speed import SyncSpeed
 from strongroom_cluster.disks.watch import DiskThread, DiskWatch
 from strongroom_cluster.stats import ObservationRing
-from strongroom_cluster.sync_speed import SyncSpeed
 from strongroom_node.audit.spool import Spool
 from strongroom_storage.write_future import WriteFuture
 

@@ -1,6 +1,6 @@
 """`SyncSpeed` decides whether syncs run on the event loop or on a thread."""
 
-from strongroom_cluster.sync_speed import MEAN_SECONDS_MAX, SYNC_WINDOW_SIZE, SyncSpeed
+from strongroom_cluster.disks.sync_speed import MEAN_SECONDS_MAX, SYNC_WINDOW_SIZE, SyncSpeed
 
 
 def record_syncs(*seconds: float) -> SyncSpeed:
