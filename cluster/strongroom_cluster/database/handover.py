@@ -13,7 +13,7 @@ import structlog
 
 from strongroom_cluster.database.log import STEP_DOWN_WAIT_SECONDS, DatabaseLog
 from strongroom_cluster.database.sleep import sleep_unless_woken
-from strongroom_cluster.disks.health import TICK_SECONDS, DiskHealth
+from strongroom_cluster.disks.health import DiskHealth
 from strongroom_cluster.health.conditions import Condition, Severity
 from strongroom_cluster.health.handover import (
     CUT_OFF_SECONDS,
@@ -24,6 +24,7 @@ from strongroom_cluster.health.handover import (
     can_take_over,
 )
 from strongroom_cluster.port import LeadershipState
+from strongroom_storage.aligned_timers import IDLE_INTERVAL_SECONDS, get_aligned_delay
 
 _log = structlog.get_logger("strongroom.database")
 
@@ -85,7 +86,7 @@ class DatabaseHandover:
     async def run(self) -> None:
         """Check repeatedly until cancelled."""
         while True:
-            await sleep_unless_woken(self.check_requested, TICK_SECONDS)
+            await sleep_unless_woken(self.check_requested, get_aligned_delay(IDLE_INTERVAL_SECONDS))
             await self.check()
 
     async def check(self) -> None:

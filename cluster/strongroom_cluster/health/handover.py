@@ -107,6 +107,10 @@ class HandoverPolicy:
 
     def select_successors(self, own: NodeReport, peers: Mapping[str, NodeReport], quorum: int, now: float) -> list[str]:
         """Return the best peers to hand over to now, or none. `quorum` peers can commit without this node."""
+        if not (peers or own.conditions):  # the usual case
+            self._checked_at = -inf
+            self._severity = Severity.NONE
+            return []
         severity = own.conditions.severity
         is_urgent = severity >= Severity.CORRUPT
         has_gap = now - self._checked_at > _CHECK_GAP_SECONDS_MAX and Condition.SLOW not in own.conditions
