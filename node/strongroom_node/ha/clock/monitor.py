@@ -10,7 +10,6 @@ from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.port import OrderedLog
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.clock.vote import ClockReading, ClockVerdict, ClockVote, do_clocks_agree
-from strongroom_node.ha.peers.report import PeerReport
 from strongroom_node.sdk.errors import Unavailable
 
 _log = structlog.get_logger("core.ha")
@@ -170,14 +169,16 @@ class ClockMonitor:
             return False
         return True
 
-    def record_reading(self, node_id: str, report: PeerReport, sent_at: float) -> None:
+    def record_reading(
+        self, node_id: str, system_time: float, confirmed_time: float | None, sent_at: float, *, is_healthy: bool
+    ) -> None:
         """Record the response that has just arrived. `sent_at` is the query's time on the steady clock."""
         received_at = self._clock.read_steady()
         if received_at - sent_at > QUERY_TIMEOUT_SECONDS:  # this process was paused
             return
         read_at = (sent_at + received_at) / 2
-        confirmed_offset = None if report.confirmed_time is None else report.confirmed_time - read_at
-        reading = ClockReading(report.system_time - read_at, confirmed_offset, report.is_healthy)
+        confirmed_offset = None if confirmed_time is None else confirmed_time - read_at
+        reading = ClockReading(system_time - read_at, confirmed_offset, is_healthy)
         self._readings[node_id] = (reading, received_at)
 
     async def apply_readings(self, peers: Collection[str], *, has_quorum: bool) -> None:

@@ -130,6 +130,8 @@ class PeerExchange:
         if (report := decode_report(response.payload)) is None:
             return
         self.participant.record_response(node_id, report)
-        self._clocks.record_reading(node_id, report, sent_at)
+        self._clocks.record_reading(
+            node_id, report.system_time, report.confirmed_time, sent_at, is_healthy=report.is_healthy
+        )
         if not self._clocks.is_checked:  # do not let requests wait for an unreachable peer
             await self._clocks.apply_readings(self._peers, has_quorum=False)
