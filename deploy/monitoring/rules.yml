@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning, origin: problems}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomClockSkew.md}
       - alert: StrongroomNodeUnhealthy
-        expr: vault_problems{code=~"descriptors_exhausted|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging|log_blocked|certificate_untrusted"} > 0
+        expr: vault_problems{code=~"descriptors_exhausted|node_slow|reads_failing|forwarding_failing|site_unconfirmed|reload_failed|node_lagging|log_blocked|certificate_untrusted"} > 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}", runbook: runbooks/StrongroomNodeUnhealthy.md}
