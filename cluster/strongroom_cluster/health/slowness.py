@@ -72,6 +72,13 @@ class _Samples:
     unexcused_delays: deque[float] = field(default_factory=_create_window)
     """The same, without the waits that the node's own work explains."""
 
+    @property
+    def usual_seconds(self) -> float:
+        """Return the delay with which others are compared. Jitter counts half, or 50 ms would hide a retransmission."""
+        delays = sorted(self.delays)
+        peak_seconds = delays[-RECENT_COUNT]
+        return peak_seconds if peak_seconds >= SLOW_SECONDS else max(delays[-LASTING_COUNT], peak_seconds / 2)
+
     def add(self, wait_seconds: float, pace: Pace) -> None:
         delay_seconds = max(wait_seconds, pace.cpu_wait_seconds) + pace.sync_seconds
         self.delays.append(delay_seconds)
@@ -118,7 +125,7 @@ class SlownessJudge:
     def _is_slow(self, peer: str) -> bool:
         """Compare a peer with the median peer, so that this node's own slowness cancels out."""
         references = self._samples.values() if len(self._samples) > 1 else [self._own_samples]
-        usual_seconds = median_low(sorted(samples.delays)[-RECENT_COUNT] for samples in references)
+        usual_seconds = median_low(samples.usual_seconds for samples in references)
         delays = sorted(self._samples[peer].unexcused_delays)
         if peer in self.slow_peers:
             return delays[-RECENT_COUNT] >= max(RECOVERED_SECONDS, SLOW_RATIO * usual_seconds)

@@ -26,6 +26,8 @@ class PeerReport(Struct, frozen=True, omit_defaults=True):
     echo: bytes = b""
     """In a query to the active node, the details that only that node needs."""
     is_echo_accepted: bool = False
+    has_suspect: bool = False
+    """Whether it has itself seen a late response recently."""
 
 
 _decode = msgpack.Decoder(PeerReport).decode

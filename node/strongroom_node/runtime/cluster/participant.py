@@ -109,14 +109,15 @@ class MemberParticipant(Participant):
             disk_latency_seconds=self._store.disk_watch.health.latency_seconds,
             pace=self._pace,
             slow_peers=self._list_votes(conditions),
+            has_suspect=self._judge.has_suspect,
         )
 
     # --- slowness
 
     @property
     def has_suspect(self) -> bool:
-        """Return whether a peer may be slow."""
-        return self._judge.has_suspect
+        """Return whether a peer may be slow. A verdict needs all judges, so none waits for a lost packet of its own."""
+        return self._judge.has_suspect or any(report.has_suspect for report in self._statuses.list_reports().values())
 
     @property
     def has_healthy_majority(self) -> bool:

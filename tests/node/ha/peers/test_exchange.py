@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from strongroom_cluster.disks.watch import DiskWatch
 from strongroom_cluster.forwarding.outcome import ForwardedResponse, ForwardOutcomeUnknown, ForwardRejected
 from strongroom_cluster.health.conditions import Condition, ConditionMonitor
-from strongroom_cluster.health.slowness import Pace
+from strongroom_cluster.health.slowness import Pace, SlownessJudge
 from strongroom_node.ha.clock.monitor import ClockMonitor
 from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.ha.node_status import NodeStatus, StatusTracker
@@ -267,3 +267,22 @@ def test_node_is_busy_only_if_it_gets_cpu_time(cpu_share, timer_delay, is_busy):
 def test_slow_node_without_clients_still_notices_its_cpu_quota():
     meter = PaceMeter(count(0, 0.1).__next__, count(0, 0.001).__next__)
     assert "95 ms for a CPU" in [meter.measure(0.0, 0.0, is_slow=True) for _ in range(3)][-1].cause
+
+
+async def test_one_late_response_makes_all_nodes_probe_for_a_limited_time():
+    cluster, a, *_ = await start_cluster()
+    a.participant.record_round_trips("b", [0.2])
+    await cluster.run(1)
+    assert all(node.participant.has_suspect for node in cluster.nodes)
+    await cluster.run(16)
+    assert not any(node.participant.has_suspect for node in cluster.nodes)
+
+
+@pytest.mark.parametrize(("delays", "slow_peers"), [([0.02, 0.08], {"a"}), ([0.08, 0.08], set())])
+def test_steady_delay_of_another_peer_excuses_retransmissions_but_its_jitter_does_not(delays, slow_peers):
+    judge = SlownessJudge()
+    for delay in delays * 8:
+        judge.record_sample("a", [0.0, 0.22], Pace())
+        judge.record_sample("b", [0.0, delay], Pace())
+    judge.vote({"a", "b"}, Pace(), None, 0.0)
+    assert judge.slow_peers == slow_peers
