@@ -20,6 +20,7 @@ AUDIT_FILE_FULL = -0.002
 FAILOVER_SECONDS_MAX = 10.0
 HANDOVER_SECONDS_MAX = 45.0
 EQUALLY_SLOW_SECONDS = 30.0  # a leader with faster followers hands over in less
+EXCUSED_SECONDS = 30.0  # a leader that turns slow this soon after it replaced a slow one stays
 PAUSE_SECONDS = 7.0  # longer than the deadline of a sync
 HUNG_EVENT = "disk is not responding; health check is failing"
 
@@ -119,18 +120,20 @@ async def _assert_reports_hung_disk(drill: Drill, node: Node) -> None:
 
 
 async def slow_disk(drill: Drill) -> None:
-    """Give the leader syncs of three seconds, so that it hands over. Then give them to all nodes: the leader stays."""
+    """Give all nodes syncs of three seconds: the leader stays. Then give them only to the leader, which hands over."""
     gaps = []
     async with running_load(drill.cluster) as load:
         try:
-            for number in range(drill.times):
-                await asyncio.sleep(SETTLE_SECONDS)
-                gaps.append(await _slow_down_leader(drill, load))
-                drill.log(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
+            await asyncio.sleep(SETTLE_SECONDS)
             leaderships = count_leaderships(drill)
             delay_syncs(SLOW_SECONDS, *drill.cluster)
             await asyncio.sleep(EQUALLY_SLOW_SECONDS)
             elections = count_leaderships(drill) - leaderships
+            delay_syncs(0, *drill.cluster)
+            for number in range(drill.times):
+                await asyncio.sleep(EXCUSED_SECONDS if number else SETTLE_SECONDS)
+                gaps.append(await _slow_down_leader(drill, load))
+                drill.log(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
         finally:
             delay_syncs(0, *drill.cluster)
         await drill.time_first_write(load, time.monotonic())

@@ -3,6 +3,7 @@
 import asyncio
 import re
 import time
+from collections.abc import Iterable
 
 from drills.history import Outcome
 from drills.load import running_load
@@ -26,6 +27,11 @@ def count_leaderships(drill: Drill) -> int:
         len(re.findall(r"(?m)(?:raft: elected leader|database: leadership acquired): ", node.log))
         for node in drill.cluster
     )
+
+
+def list_slow_events(nodes: Iterable[Node]) -> list[str]:
+    """Return the log lines in which the nodes have reported the condition `slow`."""
+    return [f"{node.name}: {line}" for node in nodes for line in node.log.splitlines() if "node is slow" in line]
 
 
 async def stall_loops(drill: Drill) -> None:

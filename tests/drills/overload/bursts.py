@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 import aiohttp
 from drills.stage import Drill
-from drills.stalls import count_leaderships
+from drills.stalls import count_leaderships, list_slow_events
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.balancers import HAProxy, running_haproxy
 from support.harness.open_loop.generator import (
@@ -183,6 +183,8 @@ async def overload_loop(drill: Drill) -> None:
         assert unserved_count, "there was no overload, so the drill has shown nothing"
         await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
+    slow_events = list_slow_events(drill.cluster)
+    assert not slow_events, f"a busy node counted as slow: {slow_events}"
     if balancer:
         outages = re.findall(r"Server nodes/.* is DOWN[^.]*", balancer.log.read_text())
         assert not outages, f"HAProxy took a node out of service: {outages}"

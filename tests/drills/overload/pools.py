@@ -12,7 +12,7 @@ from functools import partial
 
 import aiohttp
 from drills.stage import Drill
-from drills.stalls import count_leaderships
+from drills.stalls import count_leaderships, list_slow_events
 from support.harness.clusters.cluster import Node
 
 CAPACITY_SECONDS = 3
@@ -133,3 +133,5 @@ async def overload_pools(drill: Drill) -> None:
         for flood in FLOODS:
             await flood_node(drill, node, flood, f"{'direct' if node is leader else 'forwarded'} {flood}")
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
+    slow_events = list_slow_events(drill.cluster)
+    assert not slow_events, f"a busy node counted as slow: {slow_events}"
