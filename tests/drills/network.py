@@ -6,6 +6,8 @@ Needs root and `ip`. Addresses start at 10.77.x.1. Clients reach all nodes, whic
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from support.harness.clusters.cluster import Cluster, Node
 
@@ -48,6 +50,20 @@ class Network:
         outside = f"{self._tag}o{node.host.rpartition('.')[2]}"
         self._run("link", "set", outside, "up" if is_plugged_in else "down")
 
+    @contextmanager
+    def drop_packets(self, node: Node, loss_rate: float) -> Iterator[None]:
+        """Drop a share of a node's packets in each direction, including those of clients. Needs `iptables`."""
+        drop = ("-m", "statistic", "--mode", "random", "--probability", str(loss_rate), "-j", "DROP")
+        # TCP learns of a drop by its own firewall, so the receiver drops. But the host's firewall is never changed.
+        self._run_iptables(node.name, "-A", "OUTPUT", "-d", self.client_host, *drop)
+        for name in self._namespaces:
+            self._run_iptables(name, "-A", "INPUT", "-d" if name == node.name else "-s", node.host, *drop)
+        try:
+            yield
+        finally:
+            for name in self._namespaces:
+                self._run_iptables(name, "-F")
+
     def route_through(self, device: str, source: Node, targets: list[Node]) -> None:
         """Move a device into the namespace of `source`, and send the traffic for `targets` through it."""
         self._run("link", "set", device, "netns", self._namespaces[source.name])
@@ -82,6 +98,9 @@ class Network:
         self._run_in_namespace(node, "addr", "add", f"{node.host}/24", "dev", inside)
         self._run_in_namespace(node, "link", "set", inside, "up")
         self._run_in_namespace(node, "link", "set", "lo", "up")
+
+    def _run_iptables(self, node_name: str, *arguments: str) -> None:
+        self._run("netns", "exec", self._namespaces[node_name], "iptables", *arguments)
 
     def _run_in_namespace(self, node: Node, *arguments: str) -> None:
         self._run("-n", self._namespaces[node.name], *arguments)

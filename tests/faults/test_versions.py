@@ -1,19 +1,23 @@
-"""Joining and snapshot restore in a cluster with nodes of an earlier release and of this version."""
+"""Joining, statuses and snapshot restore in a cluster with nodes of an earlier release and of this version."""
 
 import http.client
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.harness.clusters.cluster import Cluster, Node
+from support.harness.clusters.cluster import PATIENT, Cluster, Node, running_cluster
+from support.harness.clusters.database_cluster import running_storage
 from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
 
 from strongroom_cluster.formats import LATEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+STEADY_SECONDS = 15  # longer than a status takes to expire, or a node to count as slow
 
 
 @pytest.fixture(params=[FIRST, PREVIOUS])
@@ -106,6 +110,59 @@ def test_old_node_can_join_until_all_nodes_are_upgraded(cluster: Cluster, releas
     join(cluster, released)
     assert cluster.format() == STORAGE_FORMATS[commit]
     assert_restore_works(cluster)
+
+
+def wait_for_true_statuses(cluster: Cluster, steady_seconds: float = 0) -> None:
+    """Wait until the statuses of three nodes show which are running, and check that they stay so."""
+    leader = cluster.leader()
+    running = cluster.running()
+
+    def are_true() -> bool:
+        nodes = cluster.root(leader, "GET", "sys/ha-status").body["nodes"]
+        problems = cluster.root(leader, "GET", "sys/problems").data["problems"]
+        reports = {
+            each["api_address"]: (each["active_node"], each["conditions"], each["safe_to_stop"]) for each in nodes
+        }
+        has_spare = len(running) == 3 or cluster.storage != "raft"
+        node_codes = [problem["code"] for problem in problems if problem["code"].startswith("node_")]
+        return node_codes == ["node_unreachable"] * (3 - len(running)) and all(
+            reports.get(node.address) == (node is leader, [], has_spare) and cluster.health(node) in {200, 429}
+            for node in running
+        )
+
+    cluster.wait(are_true, "the statuses are true")
+    deadline = time.monotonic() + steady_seconds
+    while time.monotonic() < deadline:
+        time.sleep(0.5)
+        assert are_true()
+
+
+@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.7.0"]])
+@pytest.mark.parametrize("storage", ["raft", "postgresql"])
+def test_mixed_cluster_has_true_statuses_under_either_leader_and_rolls_back(
+    tmp_path: Path, released: Path, storage: str
+) -> None:
+    options = {"binary": released, "environment": PATIENT | {"VAULT_WORKERS": "0"}}
+    with running_storage(storage) as stanza, running_cluster(tmp_path, storage=stanza, **options) as cluster:
+        old = cluster.leader()
+        upgraded = cluster.standbys()
+        for node in upgraded:
+            restart_with(cluster, node, BINARY)
+        for leader, standby, binary in ((old, upgraded[0], BINARY), (upgraded[0], old, released)):
+            cluster.activate(leader)
+            wait_for_true_statuses(cluster, STEADY_SECONDS)
+            cluster.root(standby, "PUT", f"cubbyhole/{standby.name}", {"v": 1})
+            cluster.kill(standby)
+            wait_for_true_statuses(cluster)
+            cluster.binary = binary
+            cluster.start(standby)
+            wait_for_true_statuses(cluster)
+        for node in upgraded:
+            restart_with(cluster, node, released)
+        wait_for_true_statuses(cluster)
+        for node in cluster:
+            assert set(cluster.root(node, "LIST", "cubbyhole").data["keys"]) == {old.name, upgraded[0].name}
+            cluster.root(node, "PUT", f"cubbyhole/{old.name}", {"v": 2})
 
 
 @pytest.mark.parametrize("commit", [PREVIOUS])
