@@ -87,6 +87,11 @@ class Fabric:
                 link.round_trip_seconds = round_trip_seconds
                 link.bytes_per_second = bytes_per_second
 
+    def set_loss_rate(self, node: Node, loss_rate: float) -> None:
+        for names, link in self._links.items():
+            if node.name in names:
+                link.loss_rate = loss_rate
+
     def _update_links(self) -> None:
         for names, link in self._links.items():
             self._loop.call_soon_threadsafe(link.passes.set if self.are_connected(*names) else link.passes.clear)

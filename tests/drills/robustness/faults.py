@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from drills.clocks import HOUR
@@ -22,15 +22,18 @@ from drills.robustness.damage import damage_secret
 from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.site import POLL_INTERVAL_SECONDS, RAFT, Site
 from drills.robustness.traffic import DENY_POLICY, PAYROLL, TRANSIT_KEY, Traffic
-from drills.slow_disks import HUNG_SECONDS, SPOOL_FULL, delay_syncs
+from drills.slow_disks import EXCUSED_SECONDS, HUNG_SECONDS, SPOOL_FULL, delay_syncs
 from support.harness.clusters.cluster import Node
 from support.harness.faults.corruption import corrupt_randomly, find_file, flip_after
+from support.harness.faults.cpu_quota import starve_process_group
 
 MONTH = 30 * 24 * HOUR
 WRONG_CLOCK_SECONDS = 13.0  # one until a node compares clocks, ten in service, two until it closes connections
 HUNG_DISK_SECONDS = 7.0  # the deadline of a sync, and two more until the node closes connections
 FAILED_AUDIT_SECONDS = 3.0  # until an active node hands over
 CLOSED_LINK_SECONDS = 7.0  # a peer counts as unreachable after five, and a handshake times out after two
+SLOW_SYNC_SECONDS = 0.4
+LOSS_RATE = 0.15
 PROBE_ROUND_TRIP_SECONDS = 0.4
 PROBE_CLIENTS = 6
 PROBE_HITS_PER_CLIENT = 2  # how many stale reads a faulty node would serve on average
@@ -48,6 +51,7 @@ class Faults:
     def __init__(self, site: Site, traffic: Traffic) -> None:
         self._site = site
         self._traffic = traffic
+        self._excused_until = 0.0
 
     def inject_kill(self, node: Node, _rng: random.Random) -> Iterator[None]:
         self._site.kill(node)
@@ -173,6 +177,41 @@ class Faults:
         self._site.fabric.shape_links(node, rng.uniform(0.03, 0.15), NARROW_BYTES_PER_SECOND)
         yield
         self._site.fabric.shape_links(node)
+
+    def inject_slow_cpu(self, node: Node, _rng: random.Random) -> Iterator[None]:
+        with self._slowdown(node), starve_process_group(node.pid):
+            self._wait_until_named_slow(node)
+            yield
+
+    def inject_slow_disk(self, node: Node, _rng: random.Random) -> Iterator[None]:
+        with self._slowdown(node):
+            delay_syncs(SLOW_SYNC_SECONDS, node)
+            self._wait_until_named_slow(node)
+            yield
+            delay_syncs(0, node)
+
+    def inject_packet_loss(self, node: Node, _rng: random.Random) -> Iterator[None]:
+        with self._slowdown(node):
+            self._site.fabric.set_loss_rate(node, LOSS_RATE)
+            self._wait_until_named_slow(node)
+            yield
+            self._site.fabric.set_loss_rate(node, 0)
+
+    @contextmanager
+    def _slowdown(self, node: Node) -> Iterator[None]:
+        """Wait until a slow leader would not be excused, and after the block until the node is back in service."""
+        site = self._site
+        site.wait(lambda: time.monotonic() > self._excused_until or site.health(node) == 429, "no leader is excused")
+        yield
+        site.wait(lambda: site.health(node) in {200, 429}, f"{node.name} returns to service")
+
+    def _wait_until_named_slow(self, node: Node) -> None:
+        def is_named() -> bool:
+            problems = self._site.call_once("GET", "sys/problems").data["problems"]
+            return any((problem["code"], problem["node"]) == ("node_slow", node.name) for problem in problems)
+
+        self._site.wait(is_named, f"another node is active, and lists {node.name} as slow")
+        self._excused_until = time.monotonic() + EXCUSED_SECONDS
 
     def inject_clock_step(self, node: Node, rng: random.Random) -> Iterator[float]:
         return self._shift_clock(node, rng.choice((-HOUR, -60, 60, HOUR)), 0)

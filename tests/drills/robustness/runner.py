@@ -12,7 +12,7 @@ from drills.history import Violation
 from drills.robustness import model
 from drills.robustness.endpoints import KeepAliveEndpoint
 from drills.robustness.monitor import Monitor
-from drills.robustness.schedule import OUTAGES, ROLES, Round, Step
+from drills.robustness.schedule import OUTAGES, ROLES, SLOWDOWNS, Round, Step
 from drills.robustness.site import RequestFailed, Site
 from drills.robustness.storages import STORAGES, Storage
 from drills.robustness.traffic import Traffic
@@ -112,7 +112,7 @@ class Runner:
     def _run_step(self, step: Step, node: Node) -> float | None:
         """Return what a new fault yields."""
         method = f"{step.verb}_{step.kind.replace('-', '_')}"
-        outage = {node.name} if step.kind in OUTAGES else set()
+        outage = {node.name} if step.kind in OUTAGES + SLOWDOWNS else set()
         if step.verb == "inject":
             self._site.outages |= outage
             fault = getattr(self._faults, method)(node, random.Random(step.variant))

@@ -26,6 +26,9 @@ UNIQUE_OUTAGES = ("corrupt-file", "stale-peers-json", "standby-link")
 """Not drawn twice for a round. For example, two of three journals may hold the only copies of a write."""
 DEGRADATIONS = ("slow-link", "clock-step", "burst", "bucket-outage", "copied-nodes", "slow-dns")
 """Faults that any action must tolerate."""
+SLOWDOWNS = ("slow-cpu", "slow-disk", "packet-loss")
+"""Faults for which a node must leave service. Each has its own round, because the verdict needs both peers."""
+SLOWDOWN_ACTIONS = ("step-down", "rotate-keys", "stop-safe-node")
 RELEASE_FAULTS = ("kill", "pause", "partition", "hung-disk", "slow-link", "clock-step", "burst", "bucket-outage")
 """The faults that the earlier releases of an upgrade tolerate too.
 
@@ -41,7 +44,8 @@ QUORUM_FAULTS = ("kill", "pause", "partition", "hung-disk")
 """Any two of these stop all writes. `long-outage` waits with two, while the operator reads the list of problems."""
 DATABASE_OUTAGES = ("stopped-standby", "stopped-primary")
 """Each of these stops all writes, and has its own long outage. With a database, the faults of two nodes stop nothing."""
-KINDS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *ACTIONS, *DATABASE_OUTAGES, "backlog", "upgrade", "long-outage")
+FAULTS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *SLOWDOWNS)
+KINDS = (*FAULTS, *ACTIONS, *DATABASE_OUTAGES, "backlog", "upgrade", "long-outage")
 RAFT_KINDS = tuple(kind for kind in KINDS if kind not in {*DATABASE_ACTIONS, *DATABASE_OUTAGES, "slow-dns"})
 DATABASE_KINDS = tuple(kind for kind in KINDS if kind not in {"peers-json", "stale-peers-json", "long-outage"})
 DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
@@ -66,7 +70,7 @@ Round = tuple[Step, ...]
 
 
 def draw_schedule(seed: int, kinds: Collection[str] = RAFT_KINDS) -> list[Round]:
-    """Return one round for each action in `kinds`. Each round starts and ends without a fault."""
+    """Return one round for each action and slowdown in `kinds`. Each round starts and ends without a fault."""
     rng = random.Random(seed)
     rounds = []
     if "upgrade" in kinds:
@@ -76,7 +80,9 @@ def draw_schedule(seed: int, kinds: Collection[str] = RAFT_KINDS) -> list[Round]
     rounds = [_select_steps(steps, kinds) for steps in rounds]
     if "long-outage" in kinds:
         rounds.append(_draw_long_outage(rng, [kind for kind in QUORUM_FAULTS if kind in kinds] or QUORUM_FAULTS))
-    return rounds + [_build_database_outage(kind) for kind in DATABASE_OUTAGES if kind in kinds]
+    rounds += [_build_database_outage(kind) for kind in DATABASE_OUTAGES if kind in kinds]
+    deck = _deal(rng, [kind for kind in SLOWDOWN_ACTIONS if kind in kinds] or SLOWDOWN_ACTIONS)
+    return rounds + [_draw_slowdown(rng, kind, next(deck)) for kind in SLOWDOWNS if kind in kinds]
 
 
 def draw_short_schedule(seed: int, kinds: Collection[str] = RAFT_KINDS) -> list[Round]:
@@ -145,6 +151,11 @@ def _draw_long_outage(rng: random.Random, kinds: Sequence[str]) -> Round:
     deck = _deal(rng, kinds)
     faults = [Step("inject", kind, role, rng.getrandbits(32)) for role, kind in zip(victims, deck, strict=False)]
     return (*faults, Step("run", "long-outage", survivor), *(Step("heal", fault.kind, fault.role) for fault in faults))
+
+
+def _draw_slowdown(rng: random.Random, kind: str, action: str) -> Round:
+    victim, target = rng.sample(ROLES[:2], 2)
+    return (Step("inject", kind, victim), Step("run", action, target), Step("heal", kind, victim))
 
 
 def _build_database_outage(kind: str) -> Round:

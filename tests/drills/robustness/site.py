@@ -265,10 +265,10 @@ class Site(Cluster):
         return node not in self.list_connected()
 
     def _find_role(self, node: Node) -> str:
-        """Return "active", "standby", or "" for an unhealthy node. One that only has a wrong clock still serves."""
+        """Return "active", "standby", or "" for an unhealthy node. One that is slow or has a wrong clock still serves."""
         with suppress(NoResponse):
             health = node.request("GET", "sys/health", seconds=2)
-            if health.status in {200, 429} or health.body.get("clock_wrong"):
+            if health.status in {200, 429} or health.body.get("clock_wrong") or health.body.get("slow"):
                 return "standby" if health.body["standby"] else "active"
         return ""
 

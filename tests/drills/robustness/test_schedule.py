@@ -13,6 +13,7 @@ from drills.robustness.schedule import (
     QUORUM_FAULTS,
     RAFT_KINDS,
     RELEASE_FAULTS,
+    SLOWDOWNS,
     UPGRADE_ACTIONS,
     draw_schedule,
     draw_short_database_schedule,
@@ -80,7 +81,7 @@ def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw)
     for steps in (steps for seed in SEEDS for steps in draw(seed)):
         faults = set()
         for step in steps:
-            down = [role for kind, role in faults if kind in OUTAGES + IMPAIRMENTS]
+            down = [role for kind, role in faults if kind in OUTAGES + IMPAIRMENTS + SLOWDOWNS]
             overlaps.add((step.verb, len(down)))
             if step.verb == "inject":
                 assert step.role not in down

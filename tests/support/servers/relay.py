@@ -1,6 +1,7 @@
 """A TCP relay in front of a server, which can abort connections, refuse new ones, stop forwarding or be slow."""
 
 import asyncio
+import random
 import time
 from contextlib import suppress
 
@@ -8,6 +9,7 @@ from support.servers.loopback import HOST, LoopbackServer
 from support.servers.server import free_port
 
 _SEGMENT_BYTES = 8 << 10
+_RETRANSMISSION_SECONDS = 0.2  # Linux's shortest timeout, which doubles with each further loss
 _SEGMENTS_IN_FLIGHT_MAX = 128  # then the sender is blocked, as by a TCP window
 
 
@@ -51,6 +53,8 @@ class ShapedRelay(Relay):
 
     round_trip_seconds = 0.0
     bytes_per_second = float("inf")
+    loss_rate = 0.0
+    """A lost segment arrives after its retransmission, and holds up those behind it."""
     received_bytes = 0
 
     async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -68,6 +72,12 @@ class ShapedRelay(Relay):
                     await writer.drain()
             receiving.cancel()
 
+    def _draw_loss_delay(self) -> float:
+        losses = 0
+        while random.random() < self.loss_rate:
+            losses += 1
+        return _RETRANSMISSION_SECONDS * (2**losses - 1)
+
     async def _schedule_segments(
         self, reader: asyncio.StreamReader, in_flight: asyncio.Queue[tuple[float, bytes]]
     ) -> None:
@@ -76,5 +86,5 @@ class ShapedRelay(Relay):
             while data := await reader.read(_SEGMENT_BYTES):
                 self.received_bytes += len(data)
                 busy_until = max(busy_until, time.monotonic()) + len(data) / self.bytes_per_second
-                await in_flight.put((busy_until + self.round_trip_seconds / 2, data))
+                await in_flight.put((busy_until + self.round_trip_seconds / 2 + self._draw_loss_delay(), data))
         await in_flight.put((time.monotonic() + self.round_trip_seconds / 2, b""))
