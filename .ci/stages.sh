@@ -45,13 +45,18 @@ stage_integration() { run_tests integration 'WORKERS=$(CORES)'; }
 
 stage_interop() { run_tests stage; }
 stage_extended() { run_tests stage; }
-stage_faults() { run_tests stage; }
 stage_install() { run_tests stage; }
 stage_differences() { run_tests stage; }
 stage_terraform() { run_tests stage; }
 stage_takeover() { run_tests stage; }
 stage_plugins() { run_tests stage; }
 stage_reference() { run_tests stage; }
+
+stage_faults() {
+  require_program ip iproute2
+  require_program iptables
+  run_tests stage
+}
 
 # Many scenarios wait for TTLs to expire.
 stage_conformance() { run_tests stage WORKERS=4; }
