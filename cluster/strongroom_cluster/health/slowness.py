@@ -127,9 +127,12 @@ class SlownessJudge:
         references = self._samples.values() if len(self._samples) > 1 else [self._own_samples]
         usual_seconds = median_low(samples.usual_seconds for samples in references)
         delays = sorted(self._samples[peer].unexcused_delays)
-        if peer in self.slow_peers:
-            return delays[-RECENT_COUNT] >= max(RECOVERED_SECONDS, SLOW_RATIO * usual_seconds)
-        return delays[-LASTING_COUNT] >= max(SLOW_SECONDS, SLOW_RATIO * usual_seconds)
+        if peer not in self.slow_peers:
+            return delays[-LASTING_COUNT] >= max(SLOW_SECONDS, SLOW_RATIO * usual_seconds)
+        # A brief stall of the others must not return a node that is still slow to service.
+        lasting_seconds = median_low(sorted(samples.delays)[-LASTING_COUNT] for samples in references)
+        is_still_slower = delays[-LASTING_COUNT] >= max(RECOVERED_SECONDS, SLOW_RATIO / 2 * lasting_seconds)
+        return is_still_slower or delays[-RECENT_COUNT] >= max(RECOVERED_SECONDS, SLOW_RATIO * usual_seconds)
 
 
 def count_votes(votes: Mapping[str, Collection[str]], quorum: int) -> frozenset[str]:

@@ -195,6 +195,16 @@ async def test_one_of_two_database_nodes_is_slow_only_by_its_own_measurements_an
     assert not a.participant.has_healthy_majority
 
 
+async def test_slow_node_returns_only_if_the_others_become_slow_for_long():
+    cluster, a, *others = await start_cluster()
+    a.set(**FAULTS["disk"])
+    await cluster.run(15)
+    for node in others:
+        node.set(**FAULTS["disk"])
+    assert set(await cluster.run(9)) == {"a"}
+    assert (await cluster.run(5))[-1] == ""
+
+
 async def test_slow_node_returns_to_service_when_another_fails():
     cluster, a, b, _ = await start_cluster()
     a.set(**FAULTS["disk"])
