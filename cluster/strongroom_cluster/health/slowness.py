@@ -34,13 +34,22 @@ It is lower than `LASTING_COUNT`, because a cause that all nodes share does not 
 DISTANCE_SECONDS_MAX: Final = 0.3
 """The part of the shortest round trip that distance can explain. A node may have been slow from the start."""
 
+DISTANCE_GROWTH_SECONDS: Final = 0.001
+"""How much the distance may grow with each sample, so that a longer route is accepted within five minutes."""
+
 SUCCESSOR_SECONDS: Final = 30.0
-"""If a slow leader's successor becomes slow within this time, the cause is the leader's work, and it stays."""
+"""If a slow leader's successor has the same bottleneck within this time, the cause is its work, and it stays."""
 
 RELAPSE_SECONDS: Final = 30.0
 """A node that is slow again this soon stays out of service at least as long, and twice as long each further time."""
 
 BACKOFF_SECONDS_MAX: Final = 600.0
+
+_CAUSES: Final = {
+    "CPU": "it waits {wait:.0f} ms for a CPU",
+    "disk": "its disk takes {sync:.0f} ms for a sync",
+    "link": "its link delays or loses packets",
+}
 
 
 class Pace(Struct, frozen=True):
@@ -52,13 +61,16 @@ class Pace(Struct, frozen=True):
     """Whether the node responds late because it works, and not because it gets no CPU time."""
 
     @property
-    def cause(self) -> str:
-        """Return the likely cause for a node that is slow. A lack of CPU time also delays the end of a sync."""
+    def bottleneck(self) -> str:
+        """Return what probably limits a node that is slow. A lack of CPU time also delays the end of a sync."""
         if not self.is_busy and self.cpu_wait_seconds >= max(RECOVERED_SECONDS, self.sync_seconds / SLOW_RATIO):
-            return f"it waits {self.cpu_wait_seconds * 1000:.0f} ms for a CPU"
-        if self.sync_seconds >= RECOVERED_SECONDS:
-            return f"its disk takes {self.sync_seconds * 1000:.0f} ms for a sync"
-        return "its link delays or loses packets"
+            return "CPU"
+        return "disk" if self.sync_seconds >= RECOVERED_SECONDS else "link"
+
+    @property
+    def cause(self) -> str:
+        """Describe the bottleneck for an operator."""
+        return _CAUSES[self.bottleneck].format(wait=self.cpu_wait_seconds * 1000, sync=self.sync_seconds * 1000)
 
 
 def _create_window() -> deque[float]:
@@ -68,6 +80,7 @@ def _create_window() -> deque[float]:
 @dataclass(slots=True)
 class _Samples:
     distance_seconds: float = DISTANCE_SECONDS_MAX
+    pace: Pace = field(default_factory=Pace)
     delays: deque[float] = field(default_factory=_create_window)
     unexcused_delays: deque[float] = field(default_factory=_create_window)
     """The same, without the waits that the node's own work explains."""
@@ -80,6 +93,7 @@ class _Samples:
         return peak_seconds if peak_seconds >= SLOW_SECONDS else max(delays[-LASTING_COUNT], peak_seconds / 2)
 
     def add(self, wait_seconds: float, pace: Pace) -> None:
+        self.pace = pace
         delay_seconds = max(wait_seconds, pace.cpu_wait_seconds) + pace.sync_seconds
         self.delays.append(delay_seconds)
         self.unexcused_delays.append(pace.sync_seconds if pace.is_busy else delay_seconds)
@@ -95,19 +109,20 @@ class SlownessJudge:
         self._samples: dict[str, _Samples] = {}
         self._own_samples = _Samples()
         self._slow_leader: str | None = None
-        self._successor_excused_until = -inf
+        self._excused_until = dict.fromkeys(_CAUSES, -inf)  # for a successor, by its bottleneck
 
     def record_sample(self, peer: str, round_trips: Sequence[float], pace: Pace) -> None:
         """Record the durations of consecutive round trips in seconds, of which the longest counts."""
         samples = self._samples.get(peer) or self._samples.setdefault(peer, _Samples())
-        samples.distance_seconds = min(samples.distance_seconds, *round_trips)
+        distance_seconds_max = min(samples.distance_seconds + DISTANCE_GROWTH_SECONDS, DISTANCE_SECONDS_MAX)
+        samples.distance_seconds = min(distance_seconds_max, *round_trips)
         # With a single peer, a slow round trip may be either node's fault.
         samples.add(max(round_trips) - samples.distance_seconds if len(self._samples) > 1 else 0.0, pace)
 
     def record_slow_leader(self, leader: str, now: float) -> None:
         """Record that the cluster considers its leader slow."""
         self._slow_leader = leader
-        self._successor_excused_until = now + SUCCESSOR_SECONDS
+        self._excused_until[self._samples.get(leader, self._own_samples).pace.bottleneck] = now + SUCCESSOR_SECONDS
 
     def vote(self, peers: Collection[str], own_pace: Pace, leader: str | None, now: float) -> None:
         """Update `slow_peers`, once a second. The samples of nodes other than `peers` are dropped."""
@@ -117,8 +132,9 @@ class SlownessJudge:
             max(samples.unexcused_delays) >= SLOW_SECONDS for samples in self._samples.values()
         )
         slow_peers = set(filter(self._is_slow, self._samples)) if self.has_suspect else set()
-        if leader in slow_peers - self.slow_peers - {self._slow_leader} and now < self._successor_excused_until:
-            self._successor_excused_until = now + SUCCESSOR_SECONDS
+        is_new_suspect = leader in slow_peers - self.slow_peers - {self._slow_leader}
+        if leader and is_new_suspect and now < self._excused_until[self._samples[leader].pace.bottleneck]:
+            self._excused_until = dict.fromkeys(_CAUSES, now + SUCCESSOR_SECONDS)  # one odd sample must not end it
             slow_peers -= {leader}
         self.slow_peers = frozenset(slow_peers)
 

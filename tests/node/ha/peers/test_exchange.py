@@ -226,6 +226,30 @@ async def test_leadership_moves_only_once_if_its_own_work_slows_any_disk():
     assert handover_count == 1
 
 
+@pytest.mark.parametrize(("causes", "slow"), [(["CPU"], "b"), (["link"], "b"), (["disk", "CPU"], "")])
+async def test_successor_is_excused_only_if_it_starts_with_the_former_leaders_cause(causes, slow):
+    cluster, a, b, _ = await start_cluster()
+    a.set(**FAULTS["disk"])
+    await cluster.run(15)
+    cluster.leader = "b"
+    a.set()
+    for cause in causes:
+        b.set(**FAULTS[cause])
+        history = await cluster.run(25)
+    assert history[-1] == slow
+
+
+def test_lasting_longer_route_becomes_the_nodes_distance():
+    judge = SlownessJudge()
+    votes = []
+    for second in range(180):
+        judge.record_sample("a", [0.2 if second else 0.0], Pace())
+        judge.record_sample("b", [0.0], Pace())
+        judge.vote({"a", "b"}, Pace(), None, second)
+        votes.append(judge.slow_peers)
+    assert (votes[60], votes[-1]) == ({"a"}, set())
+
+
 async def test_node_that_is_fast_only_without_clients_returns_ever_less_often():
     cluster, _, b, _ = await start_cluster()
     history = []
