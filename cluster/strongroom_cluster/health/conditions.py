@@ -89,9 +89,9 @@ class NodeConditions(frozenset[str]):
         return max(effects.severity for effects in self._list_effects()) if self else Severity.NONE
 
     @property
-    def rank(self) -> tuple[Severity, bool]:
+    def rank(self) -> tuple[Severity, bool, bool]:
         """Return a key by which better leaders sort first. Handovers only lower it, so they cannot circle."""
-        return self.severity, not self.can_commit
+        return self.severity, not self.can_commit, Condition.SLOW in self
 
     @property
     def can_serve(self) -> bool:

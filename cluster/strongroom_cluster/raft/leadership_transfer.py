@@ -12,7 +12,7 @@ from strongroom_cluster.raft.progress import FollowerProgress
 from strongroom_cluster.raft.syncobj import SyncObjRaft
 
 
-def _rank_successor(peer: FollowerProgress) -> tuple[bool, bool, tuple[Severity, bool], int]:
+def _rank_successor(peer: FollowerProgress) -> tuple[bool, bool, tuple[Severity, bool, bool], int]:
     """Return a key by which better successors sort first. One that cannot read may not catch up before the timeout."""
     conditions = peer.conditions
     return conditions.severity >= Severity.REJECTING, not conditions.can_read, conditions.rank, -peer.match_index

@@ -58,13 +58,14 @@ class ClusterHealth:
         """Return the conditions that make a node unhealthy, or None without a recent echo.
 
         A tolerable condition does not count if the active node has it too, because then no node is free of it.
+        Slowness always counts, because it means that other nodes are faster.
         """
         conditions = own_conditions = self._read_own_conditions()
         if node_id != self._statuses.node_id:
             if (status := self._statuses.find_recent_status(node_id)) is None:
                 return None
             conditions = status.get_conditions()
-        faults = conditions.without(own_conditions.tolerable)
+        faults = conditions.without(NodeConditions(own_conditions.tolerable - {Condition.SLOW}))
         is_corrupt = self._replica_checks.describe_node(node_id)["replica_state"] == ReplicaState.CORRUPT
         return NodeConditions({*faults, Condition.QUARANTINED}) if is_corrupt else faults
 

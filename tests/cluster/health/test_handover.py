@@ -114,6 +114,12 @@ def test_slow_leader_hands_over_although_its_checks_are_rare_and_soon_retries():
     assert [now for now in range(0, 12, 2) if policy.select_successors(SLOW, {"b": FAST}, 1, now)] == [4, 10]
 
 
+@pytest.mark.parametrize("shared", [Condition.CERTIFICATE_INVALID, Condition.AUDIT_FAILING])
+def test_slow_leader_hands_over_although_all_nodes_share_another_condition(shared):
+    assert list_handovers(report(shared, Condition.SLOW), {"b": report(shared)})
+    assert not list_handovers(report(shared), {"b": report(shared, Condition.SLOW)})
+
+
 def test_hung_leader_hands_over_at_once_if_enough_peers_are_faster():
     peers = {"b": FAST, "c": HUNG}
     assert list_handovers(HUNG, peers, 2) == {}

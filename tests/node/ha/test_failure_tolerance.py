@@ -68,5 +68,12 @@ def test_standby_counts_only_without_faults(own, status, replica_state, is_healt
     assert bool(ClusterHealth(statuses, checks, own.get_conditions).list_healthy_nodes("b")) is is_healthy
 
 
+def test_slow_active_node_does_not_count():
+    own = report(Condition.SLOW)
+    checks = SimpleNamespace(describe_node=lambda _node_id: {"replica_state": None})
+    health = ClusterHealth(StatusTracker("a", lambda: own, lambda: 0), checks, own.get_conditions)
+    assert not health.list_healthy_nodes("a")
+
+
 def test_previous_release_does_not_count_a_standby_whose_audit_fails():
     assert report(Condition.AUDIT_FAILING).are_reads_failing
