@@ -1,5 +1,5 @@
 import { describeDelivery } from "/ui/pages/audit/delivery.js";
-import { describeNodes } from "/ui/pages/cluster/nodes.js";
+import { describeNodes, isNeededForService } from "/ui/pages/cluster/nodes.js";
 import { sumOwners } from "/ui/pages/leases.js";
 
 const buildMembers = (...changes) =>
@@ -87,4 +87,16 @@ export function theStepsOfALeaseScanAddUp(assertEqual) {
 			["a", 3, 1],
 		],
 	);
+}
+
+export function restartBlockerAloneIsNoOutage(assertEqual) {
+	const blocked = { safe_to_stop: false, restart_blockers: ["reload_failed"] };
+	const check = (node, other, autopilot) => isNeededForService(node, [node, other], autopilot);
+	assertEqual(check(blocked, {}, { failure_tolerance: 1 }), false);
+	assertEqual(check(blocked, {}, { failure_tolerance: 0 }), true);
+	assertEqual(check(blocked, {}, null), false);
+	assertEqual(check(blocked, { isSilent: true }, null), true);
+	assertEqual(check(blocked, { conditions: ["disk_full"] }, null), true);
+	assertEqual(check({ safe_to_stop: false }, {}, null), true);
+	assertEqual(check({ safe_to_stop: true }, {}, { failure_tolerance: 0 }), false);
 }

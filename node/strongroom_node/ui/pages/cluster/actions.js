@@ -8,7 +8,7 @@ import { pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { refreshSeal, session } from "../../session.js";
 import { cluster, listNodes, poll } from "./monitor.js";
-import { findOwnNode } from "./nodes.js";
+import { findOwnNode, isNeededForService } from "./nodes.js";
 
 export const STEP_DOWN = "sys/step-down";
 export const REMOVE_PEER = "sys/storage/raft/remove-peer";
@@ -52,7 +52,9 @@ async function removePeer(node) {
 async function seal(hasCluster) {
 	const nodes = hasCluster ? listNodes() : [];
 	const node = findOwnNode(nodes, location.origin);
-	const isOutage = !nodes.length || cluster.isStale || (node ? [node] : nodes).some((each) => !each.safe_to_stop);
+	const candidates = node ? [node] : nodes;
+	const isOutage =
+		!nodes.length || cluster.isStale || candidates.some((each) => isNeededForService(each, nodes, cluster.autopilot));
 	const text = [
 		Paragraph(`${node ? node.id : "The node"} discards its keys, and serves no requests until it is unsealed.`),
 		hasCluster && Paragraph("The other nodes stay unsealed."),
@@ -62,6 +64,9 @@ async function seal(hasCluster) {
 				"warning",
 				"Behind a load balancer, this seals any one node. To choose it, open its address in the table.",
 			),
+		...candidates
+			.filter((each) => each.restart_blockers?.length)
+			.map((each) => Notice("warning", `${each.id} is not safe to stop: ${each.restart_blockers.join(", ")}.`)),
 		isOutage && Notice("danger", "No other node is known to keep the service available. Expect an outage."),
 	];
 	const title = `Seal ${node ? node.id : "this node"}?`;

@@ -64,3 +64,10 @@ export function findOwnNode(nodes, origin) {
 	const matches = nodes.filter(({ api_address: address }) => URL.parse(address)?.origin === origin);
 	return matches.length === 1 ? matches[0] : null;
 }
+
+/** Return whether the service stops with this node. With a restart blocker, `safe_to_stop` is false either way. */
+export function isNeededForService(node, nodes, autopilot) {
+	if (!node.restart_blockers?.length) return !node.safe_to_stop;
+	if (autopilot) return node.role !== "Non-voter" && autopilot.failure_tolerance < 1;
+	return nodes.every((other) => other === node || other.isSilent || other.conditions?.length);
+}
