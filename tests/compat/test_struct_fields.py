@@ -32,7 +32,9 @@ NEVER_ENCODED = (Request,)
 RELEASES = PINNED.with_name("releases")
 IGNORABLE = "ignorable"
 
-RENAMED_TYPES: dict[str, str | None] = {}
+RENAMED_TYPES: dict[str, str | None] = {
+    "strongroom_node.ha.clock.monitor._ClockReport": "strongroom_node.ha.peers.report.PeerReport"
+}
 """The current name of each released type that has moved, or None if it was removed."""
 
 QUOTA = "sys/quotas/rate-limit/q"
