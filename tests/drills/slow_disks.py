@@ -131,7 +131,7 @@ async def slow_disk(drill: Drill) -> None:
             elections = count_leaderships(drill) - leaderships
             delay_syncs(0, *drill.cluster)
             for number in range(drill.times):
-                await asyncio.sleep(EXCUSED_SECONDS if number else SETTLE_SECONDS)
+                await asyncio.sleep(SETTLE_SECONDS)
                 gaps.append(await _slow_down_leader(drill, load))
                 drill.log(f"{number + 1}/{drill.times}: {gaps[-1] * 1000:.0f} ms")
         finally:
@@ -153,7 +153,8 @@ async def _slow_down_leader(drill: Drill, load: Load) -> float:
     await drill.time_first_write(load, time.monotonic(), leader)
     gap = time.monotonic() - slowed_at
     delay_syncs(0, leader)
-    await asyncio.to_thread(drill.cluster.stop, leader)  # a restart ends its cooldown, in case it leads again
-    await drill.start(leader)
-    await drill.wait_until_serving(*drill.cluster)
+    for node in sorted(drill.cluster, key=lambda node: node is not leader):  # or they would excuse the next slow leader
+        await asyncio.to_thread(drill.cluster.stop, node)
+        await drill.start(node)
+        await drill.wait_until_serving(*drill.cluster)
     return gap

@@ -40,6 +40,9 @@ DISTANCE_GROWTH_SECONDS: Final = 0.001
 SUCCESSOR_SECONDS: Final = 30.0
 """If a slow leader's successor has the same bottleneck within this time, the cause is its work, and it stays."""
 
+REPEATED_SECONDS: Final = 3600.0
+"""The same after two leaders in a row had one bottleneck within this time. Work can take minutes to use up credits."""
+
 RELAPSE_SECONDS: Final = 30.0
 """A node that is slow again this soon stays out of service at least as long, and twice as long each further time."""
 
@@ -121,8 +124,13 @@ class SlownessJudge:
 
     def record_slow_leader(self, leader: str, now: float) -> None:
         """Record that the cluster considers its leader slow."""
+        bottleneck = self._samples.get(leader, self._own_samples).pace.bottleneck
+        is_repeated = leader != self._slow_leader and now < self._excused_until[bottleneck] + REPEATED_SECONDS
+        self._excuse_successor(bottleneck, now + (REPEATED_SECONDS if is_repeated else SUCCESSOR_SECONDS))
         self._slow_leader = leader
-        self._excused_until[self._samples.get(leader, self._own_samples).pace.bottleneck] = now + SUCCESSOR_SECONDS
+
+    def _excuse_successor(self, bottleneck: str, until: float) -> None:
+        self._excused_until[bottleneck] = max(self._excused_until[bottleneck], until)
 
     def vote(self, peers: Collection[str], own_pace: Pace, leader: str | None, now: float) -> None:
         """Update `slow_peers`, once a second. The samples of nodes other than `peers` are dropped."""
@@ -134,7 +142,8 @@ class SlownessJudge:
         slow_peers = set(filter(self._is_slow, self._samples)) if self.has_suspect else set()
         is_new_suspect = leader in slow_peers - self.slow_peers - {self._slow_leader}
         if leader and is_new_suspect and now < self._excused_until[self._samples[leader].pace.bottleneck]:
-            self._excused_until = dict.fromkeys(_CAUSES, now + SUCCESSOR_SECONDS)  # one odd sample must not end it
+            for bottleneck in _CAUSES:  # one odd sample must not end the excuse
+                self._excuse_successor(bottleneck, now + SUCCESSOR_SECONDS)
             slow_peers -= {leader}
         self.slow_peers = frozenset(slow_peers)
 

@@ -214,16 +214,19 @@ async def test_slow_node_returns_to_service_when_another_fails():
     assert not a.participant.has_healthy_majority
 
 
-async def test_leadership_moves_only_once_if_its_own_work_slows_any_disk():
+@pytest.mark.parametrize(("onset_seconds", "expected_count"), [(0, 1), (60, 2)])
+async def test_leadership_does_not_circle_if_its_own_work_slows_any_disk(onset_seconds, expected_count):
     cluster, *nodes = await start_cluster()
-    handover_count = 0
+    handover_count = elected_at = 0
     for _ in range(150):
         for node in nodes:
-            node.set(**FAULTS["disk"] if node.name == cluster.leader else {})
+            is_slowed = node.name == cluster.leader and cluster.now >= elected_at + onset_seconds
+            node.set(**FAULTS["disk"] if is_slowed else {})
         if await cluster.run(3) == [cluster.leader] * 3:
             handover_count += 1
+            elected_at = cluster.now
             cluster.leader = nodes[handover_count % 3].name
-    assert handover_count == 1
+    assert handover_count == expected_count
 
 
 @pytest.mark.parametrize(("causes", "slow"), [(["CPU"], "b"), (["link"], "b"), (["disk", "CPU"], "")])
