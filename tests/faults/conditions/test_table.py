@@ -32,6 +32,7 @@ EXPECTED = {  # the health code, whether the active node hands over, and the cod
     "reads_failing": (503, False, 503),
     "forwarding_failing": (503, False, 503),
     "site_unconfirmed": (503, False, 503),
+    "slow": (503, True, 200),
     "clock_wrong": (503, True, 200),
     "certificate_invalid": (503, True, 200),
     "descriptors_exhausted": (503, True, 200),
