@@ -4,9 +4,11 @@ import os
 import re
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
-from support.pytest_plugins.scopes import ROTATED_FILES, SWEEP_FILES
+from support.pytest_plugins import scopes
+from support.pytest_plugins.scopes import ROTATED_FILES, ROTATION, SWEEP_FILES
 from support.pytest_plugins.stages import TESTS
 
 pytestmark = pytest.mark.integration
@@ -82,3 +84,17 @@ def test_sweep_continues_with_the_tests_that_were_postponed_or_have_failed(run_s
 
 def test_every_file_of_the_sweep_exists():
     assert [name for name in (*SWEEP_FILES, *ROTATED_FILES) if not (TESTS / name).exists()] == []
+
+
+def test_each_rotated_file_runs_in_exactly_one_release_of_a_rotation(monkeypatch):
+    class Item(SimpleNamespace):
+        __hash__ = object.__hash__
+
+    names = [name + "test_a.py" * name.endswith("/") for name in ROTATED_FILES]
+    items = [Item(nodeid=name, path=TESTS / name, get_closest_marker={}.get) for name in names]
+    monkeypatch.setattr(scopes, "find_stage", lambda _item: "programs")
+    selected = []
+    for release_count in range(ROTATION):
+        monkeypatch.setattr(scopes, "RELEASE_COMMITS", range(release_count))
+        selected += [item.nodeid for item in scopes.select_release(items, 0)]
+    assert sorted(selected) == sorted(names)

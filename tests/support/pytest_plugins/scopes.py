@@ -24,8 +24,32 @@ SWEEP_FILES = {
 }
 """These repeat other files' tests on further versions of a database."""
 
-ROTATED_FILES = ()
-"""The most expensive files. A release runs one in `ROTATION` of them."""
+ROTATED_FILES = (
+    "interop/handback/",
+    "interop/plugins/",
+    "interop/takeover/cutover/",
+    "interop/terraform/test_lifecycle.py",
+    "interop/test_object_stores.py",
+    "interop/test_differences.py",
+    "ui/connect/",
+    "node/system/test_crowds.py",
+    "deploy/test_injector.py",
+    "interop/takeover/legacy/",
+    "interop/test_mysql_storage_drills.py",
+    "deploy/test_incidents.py",
+    "compat/test_agent_templates.py",
+    "interop/test_cli_flags.py",
+    "interop/test_differential.py",
+    "interop/test_metric_sinks.py",
+    "interop/test_disaster.py",
+    "interop/terraform/test_takeover.py",
+    "interop/test_namespace_storages.py",
+    "interop/test_external_keys.py",
+)
+"""The most expensive tests of `integrations` and `hosts`. A release runs one in `ROTATION` of these entries.
+
+A directory is one entry if its files share their servers.
+"""
 ROTATION = 4
 
 STORAGES = {"raft", "file", "postgres", "postgresql", "mysql", "mariadb"}
@@ -84,7 +108,7 @@ def select_release(items: list[pytest.Item], seed: int) -> set[pytest.Item]:
         stage = find_stage(item)
         if stage in GATE_STAGES:
             selected.add(item)
-        elif stage in SWEEP_STAGES or item.path.relative_to(TESTS).as_posix() in omitted_files:
+        elif stage in SWEEP_STAGES or item.path.relative_to(TESTS).as_posix().startswith(tuple(omitted_files)):
             continue
         if not item.get_closest_marker("skip"):
             behaviors[describe_case(item).behavior].append(item)
