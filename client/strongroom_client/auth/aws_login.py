@@ -48,12 +48,13 @@ def find_aws_keys(environment: Mapping[str, str]) -> AWSKeys:
         return AWSKeys(access_key, secret_key, environment.get("AWS_SESSION_TOKEN", ""))
     try:
         from botocore.exceptions import BotoCoreError, ClientError  # noqa: PLC0415  -- optional, and large
-        from botocore.session import get_session  # noqa: PLC0415
+
+        from strongroom_client.auth._host_cas import create_botocore_session  # noqa: PLC0415
     except ImportError:
         message = "no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or install botocore"
         raise CredentialsUnavailable(message) from None
     try:
-        credentials = get_session().get_credentials()
+        credentials = create_botocore_session().get_credentials()
         keys = None if credentials is None else credentials.get_frozen_credentials()
     except (BotoCoreError, ClientError, OSError) as error:
         raise CredentialsUnavailable(f"cannot obtain AWS credentials: {error}") from None

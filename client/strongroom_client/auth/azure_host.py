@@ -114,10 +114,13 @@ def _fetch_library_token(source: str, scope: str, client_id: str, authority: str
     try:
         from azure import identity  # noqa: PLC0415  -- an optional dependency
         from azure.core import exceptions  # noqa: PLC0415
+
+        from strongroom_client.auth._host_cas import create_requests_session  # noqa: PLC0415
     except ImportError:
         message = f'{source} is set, which requires azure-identity: install the optional dependency group "azure"'
         raise CredentialsUnavailable(message) from None
     options: dict[str, Any] = {"connection_timeout": TIMEOUT_SECONDS, "read_timeout": TIMEOUT_SECONDS, "retry_total": 1}
+    options["session"] = create_requests_session()  # the credential closes it
     login_options = options | ({"authority": authority} if authority else {})
     credential: Any
     try:

@@ -41,10 +41,12 @@ def open_transport() -> Iterator[Any]:
     try:
         from google.auth import exceptions  # noqa: PLC0415  -- optional, and slow to import
         from google.auth.transport.requests import Request  # noqa: PLC0415
+
+        from strongroom_client.auth._host_cas import create_requests_session  # noqa: PLC0415
     except ImportError:
         message = 'loading GCP credentials requires google-auth: install the optional dependency group "gcp"'
         raise CredentialsUnavailable(message) from None
-    transport = Request()
+    transport = Request(create_requests_session())
     try:
         yield partial(transport, timeout=REQUEST_TIMEOUT_SECONDS)
     except exceptions.GoogleAuthError as error:

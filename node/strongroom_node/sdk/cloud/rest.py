@@ -50,8 +50,8 @@ CONSISTENCY_BACKOFF: Final = Backoff(0.5, 5.0)
 PAGES_MAX: Final = 1000
 """The maximum number of pages of a list. A page holds at least 20 items, and the clouds' quotas allow at most 10,000
 of any object that we list."""
-RESPONSE_BYTES_MAX: Final = 4 << 20
-"""The maximum size of a response. The largest ones, which describe Azure's resource providers, can exceed 1 MB."""
+RESPONSE_BYTES_MAX: Final = 32 << 20
+"""The maximum size of a response. Azure limits a page to 8 MB, but measures that after compression."""
 REASON_CHARACTERS_MAX: Final = 512
 CODE_CHARACTERS_MAX: Final = 80
 

@@ -41,7 +41,11 @@ _TRANSPORT_ERRORS: Final[tuple[tuple[type[Exception] | tuple[type[Exception], ..
         SealRefused,
         "no AWS credentials were found",
     ),
-    (exceptions.SSLError, SealUnavailable, "the certificate of the AWS endpoint is not trusted"),
+    (
+        exceptions.SSLError,
+        SealUnavailable,
+        "the certificate of the AWS endpoint is not trusted; add its CA to the host's, or set AWS_CA_BUNDLE",
+    ),
     (
         (exceptions.ConnectTimeoutError, exceptions.ReadTimeoutError, TimeoutError),
         SealUnavailable,

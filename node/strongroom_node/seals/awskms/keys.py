@@ -4,12 +4,11 @@ import asyncio
 from typing import Any, Final, TypeVar
 
 from aiobotocore.config import AioConfig
-from aiobotocore.httpsession import AIOHTTPSession
 from aiobotocore.utils import AioIMDSRegionProvider
 from botocore.exceptions import BotoCoreError, ClientError
 
 from strongroom_node.sdk.cloud.aws._session import create_session
-from strongroom_node.sdk.web._header_limits import apply_header_limits
+from strongroom_node.sdk.cloud.aws._transport import SDKTransport
 from strongroom_node.seals.awskms.credentials import KMSCredentialProvider
 from strongroom_node.seals.awskms.failures import classify_error
 from strongroom_node.seals.awskms.settings import REGION_DEFAULT, AWSKMSSettings, parse_arn_account, replace_arn_region
@@ -29,13 +28,6 @@ _TIMEOUT_AND_RETRY_CONFIG: Final = {
 
 ENCRYPTION_CONTEXT: Final = {"application": "strongroom", "purpose": "seal"}
 """The encryption context, which KMS authenticates. An IAM policy can require it, and CloudTrail logs it."""
-
-
-class _HTTPSession(AIOHTTPSession):  # type: ignore[misc]  # the SDK has no annotations
-    """The SDK's transport, with the header limits of the node's other clients."""
-
-    async def _create_connector(self, proxy_url: str | None) -> Any:
-        return apply_header_limits(await super()._create_connector(proxy_url))
 
 
 class AWSKeyService:
@@ -104,7 +96,7 @@ class AWSKeyService:
         try:
             async with asyncio.timeout(CALL_TIMEOUT_SECONDS):
                 region = await self._resolve_region()
-                config = AioConfig(http_session_cls=_HTTPSession, **_TIMEOUT_AND_RETRY_CONFIG)
+                config = AioConfig(http_session_cls=SDKTransport, **_TIMEOUT_AND_RETRY_CONFIG)
                 client_options = {"region_name": region, "config": config}
                 credentials = await self._credentials.get_client_arguments(client_options)
                 endpoint = {"endpoint_url": self._settings.endpoint} if self._settings.endpoint else {}

@@ -125,9 +125,9 @@ async def _open_metadata_session() -> tuple[str, dict[str, str]]:
     try:
         lifetime = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
         headers["X-aws-ec2-metadata-token"] = await _query_metadata("PUT", f"{url}/api/token", lifetime)
-    except UpstreamFailed:
+    except UpstreamFailed as error:
         if not is_variable_true("AWS_IMDSV1_FALLBACK"):
-            raise
+            raise UpstreamFailed(f"{error}; if it supports only IMDSv1, set AWS_IMDSV1_FALLBACK=true") from error
     return url, headers
 
 

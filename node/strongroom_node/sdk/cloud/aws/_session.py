@@ -23,13 +23,17 @@ def select_sts_region(service_region: str) -> str:
 def create_session(*, region: str = "", profile: str = "", credentials_file: str = "") -> Any:
     """Create a session, which caches and refreshes credentials, or return None without the SDK. Blocks."""
     try:
-        from aiobotocore.session import AioSession  # noqa: PLC0415 - optional dependency
+        from aiobotocore.config import AioConfig  # noqa: PLC0415 - optional dependency
+        from aiobotocore.session import AioSession  # noqa: PLC0415
+
+        from strongroom_node.sdk.cloud.aws._transport import SDKTransport  # noqa: PLC0415
     except ImportError:
         return None
     logging.getLogger("aiobotocore.credentials").setLevel(logging.ERROR)  # its warnings quote providers' responses
     # The SDK takes an empty variable, as templates leave it, for the name of a profile.
     profile_variables = [name for name in ("AWS_DEFAULT_PROFILE", "AWS_PROFILE") if os.environ.get(name)]
     session = AioSession({"profile": (None, profile_variables, None, None)}, profile=profile or None)
+    session.set_default_client_config(AioConfig(http_session_cls=SDKTransport))
     overrides = {
         "region": select_sts_region(region),
         "credentials_file": credentials_file,

@@ -85,6 +85,8 @@ async def test_missing_managed_identity_is_distinguished_from_an_outage(azure):
 
 @pytest.mark.integration
 async def test_a_pod_uses_its_workload_identity(azure, monkeypatch, tmp_path):
+    for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):  # the host's CAs must suffice
+        monkeypatch.delenv(name, raising=False)
     identity = azure.federated_tokens["pod-token"] = azure.add_user_identity("aks", "node")
     azure.graph.permissions[identity.principal_id] = {GROUP_MEMBERS}
     monkeypatch.setenv("AZURE_FEDERATED_TOKEN_FILE", str(tmp_path / "token"))
