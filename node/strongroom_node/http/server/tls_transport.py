@@ -20,6 +20,9 @@ uvloop reads a socket up to 32 times in an iteration, so this also limits how lo
 HALF_CLOSED_SECONDS_MAX: Final = 5.0
 """Time to respond after a half-close. Most such clients have left, so a watch or a stream must not continue."""
 
+_PLAIN_HTTP_RESPONSE: Final = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+"""Vault's response, whose text operators search for."""
+
 
 class _SharedBuffers(threading.local):
     """The buffers for the ciphertext of all connections of a thread. They never shrink, so no connection has its own.
@@ -157,7 +160,11 @@ class TLSTransport(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _fail(self, error: OSError) -> None:
         self._stop_waiting(error)
-        self.abort()
+        if isinstance(error, ssl.SSLError) and error.reason == "HTTP_REQUEST" and not self._is_established:
+            self._socket.write(_PLAIN_HTTP_RESPONSE)
+            self._socket.close()
+        else:
+            self.abort()
 
     def _stop_waiting(self, error: OSError | None) -> None:
         if self._timer is not None:

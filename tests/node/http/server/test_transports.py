@@ -91,7 +91,9 @@ async def test_plaintext_request_on_a_tls_port_is_not_served(tls):
     async with edge(tls=tls) as node:
         client = await node.connect()
         client.send(message("GET", "/v1/a"))
-        assert b"HTTP/1.1 200" not in await client.rest()
+        assert (
+            await client.rest() == b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+        )
         assert not node.core.requests
 
 
