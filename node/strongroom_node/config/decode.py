@@ -5,6 +5,7 @@ from dataclasses import field, fields
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from strongroom_node.config.report import NoticeCollector
+from strongroom_node.config.values import is_null
 from strongroom_node.hcl import Block, HCLError, ListValue, ObjectValue, Value, blocks
 
 SettingReaders: TypeAlias = Mapping[str, tuple[str, Callable[[str, Value], Any]]]
@@ -78,7 +79,7 @@ def decode_block(
     """Decode the settings of a block into field values. The caller decodes `nested_blocks`.
 
     Names are case-insensitive, as in Vault. An unknown name produces a notice, and a value of the wrong type raises
-    HCLError. If a name is repeated, the last value wins.
+    HCLError. If a name is repeated, the last value wins. A null is skipped.
     """
     settings: dict[str, Any] = {}
     for item in block.items:
@@ -91,7 +92,8 @@ def decode_block(
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} does not accept a label")
         field_name, read = reader
-        settings[field_name] = read(item.name, item.value)
+        if not is_null(item.value):
+            settings[field_name] = read(item.name, item.value)
     return settings
 
 
@@ -106,6 +108,6 @@ def iter_stanzas(parent: ObjectValue, name: str, labels: int = 1) -> Iterator[Bl
         for item in parent.find_all(variant):
             elements = item.value.items if isinstance(item.value, ListValue) else (item.value,)
             for element in elements:
-                if not isinstance(element, ObjectValue):
+                if not isinstance(element, ObjectValue) and not is_null(element):
                     raise HCLError(element.position, f"{name} must be a block")
         yield from blocks(parent, variant, labels)

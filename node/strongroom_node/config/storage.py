@@ -257,7 +257,10 @@ def _decode_retry_join(value: Value, collector: NoticeCollector) -> tuple[RetryJ
     join_targets = []
     readers = build_dataclass_readers(RetryJoin)
     for element in value.items if isinstance(value, ListValue) else (value,):
+        if values.is_null(element):
+            continue
         if not isinstance(element, ObjectValue):
             raise HCLError(element.position, "retry_join must be a block")
-        join_targets.append(RetryJoin(**decode_block(readers, element, collector)))
+        if not all(values.is_null(item.value) for item in element.items):  # templates write `{}` for a single node
+            join_targets.append(RetryJoin(**decode_block(readers, element, collector)))
     return tuple(join_targets)

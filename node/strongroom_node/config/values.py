@@ -22,6 +22,11 @@ _STATUS_KEY: Final = re.compile(r"default|[1-5](xx|[0-9]{2})\Z")
 _HEADER_NAME: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+\Z")
 
 
+def is_null(value: Value) -> bool:
+    """Return whether a value is `null`, which generated JSON has for an unset setting or stanza."""
+    return isinstance(value, Literal) and value.kind is Kind.NULL
+
+
 def _require_scalar(name: str, value: Value, expected: str) -> Literal:
     if not isinstance(value, Literal) or value.kind is Kind.NULL:
         raise HCLError(value.position, f"{name} must be {expected}")

@@ -112,7 +112,7 @@ def _decode_stanza(paths: Sequence[str], name: str) -> tuple[StorageConfig, str]
         try:
             for block in iter_stanzas(source.tree, name):
                 storage = decode_storage(name, block, collector)
-            if attribute := source.tree.find("cluster_addr"):
+            if (attribute := source.tree.find("cluster_addr")) and not values.is_null(attribute):
                 cluster_addr = values.read_string("cluster_addr", attribute)
         except HCLError as error:
             raise collector.build_error(error) from None

@@ -591,3 +591,14 @@ def test_notice_about_a_raft_size_limit_states_the_enforced_limit(setting, limit
 def test_cluster_cipher_suites_get_a_notice_only_if_they_exclude_a_suite_in_use(suites, notice_count):
     notices = [line for line in list_notices(f'{BASE}cluster_cipher_suites = "{suites}"') if "cipher" in line]
     assert ["only TLS 1.3, with any of TLS_AES_128" in line for line in notices] == [True] * notice_count
+
+
+@pytest.mark.parametrize("retry_join", [None, {}, [{}], [None], [{"leader_api_addr": None}]])
+def test_nulls_and_an_empty_retry_join_are_unset(retry_join):
+    document = {
+        "storage": {"raft": {"path": "/data", "node_id": "one", "trailing_logs": None, "retry_join": retry_join}},
+        "listener": {"tcp": {"tls_disable": True, "address": None, "telemetry": None}},
+        "cluster_addr": "https://a:8201",
+        **dict.fromkeys(("cluster_name", "ui", "max_lease_ttl", "seal", "telemetry", "service_registration", "audit")),
+    }
+    assert parse_config(json.dumps(document)) == parse_config(BASE)

@@ -5,16 +5,13 @@ from typing import Any
 
 from strongroom_node.config.decode import SettingReaders, build_dataclass_readers, decode_block, iter_stanzas
 from strongroom_node.config.report import NoticeCollector, suggest_name
-from strongroom_node.hcl import Block, HCLError, Kind, Literal, ObjectValue
+from strongroom_node.config.values import is_null
+from strongroom_node.hcl import Block, HCLError, ObjectValue
 
 
 def drop_items(body: ObjectValue, names: Collection[str] = ()) -> ObjectValue:
     """Return a block without the named items and without nulls, which generated JSON uses for unset values."""
-    items = tuple(
-        item
-        for item in body.items
-        if item.name.lower() not in names and not (isinstance(item.value, Literal) and item.value.kind is Kind.NULL)
-    )
+    items = tuple(item for item in body.items if item.name.lower() not in names and not is_null(item.value))
     return ObjectValue(items, body.offset, body.source, body.is_json)
 
 
