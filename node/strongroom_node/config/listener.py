@@ -154,9 +154,11 @@ class ListenerConfig:
     x_forwarded_for_hop_skips: int = setting(values.read_integer, 0)
     """The number of addresses to skip at the end of `X-Forwarded-For`."""
     x_forwarded_for_reject_not_present: bool = setting(values.read_boolean, default=True)
-    """If proxies are authorized, respond with 400 to a request without `X-Forwarded-For`."""
+    """If proxies are authorized, respond with 400 to a request without `X-Forwarded-For`. Unless this is set
+    explicitly, the node's status and the requests of joining nodes are exempt."""
     x_forwarded_for_reject_not_authorized: bool = setting(values.read_boolean, default=True)
-    """If proxies are authorized, respond with 400 to `X-Forwarded-For` from any other peer, instead of ignoring it."""
+    """If proxies are authorized, respond with 400 to `X-Forwarded-For` from any other peer, instead of ignoring it.
+    Unless this is set explicitly, the node's status and the requests of joining nodes are exempt."""
     x_forwarded_for_client_cert_header: str = setting(values.read_string, "")
     """The header in which the authorized proxies pass on a client's certificate. Their own TLS client certificates
     then identify no client."""
@@ -220,12 +222,20 @@ class ListenerConfig:
         """Return the port that a TCP listener binds."""
         return split_address(self.address)[1]
 
+    def is_explicit(self, name: str) -> bool:
+        """Return whether the stanza has a value for a setting that is not secret."""
+        return any(key.lower() == name and value is not None for key, value in self.sanitized.items())
+
 
 _READERS: Final = build_dataclass_readers(ListenerConfig)
 _NESTED_BLOCKS: Final[dict[str, type[Any]]] = {
     "telemetry": ListenerTelemetry,
     "profiling": ListenerProfiling,
     "inflight_requests_logging": ListenerInFlightLogging,
+}
+_FORWARDED_FOR_REJECTIONS: Final = {
+    "x_forwarded_for_reject_not_present": "without X-Forwarded-For",
+    "x_forwarded_for_reject_not_authorized": "with X-Forwarded-For from other peers",
 }
 _PKI_SIGN_PATH: Final = re.compile(r"[^/\s](\S*[^/\s])?/sign/[^/\s]+")
 _DEFAULT_ADDRESSES: Final = {"tcp": "127.0.0.1:8200", "unix": "/run/vault.sock"}
@@ -254,6 +264,7 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
         **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k.lower() not in _SECRET_SETTINGS}
     )
     _check_listener(listener, block.position)
+    _warn_of_default_rejections(listener, block, collector)
     for key in listener.custom_response_headers:
         if key != "default" and key.startswith("default"):  # no error, because earlier releases accept such a key
             collector.warn(f'custom_response_headers: "{key}" has no effect; did you mean "default"?', block.position)
@@ -261,6 +272,15 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
         return _apply_defaults(listener)
     except AddressInvalid as error:
         raise HCLError(block.position, str(error)) from None
+
+
+def _warn_of_default_rejections(listener: ListenerConfig, block: Block, collector: NoticeCollector) -> None:
+    for name, requests in _FORWARDED_FOR_REJECTIONS.items():
+        if listener.x_forwarded_for_authorized_addrs and not listener.is_explicit(name):
+            effect = f"requests {requests} get 400, except for the node's status and joining nodes"
+            collector.warn(
+                f"{name} is not set, so {effect}; set it to false to serve them, as Vault does", block.position
+            )
 
 
 def _filter_cipher_suites(suites: tuple[str, ...], block: Block, collector: NoticeCollector) -> tuple[str, ...]:

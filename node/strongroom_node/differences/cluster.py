@@ -41,6 +41,16 @@ NODE_CERTIFICATE: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+DIRECT_REQUEST: Final = Difference(
+    request="A request that bypasses the proxies in `x_forwarded_for_authorized_addrs`",
+    strongroom="400, except for the node's status and joining nodes. To serve it, set "
+    "`x_forwarded_for_reject_not_present` and `x_forwarded_for_reject_not_authorized` to `false`",
+    vault="Served",
+    openbao="Served",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 REKEY_BATCH_TOKENS: Final = Difference(
     request="Use a batch token after a rekey",
     strongroom="Rejected. A rekey also replaces [the other keys that a member "

@@ -82,6 +82,10 @@ class ForwardedFor:
     """The header that replaces these proxies' own TLS client certificates."""
     certificate_decoders: tuple[str, ...] = ()
     """The steps from that header to DER. Without any, a proxy's requests have no client certificate."""
+    exempts_absent: bool = False
+    """Whether status and join requests are exempt from `rejects_absent`."""
+    exempts_unauthorized: bool = False
+    """Whether status and join requests are exempt from `rejects_unauthorized`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,6 +134,8 @@ def build_listener_settings(config: ListenerConfig, default_request_timeout_seco
             config.x_forwarded_for_reject_not_authorized,
             config.x_forwarded_for_client_cert_header,
             resolve_certificate_decoders(config),
+            exempts_absent=not config.is_explicit("x_forwarded_for_reject_not_present"),
+            exempts_unauthorized=not config.is_explicit("x_forwarded_for_reject_not_authorized"),
         ),
         timeouts=_build_timeouts(config),
         json_limits=_build_json_limits(config),

@@ -5,7 +5,9 @@ from ipaddress import ip_network
 import pytest
 from support.harness.edge import edge, message
 
+from strongroom_node.config.load import load_config
 from strongroom_node.http.settings import ForwardedFor
+from strongroom_node.server.listeners import build_listener_settings
 
 STS = "max-age=31536000; includeSubDomains"
 
@@ -61,3 +63,28 @@ async def test_uninitialized_node_rejects_a_join_request_from_a_remote_client():
             forwarded = f"X-Forwarded-For: {address}"
             response = await client.request(message("POST", "/v1/sys/storage/raft/join", forwarded, body=join))
             assert (response.status, "192.0.2.9" in response.errors[0]) == (status, False)
+
+
+@pytest.mark.parametrize("value", [None, "true", "false"])
+@pytest.mark.parametrize(("rule", "headers"), [("not_present", []), ("not_authorized", ["X-Forwarded-For: 192.0.2.7"])])
+async def test_default_rejection_warns_and_exempts_only_status_and_join_requests(rule, headers, value, tmp_path):
+    name = f"x_forwarded_for_reject_{rule}"
+    settings = 'tls_disable = true x_forwarded_for_authorized_addrs = "192.0.2.1"' + (
+        f" {name} = {value}" if value else ""
+    )
+    file = tmp_path / "server.hcl"
+    file.write_text(f'storage "inmem" {{}} listener "tcp" {{ {settings} }}')
+    loaded = load_config([file], {})
+    assert any(name in str(notice) for notice in loaded.notices) == (value is None)
+    async with edge(forwarded_for=build_listener_settings(loaded.config.listeners[0], 60).forwarded_for) as node:
+
+        async def is_rejected(path, *other_headers):
+            response = await (await node.connect()).get(f"/v1/{path}", *headers, *other_headers)
+            return response.status == 400 and name in response.errors[0]
+
+        for path in ("sys/health?standbyok=true", "sys/seal-status", "sys/storage/raft/bootstrap/challenge"):
+            assert await is_rejected(path) == (value == "true")
+            assert await is_rejected(path, "X-Vault-Inline-Auth-Path: auth/a/login") == (value != "false")
+        for path in ("auth/a/login", "kv/sys/health", "sys/health/a", "sys/unseal", "sys/storage/raft/join"):
+            assert await is_rejected(path) == (value != "false")
+        assert all(request.remote_address == "127.0.0.1" for request in node.core.requests)

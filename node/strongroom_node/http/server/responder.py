@@ -104,7 +104,7 @@ class Responder(ABC):
                 certificates = resolve_client_certificates(
                     remote[0], certificates, head.headers, settings.forwarded_for
                 )
-                remote = resolve_client_address(remote, head.headers, settings.forwarded_for)
+                remote = resolve_client_address(remote, head.headers, settings.forwarded_for, head.target)
             if not head.target.startswith(API_PREFIX) and (page := serve_ui(self._ui_assets, head, self.components)):
                 return page
             path, query = split_target(head.target)
