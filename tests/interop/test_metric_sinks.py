@@ -38,7 +38,8 @@ SHARED_METRICS = """
     raft.leader.dispatchLog raft.leader.dispatchNumLogs raft.peers raft.state.candidate raft.state.leader
     raft_storage.stats.applied_index raft_storage.stats.commit_index raft_storage.stats.fsm_pending route.create.kv-
     route.read.kv- route.update.auth-token- runtime.alloc_bytes runtime.num_goroutines runtime.sys_bytes
-    runtime.total_gc_pause_ns runtime.total_gc_runs token.count token.creation
+    runtime.total_gc_pause_ns runtime.total_gc_runs token.count token.creation core.response_status_code
+    secret.kv.count token.count.by_auth token.count.by_policy token.count.by_ttl
 """
 EXPORTER_VERSION = "v0.28.0"
 

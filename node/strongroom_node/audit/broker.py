@@ -83,6 +83,8 @@ class AuditBroker:
         writer: RecordWriter,
         headers: Callable[[], dict[str, Any]],
         now: Callable[[], float] = time.time,
+        *,
+        record_duration: Callable[[str, float], None] = lambda _metric, _seconds: None,
     ) -> None:
         """Set up the broker. `headers` returns the audited request headers by lowercase name, with their HMAC flag."""
         self.writer = writer
@@ -91,6 +93,7 @@ class AuditBroker:
         self._table = table
         self._get_audited_headers = headers
         self._now = now
+        self._record_duration = record_duration
         self._devices: Mapping[str, AuditDevice] = {}
         self._builders: dict[str, EntryBuilder] = {}
         self._epoch: int | None = None  # the store's epoch (its change counter) at the last check of the devices
@@ -121,6 +124,7 @@ class AuditBroker:
 
         Call this right after `is_enabled` returned true. Raises AuditFailed if the entry cannot be stored.
         """
+        started_at = time.perf_counter()
         audit_state = request.audited = _RequestAuditState(self._builders, self._get_timestamp())
         future = audit_state.future = self._queue_entries(audit_state, request)
         if has_side_effects:
@@ -128,6 +132,7 @@ class AuditBroker:
                 await _wait_until_durable(audit_state, future)
             except AuditWriteFailed as write_error:
                 raise self._record_request_failure(write_error) from write_error
+        self._record_duration("audit.log_request", time.perf_counter() - started_at)
 
     async def require_writable(self, request: Request) -> None:
         """Raise AuditFailed if the spool would reject a request's entry now, without storing one."""
@@ -150,10 +155,12 @@ class AuditBroker:
             isinstance(error, AuditFailed) or (audit_state is None and _is_exempt_from_audit(error))
         ):
             return
+        started_at = time.perf_counter()
         now = self._get_timestamp()
         error_text = "" if error is None else _format_error(error)
         if audit_state is None:  # the request was rejected before it was audited
             audit_state = _RequestAuditState(self._load_builders(), now, error_text)
+            self._record_duration("audit.log_request", time.perf_counter() - started_at)
         audit_state.response_entry = now, error_text, response
         future = self._queue_entries(audit_state, request)
         try:
@@ -163,6 +170,7 @@ class AuditBroker:
             if isinstance(write_error, AuditWriteTimedOut):
                 raise ResponseAuditTimedOut from write_error
             raise AuditFailed(RESPONSE_WITHHELD) from write_error
+        self._record_duration("audit.log_response", time.perf_counter() - started_at)
 
     # --- batching: building the entries of one event loop iteration together halves their cost
 

@@ -95,6 +95,8 @@ class AuditManager:
         now: Callable[[], float],
         restrictions: DeviceRestrictions,
         disk_watch: DiskWatch | None = None,
+        *,
+        record_duration: Callable[[str, float], None] = lambda _metric, _seconds: None,
     ) -> None:
         """Create the components. `directory` is the storage directory, or None for a temporary spool.
 
@@ -117,7 +119,7 @@ class AuditManager:
         )
         self.writer.on_failing.append(self._wake_idle_maintenance)
         self.worker_spools = WorkerSpoolCollector(self.spool, self.writer)
-        self.broker = AuditBroker(self.table, self.writer, headers, now)
+        self.broker = AuditBroker(self.table, self.writer, headers, now, record_duration=record_duration)
         self._deliveries: dict[str, tuple[DeviceDelivery, asyncio.Task[None]]] = {}
         self._reconciled_devices: Mapping[str, AuditDevice] = {}
         self._devices_by_id: Mapping[str, AuditDevice] = {}

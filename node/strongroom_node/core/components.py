@@ -144,7 +144,7 @@ def build_components(node: NodeServices, deps: NamespaceDependencies) -> Compone
     plugins = PluginCatalog(scope, services, node.installed_plugins)
     router.on_all_closed.append(services.external_keys.close_backends)
     secrets = LeasedSecrets(mounts, router, node.takeover_hold)
-    leases = LeaseStore(scope, index, tokens, now, secrets, on_deleted=LeaseEventSender(node.event_log, namespace, now))
+    leases = _build_lease_store(node, deps, index, tokens, secrets)
     task_runner = TaskRunner(services.tasks, secrets.run_task, now, node.monotonic, hold=secrets)
     expiration = ExpirationWorker(leases, tokens, index, task_runner, now, deps.schedule_expiration)
     support = CoreTokenSupport(mounts, router, policies, identity, authorizers, expiration, deps.descendants)
@@ -239,6 +239,15 @@ def _build_policy_stores(node: NodeServices, deps: NamespaceDependencies) -> tup
     offload = PoolShare(node.policy_pool, tenant).run
     policies = PolicyStore(scope, node.now, node.policy_budgets, has_root=is_root, offload=offload, tenant=tenant)
     return policies, IdentityStore(scope, node.now, node.entity_budget, deps.list_ancestor_views("identity/"), tenant)
+
+
+def _build_lease_store(
+    node: NodeServices, deps: NamespaceDependencies, index: LeaseIndex, tokens: TokenStore, secrets: LeasedSecrets
+) -> LeaseStore:
+    sender = LeaseEventSender(node.event_log, deps.namespace, node.now)
+    return LeaseStore(
+        deps.scope, index, tokens, node.now, secrets, on_deleted=sender, record_duration=node.metrics.record_duration
+    )
 
 
 def _build_wrapping(

@@ -65,7 +65,7 @@ class NodeServices:
         self.monotonic = monotonic
         self.is_time_disputed = is_time_disputed
         self.takeover_hold = TakeoverHold(barrier)
-        self.quotas = QuotaStore(barrier, now, buckets)
+        self.quotas = QuotaStore(barrier, now, buckets, record_violation=metrics.record_quota_violation)
         create_pool = partial(ThreadPool, record_rejection=metrics.record_overload_rejection, monotonic=monotonic)
         self.engine_pool = create_pool("engine", ENGINE_THREADS)
         self.long_work_pool = create_pool("long", ENGINE_THREADS)

@@ -17,16 +17,16 @@ FOREGROUND_DELAY_FACTOR: Final = 0.0
 
 
 async def iter_key_pages(
-    view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR
+    view: StorageView, path: str, delay_factor: float = BACKGROUND_DELAY_FACTOR, *, page_size: int = PAGE_SIZE
 ) -> AsyncIterator[list[str]]:
     """Yield the keys below a path in sorted pages. The delay after a page is `delay_factor` times its duration."""
     after = ""
     while True:
         started_at = time.perf_counter()
-        keys = view.walk(path, after, PAGE_SIZE)
+        keys = view.walk(path, after, page_size)
         if keys:
             yield keys
-        if len(keys) < PAGE_SIZE:
+        if len(keys) < page_size:
             return
         after = keys[-1]
         await asyncio.sleep((time.perf_counter() - started_at) * delay_factor)

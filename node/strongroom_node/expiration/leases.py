@@ -48,10 +48,12 @@ class LeaseStore:
         secrets: SecretRevoker,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         on_deleted: OnDeleted | None = None,
+        *,
+        record_duration: Callable[[str, float], None] = lambda _metric, _seconds: None,
     ) -> None:
         self.now = now
         self.secrets = secrets
-        self.revoker = LeaseRevoker(index, now, secrets, sleep, on_deleted)
+        self.revoker = LeaseRevoker(index, now, secrets, sleep, on_deleted, record_duration=record_duration)
         self._index = index
         self._view = scope.view("lease/")
         self._tokens = tokens

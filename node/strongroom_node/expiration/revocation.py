@@ -6,6 +6,7 @@ revocation, but waits in the store until its external system is reachable and ha
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, Protocol, TypeVar
 
@@ -90,8 +91,11 @@ class LeaseRevoker:
         secrets: SecretRevoker,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         on_deleted: OnDeleted | None = None,
+        *,
+        record_duration: Callable[[str, float], None],
     ) -> None:
         self._on_deleted = on_deleted
+        self._record_duration = record_duration
         self._index = index
         self._now = now
         self._secrets = secrets
@@ -124,6 +128,7 @@ class LeaseRevoker:
         Set `skip_creation_wait` if `claim_intents` has already waited for the intents.
         Raises StorageError if this node cannot continue.
         """
+        started_at = time.perf_counter()
         candidates = [lease for lease in leases if lease.id not in self._running]
         completion: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._running.update((lease.id, completion) for lease in candidates)
@@ -149,6 +154,9 @@ class LeaseRevoker:
                 del self._running[lease.id]
             self._index.evict_cached(candidates)
             completion.set_result(None)
+        for lease in claimed_leases:
+            if lease.intent is None:
+                self._record_duration("expire.revoke", time.perf_counter() - started_at)
         for error in errors:
             if error is not None and is_fatal_error(error):
                 raise error

@@ -108,11 +108,19 @@ def _decode_changes(value: bytes) -> QuotaChanges:
 class QuotaStore:
     """The stored rate limits, cached until the quota generation (a counter of changes to quota records) increases."""
 
-    def __init__(self, barrier: Barrier, now: Callable[[], float], buckets: RateLimitBuckets) -> None:
+    def __init__(
+        self,
+        barrier: Barrier,
+        now: Callable[[], float],
+        buckets: RateLimitBuckets,
+        *,
+        record_violation: Callable[[str], None] = lambda _name: None,
+    ) -> None:
         """Create the store, which loads on first use. `buckets` may be shared with other processes."""
         self._barrier = barrier
         self._view = barrier.view("sys/quota/")
         self._now = now
+        self._record_violation = record_violation
         self._generation = -1
         self._store_replacement_count = -1
         """How often the entire store had been replaced, for example by a snapshot, at the last load."""
@@ -265,6 +273,7 @@ class QuotaStore:
         )
         if decision.allowed or (group == SHARED_GROUP and full_path.startswith(_REMEDY_PATHS)):
             return
+        self._record_violation(rule.name)
         headers = {"Retry-After": str(max(1, math.ceil(decision.retry_after_seconds)))}
         if self._config.enable_rate_limit_response_headers:
             headers["X-Ratelimit-Limit"] = f"{rate:g}"

@@ -17,6 +17,7 @@ from strongroom_node.core.mounts.connections import STATE_REJECTED, STATE_UNREAC
 from strongroom_node.expiration.key_scan import count_keys, iter_key_pages
 from strongroom_node.lease_index.index import POSTPONED_INDEX, build_external_system_key
 from strongroom_node.runtime.cluster.file import FileBackend
+from strongroom_node.runtime.usage_breakdown import scan_breakdown
 from strongroom_node.telemetry.metrics import MetricReading, Metrics
 from strongroom_node.telemetry.series import INTERVAL_SECONDS, Labels
 from strongroom_storage.errors import StorageError
@@ -109,6 +110,9 @@ class UsageCollector:
         """Set up the task without starting it."""
         self._core = core
         self._metrics = metrics
+        self._breakdown: list[MetricReading] = []
+        # Dashboards sum these gauges over all nodes, so a node that steps down must stop reporting them.
+        metrics.collectors.append(lambda: self._breakdown if core.is_active else ())
 
     async def run(self) -> None:
         """End each aggregation interval and schedule usage scans, until canceled."""
@@ -135,8 +139,13 @@ class UsageCollector:
         """Refresh the usage gauges. The previous values remain if the barrier is sealed meanwhile."""
         try:
             self._metrics.usage = [reading async for reading in self._scan_usage()]
+            self._breakdown = await self._scan_breakdown() if self._core.is_active else []
         except StorageError as error:
             _log.debug("usage gauge collection failed", error=type(error).__name__)
+
+    async def _scan_breakdown(self) -> list[MetricReading]:
+        components = self._core.components
+        return await scan_breakdown(components.scope, components.mounts.all(), self._metrics.settings.series_max)
 
     async def _scan_usage(self) -> AsyncIterator[MetricReading]:
         barrier = self._core.components.barrier

@@ -152,6 +152,7 @@ class ServerNode:
         self.listeners: list[Listener] = []
         self._clock = NodeClock()
         self._connections_max = self._compute_connections_max()
+        self._cluster_name = self.config.cluster_name or "unknown"
         metrics_settings = build_metrics_settings(self.config.telemetry, get_hostname())
         self.metrics = Metrics(metrics_settings, get_cluster_name=self._read_cluster_name, pids=self._list_pids)
         seal, old_seal = create_seals(self.config.seals, self.metrics, defer_errors=True)
@@ -271,11 +272,14 @@ class ServerNode:
             await self.workers.run()
 
     def _read_cluster_name(self) -> str:
+        """Return the label `cluster`. A sealed node uses the last known name, because alerts select by it."""
         components = self.core.components
-        return "" if components.barrier.is_sealed else str(components.settings.read("cluster").get("name", ""))
+        if not components.barrier.is_sealed:
+            self._cluster_name = components.settings.read("cluster").get("name") or self._cluster_name
+        return self._cluster_name
 
     def _read_node_labels(self) -> dict[str, str]:
-        return {"cluster": self._read_cluster_name() or self.config.cluster_name, "peer_id": self.core.cluster.node_id}
+        return {"cluster": self._read_cluster_name(), "peer_id": self.core.cluster.node_id}
 
     # --- lifecycle
 

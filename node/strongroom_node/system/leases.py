@@ -71,13 +71,14 @@ def _require_list_permission(engine: "SystemEngine", request: Request, path: str
 async def renew_lease(engine: "SystemEngine", request: Request) -> Response | None:
     """Renew a secret's lease."""
     increment = max(0.0, request.get("increment", 0.0))
-    return await engine.components.leases.renew(
-        _parse_lease_id(request),
-        increment,
-        engine.components.secrets.renew,
-        engine.components.router.get_mount_ttl_limits,
-        engine.components.secrets.extend_expiry,
-    )
+    with engine.components.metrics.measure_duration("expire.renew"):
+        return await engine.components.leases.renew(
+            _parse_lease_id(request),
+            increment,
+            engine.components.secrets.renew,
+            engine.components.router.get_mount_ttl_limits,
+            engine.components.secrets.extend_expiry,
+        )
 
 
 async def revoke_lease(engine: "SystemEngine", request: Request) -> Response | None:

@@ -60,13 +60,15 @@ def _describe_policy(policy: StoredPolicy, text_key: str) -> dict[str, Any]:
 
 async def read_policy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy."""
-    policy = engine.components.policies.read(request.get("name"))
+    with engine.components.metrics.measure_duration("policy.get_policy"):
+        policy = engine.components.policies.read(request.get("name"))
     return None if policy is None else Response(data=_describe_policy(policy, "policy"))
 
 
 async def read_policy_legacy(engine: "SystemEngine", request: Request) -> Response | None:
     """Return an ACL policy in the legacy format, with its text under `rules`."""
-    policy = engine.components.policies.read(request.get("name"))
+    with engine.components.metrics.measure_duration("policy.get_policy"):
+        policy = engine.components.policies.read(request.get("name"))
     return None if policy is None else build_top_level_response(_describe_policy(policy, "rules"))
 
 
@@ -115,7 +117,8 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
     name: str = request.get("name")
     settings = PolicySettings(_parse_expiry(request, engine.components.now()), request.get("cas_required", False))
     cas = None if request.data.get("cas") in ("", None) else request.get("cas")  # both would be converted to 0
-    policy = await engine.components.policies.write(name, text, settings, cas)
+    with engine.components.metrics.measure_duration("policy.set_policy"):
+        policy = await engine.components.policies.write(name, text, settings, cas)
     response.warnings += [*policy.warnings, *_list_unknown_name_warnings(engine.components.identity, policy)]
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
@@ -124,7 +127,8 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
 
 async def delete_policy(engine: "SystemEngine", request: Request) -> None:
     """Delete an ACL policy. Tokens keep its name, which then grants nothing."""
-    await engine.components.policies.delete(request.get("name"))
+    with engine.components.metrics.measure_duration("policy.delete_policy"):
+        await engine.components.policies.delete(request.get("name"))
 
 
 async def list_password_policies(engine: "SystemEngine", _request: Request) -> Response | None:

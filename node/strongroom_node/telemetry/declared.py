@@ -38,8 +38,12 @@ DECLARED: Final = (
         (_DEVICE_LABEL,),
     ),
     MetricDeclaration(
+        "audit.log_request", "summary", "Milliseconds to audit a request; a read does not wait for the disk here"
+    ),
+    MetricDeclaration(
         "audit.log_request_failure", "counter", "Requests rejected because their audit record could not be written"
     ),
+    MetricDeclaration("audit.log_response", "summary", "Milliseconds until the audit record of a response is durable"),
     MetricDeclaration(
         "audit.log_response_failure", "counter", "Responses withheld because their audit record could not be written"
     ),
@@ -205,6 +209,9 @@ DECLARED: Final = (
     MetricDeclaration("core.recovery_keys_missing", "gauge", "1 while a cluster with auto-unseal has no recovery keys"),
     MetricDeclaration("core.replication.dr.primary", "gauge", "1 on a DR primary"),
     MetricDeclaration("core.replication.dr.secondary", "gauge", "1 on a DR secondary"),
+    MetricDeclaration(
+        "core.response_status_code", "counter", "HTTP responses, including those to health checks", ("code", "type")
+    ),
     MetricDeclaration("core.step_down", "summary", "Milliseconds to transfer leadership"),
     MetricDeclaration("core.unsealed", "gauge", "1 while the node is unsealed", ("cluster",)),
     MetricDeclaration("disk.free_bytes", "gauge", "Free space in the storage directory"),
@@ -215,6 +222,10 @@ DECLARED: Final = (
         "expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"
     ),
     MetricDeclaration("expire.num_leases", "gauge", "Leases"),
+    MetricDeclaration("expire.renew", "summary", "Milliseconds to renew a secret's lease"),
+    MetricDeclaration(
+        "expire.revoke", "summary", "Milliseconds to revoke a secret's lease, on request or at its expiry"
+    ),
     MetricDeclaration("ha.duplicate_node", "counter", "Rejected attempts of a member's copy to join this node"),
     MetricDeclaration(
         "ha.rpc.client.forward", "summary", "Milliseconds to forward a request to the active node and get its response"
@@ -226,6 +237,12 @@ DECLARED: Final = (
     MetricDeclaration("ha.rpc.client.forward.unknown", "counter", "Forwarded requests with an unknown outcome"),
     MetricDeclaration(
         "ha.rpc.server.forward.in_flight", "gauge", "Requests in flight that other nodes have forwarded to this node"
+    ),
+    MetricDeclaration(
+        "identity.entity.alias.count",
+        "gauge",
+        "Entity aliases of an auth method of the root namespace, on the active node",
+        ("auth_method", "cluster", "mount_point", "namespace"),
     ),
     MetricDeclaration("identity.num_entities", "gauge", "Entities", ("cluster",)),
     MetricDeclaration(
@@ -254,12 +271,18 @@ DECLARED: Final = (
         "Unix time at which an issuer that a mount of the root namespace uses expires, on the active node",
         ("issuer", "mount"),
     ),
+    MetricDeclaration("policy.delete_policy", "summary", "Milliseconds to delete an ACL policy"),
+    MetricDeclaration("policy.get_policy", "summary", "Milliseconds to read an ACL policy through the API"),
+    MetricDeclaration("policy.set_policy", "summary", "Milliseconds to write an ACL policy"),
     MetricDeclaration("postgresql.log.bytes", "gauge", "Bytes of the log since the last snapshot, on the active node"),
     MetricDeclaration(
         "problems",
         "gauge",
         "Current problems of this node, and on the active node also those of the cluster",
         ("code", "mount", "node", "severity", "subject"),
+    ),
+    MetricDeclaration(
+        "quota.rate_limit.violation", "counter", "Requests that a rate limit quota rejected", ("cluster", "name")
     ),
     MetricDeclaration("raft.apply", "counter", "Commands proposed on this node"),
     MetricDeclaration("raft.apply.refused", "counter", "Commands rejected without effect"),
@@ -342,7 +365,7 @@ DECLARED: Final = (
         "runtime.loop.stall", "summary", "Milliseconds of each event loop stall over 100 ms, in any process"
     ),
     MetricDeclaration("runtime.num_goroutines", "gauge", "Event loop tasks and threads"),
-    MetricDeclaration("runtime.sys_bytes", "gauge", "Address space of all processes of the node"),
+    MetricDeclaration("runtime.sys_bytes", "gauge", "Resident memory of all processes of the node"),
     MetricDeclaration("runtime.total_gc_pause_ns", "gauge", "Nanoseconds spent in garbage collection"),
     MetricDeclaration("runtime.total_gc_runs", "gauge", "Garbage collection runs"),
     MetricDeclaration(
@@ -360,6 +383,12 @@ DECLARED: Final = (
     MetricDeclaration("seal.unsealed_by_recovery_keys", "gauge", "1 from a recovery unseal until a seal change"),
     MetricDeclaration("seal.wrapped", "gauge", "1 if a seal wraps the current root key", ("seal_wrapper_name",)),
     MetricDeclaration(
+        "secret.kv.count",
+        "gauge",
+        "Secrets in a KV mount of the root namespace, on the active node",
+        ("cluster", "mount_point", "namespace"),
+    ),
+    MetricDeclaration(
         "secrets_sync.delay", "summary", "Milliseconds from a change to its delivery", ("destination_type",)
     ),
     MetricDeclaration(
@@ -368,6 +397,24 @@ DECLARED: Final = (
     MetricDeclaration("store.allocated_bytes", "gauge", "Size of the store's file, including its free pages"),
     MetricDeclaration("store.used_bytes", "gauge", "Size of the store's pages that hold records"),
     MetricDeclaration("token.count", "gauge", "Service tokens", ("cluster",)),
+    MetricDeclaration(
+        "token.count.by_auth",
+        "gauge",
+        "The root namespace's service tokens by auth method, on the active node",
+        ("auth_method", "cluster", "namespace"),
+    ),
+    MetricDeclaration(
+        "token.count.by_policy",
+        "gauge",
+        "The root namespace's service tokens by policy, on the active node",
+        ("cluster", "namespace", "policy"),
+    ),
+    MetricDeclaration(
+        "token.count.by_ttl",
+        "gauge",
+        "The root namespace's service tokens by initial TTL, on the active node; +Inf includes those without one",
+        ("cluster", "creation_ttl", "namespace"),
+    ),
     MetricDeclaration(
         "token.creation",
         "counter",

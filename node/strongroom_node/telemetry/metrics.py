@@ -10,7 +10,9 @@ import socket
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from typing import Final
 
 from strongroom_node.sdk.request import Operation, Request
@@ -27,6 +29,8 @@ TENANT_MOUNT_LABEL: Final = "sys/namespaces/"
 
 _MILLISECONDS_PER_SECOND: Final = 1000.0
 _OPEN_METRICS_CONTENT_TYPE: Final = "application/openmetrics-text"
+_LABELED_STATUSES: Final = frozenset({*HTTPStatus, 472, 473, 530})
+"""The statuses with their own series. A caller can choose the status of `sys/health`, and could reach the limit."""
 
 
 _TTL_BUCKETS: Final = (
@@ -72,10 +76,13 @@ class Metrics:
         self._counters: dict[str, BoundedSeries[Labels, Counter]] = defaultdict(lambda: BoundedSeries(Counter, limit))
         self._summaries: dict[str, BoundedSeries[Labels, Summary]] = defaultdict(lambda: BoundedSeries(Summary, limit))
         self._gauges: dict[str, dict[Labels, float]] = defaultdict(dict)
+        # Every request uses these series, so their labels are validated only once.
+        self._timers: dict[str, Summary] = {}
+        self._responses: dict[int, Counter] = {}
 
     # --- counting
 
-    def counter(self, name: str, **labels: str) -> Counter:
+    def counter(self, name: str, /, **labels: str) -> Counter:
         """Return the counter for a declared name and labels. Series beyond `series_max` are not exported."""
         return self._counters[name].get(_normalize_labels(name, labels)) or Counter()
 
@@ -86,6 +93,31 @@ class Metrics:
     def gauge(self, name: str, value: float, **labels: str) -> None:
         """Set a gauge. Prefer `collectors` for a value that can be read at any time."""
         self._gauges[name][_normalize_labels(name, labels)] = value
+
+    def record_duration(self, name: str, duration_seconds: float) -> None:
+        """Add an observation to a summary without labels. Unlike `summary`, this works in a worker too."""
+        timer = self._timers.get(name) or self._timers.setdefault(name, self.summary(name))
+        timer.observe(duration_seconds * _MILLISECONDS_PER_SECOND)
+
+    @contextmanager
+    def measure_duration(self, name: str) -> Iterator[None]:
+        """Record the duration of a block, also if it fails."""
+        started_at = time.perf_counter()
+        try:
+            yield
+        finally:
+            self.record_duration(name, time.perf_counter() - started_at)
+
+    def record_response(self, status: int, count: int = 1) -> None:
+        """Count HTTP responses."""
+        if status not in self._responses:
+            code = str(status) if status in _LABELED_STATUSES else "other"
+            self._responses[status] = self.counter("core.response_status_code", code=code, type=f"{status // 100}xx")
+        self._responses[status].value += count
+
+    def record_quota_violation(self, name: str, count: int = 1) -> None:
+        """Count requests that the rate limit quota `name` has rejected."""
+        self.counter("quota.rate_limit.violation", name=name).add(count)
 
     def record_completed_request(self, request: Request, response: Response | None, duration_seconds: float) -> None:
         """Record a completed request. `response` is None if it failed."""

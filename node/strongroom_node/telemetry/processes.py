@@ -14,17 +14,16 @@ _PER_PROCESS_METRICS: Final = frozenset({"process_start_time_seconds", "process_
 """Metrics that must not be summed across processes."""
 
 
-def read_memory_bytes(pids: Iterable[int]) -> tuple[int, int]:
-    """Return the total virtual and resident memory, skipping processes that have exited."""
-    virtual_bytes = resident_bytes = 0
+def read_resident_bytes(pids: Iterable[int]) -> int:
+    """Return the total resident memory, skipping processes that have exited."""
+    resident_bytes = 0
     for pid in pids:
         try:
             sizes = Path(f"/proc/{pid}/statm").read_text().split()
         except OSError:
             continue
-        virtual_bytes += int(sizes[0]) * _PAGE_BYTES
         resident_bytes += int(sizes[1]) * _PAGE_BYTES
-    return virtual_bytes, resident_bytes
+    return resident_bytes
 
 
 def collect_process_metrics(pids: Iterable[int]) -> list["Metric"]:

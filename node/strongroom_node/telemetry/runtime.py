@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from strongroom_node.telemetry.metrics import MetricReading
-from strongroom_node.telemetry.processes import read_memory_bytes
+from strongroom_node.telemetry.processes import read_resident_bytes
 
 
 class RuntimeMetrics:
@@ -36,8 +36,8 @@ class RuntimeMetrics:
         yield MetricReading("runtime.total_gc_runs", runs)
         yield MetricReading("runtime.total_gc_pause_ns", self._pause_ns)
         yield MetricReading("runtime.num_goroutines", threading.active_count() + len(_list_tasks()))
-        virtual_bytes, resident_bytes = read_memory_bytes(self._pids())
-        yield MetricReading("runtime.sys_bytes", virtual_bytes)
+        resident_bytes = read_resident_bytes(self._pids())
+        yield MetricReading("runtime.sys_bytes", resident_bytes)
         yield MetricReading("runtime.alloc_bytes", resident_bytes)
 
     def _on_collection(self, phase: str, _info: dict[str, Any]) -> None:

@@ -22,10 +22,16 @@ _LABEL_ORDER: Final = {
     "core.replication.dr.primary": ("cluster",),
     "core.replication.dr.secondary": ("cluster",),
     "expire.leases.by_expiration": ("expiring", "cluster"),
+    "identity.entity.alias.count": ("namespace", "auth_method", "mount_point", "cluster"),
+    "quota.rate_limit.violation": ("name", "cluster"),
     "raft_storage.stats.applied_index": ("peer_id", "cluster"),
     "raft_storage.stats.commit_index": ("peer_id", "cluster"),
     "raft_storage.stats.fsm_pending": ("peer_id", "cluster"),
+    "secret.kv.count": ("namespace", "mount_point", "cluster"),
     "token.count": ("namespace", "cluster"),
+    "token.count.by_auth": ("namespace", "auth_method", "cluster"),
+    "token.count.by_policy": ("namespace", "policy", "cluster"),
+    "token.count.by_ttl": ("namespace", "creation_ttl", "cluster"),
     "token.creation": ("namespace", "auth_method", "mount_point", "creation_ttl", "token_type", "cluster"),
 }
 """Vault's labels, where ours differ or are in another order. In statsd, their values are part of the name."""
@@ -45,11 +51,8 @@ class StatsdEncoder:
         self._default_labels = {"namespace": "root"}
 
     def update_default_labels(self, labels: Mapping[str, str]) -> None:
-        """Set the values of labels that a series lacks. An empty value keeps the previous one.
-
-        A sealed node cannot read its cluster's name, but must report `core.unsealed` in the same series.
-        """
-        self._default_labels |= {label: value for label, value in labels.items() if value}
+        """Set the values of labels that a series lacks."""
+        self._default_labels |= labels
 
     def encode(self, families: Iterable[MetricFamily], *, includes_idle_counters: bool = True) -> Iterator[str]:
         """Yield gauges, and the increases and observations since the last call. `families` have no prefix yet."""
@@ -59,7 +62,7 @@ class StatsdEncoder:
                 continue
             for point in family.points:
                 key = (family.name, point.labels)
-                # A counter continues when sealing or unsealing changes its cluster label.
+                # A counter continues when the first unseal changes its cluster label.
                 series = (family.name, tuple(label for label in point.labels if label[0] != "cluster"))
                 totals[series] = point.count if family.kind == "summary" else point.value
                 increase = self._compute_increase(series, totals[series])

@@ -222,6 +222,13 @@ class WorkerHandlers:
             self._core.components.metrics.summary(STALL_METRIC).observe(milliseconds)
         for queue, reason, count in report.rejections:
             self._core.components.metrics.record_overload_rejection(queue, reason, count)
+        for name, durations in report.durations.items():
+            for seconds in durations:
+                self._core.components.metrics.record_duration(name, seconds)
+        for status, count in report.responses.items():
+            self._core.components.metrics.record_response(status, count)
+        for name, count in report.quota_violations.items():
+            self._core.components.metrics.record_quota_violation(name, count)
         for key in report.unreadable_keys:
             self._core.store.barrier.unreadable.recheck(key)
         self._record_audit_report(process, report.audit)

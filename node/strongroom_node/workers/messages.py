@@ -152,6 +152,12 @@ class WorkerReport(msgspec.Struct, array_like=True):
     """The number of requests rejected because of overload, by queue and reason."""
     unreadable_keys: list[bytes] = []
     """The storage keys of the records that the worker cannot decrypt."""
+    durations: dict[str, list[float]] = {}
+    """The observations of other timers in seconds, by metric."""
+    responses: dict[int, int] = {}
+    """The number of responses, by status."""
+    quota_violations: dict[str, int] = {}
+    """The number of rejected requests, by quota."""
 
 
 def build_worker_config(config: CoreConfig) -> CoreConfig:

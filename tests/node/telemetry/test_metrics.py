@@ -6,6 +6,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from support.harness.node import running_node
 
+from strongroom_node.sdk.errors import TooManyRequests
 from strongroom_node.telemetry.declared import DECLARED
 from strongroom_node.telemetry.metrics import MetricReading, Metrics, choose_ttl_bucket
 from strongroom_node.telemetry.settings import MetricsSettings
@@ -162,3 +163,24 @@ async def test_the_pipeline_counts_requests_logins_and_tokens():
     assert "vault_core_handle_request_count 4\n" in text
     assert "vault_route_update_auth_token__count 3\n" in text
     assert "vault_route_read_secret__count 1\n" in text
+
+
+def test_statuses_that_a_caller_chooses_cannot_displace_the_real_ones():
+    metrics = Metrics(MetricsSettings(series_max=100))
+    for status in range(999, 199, -1):
+        metrics.record_response(status)
+    assert 'vault_core_response_status_code{code="200",type="2xx"} 1\n' in scrape(metrics)
+    assert metrics.read_total("core.response_status_code") == 800
+
+
+async def test_revocations_and_quota_violations_are_counted():
+    async with running_node() as node:
+        await node.request("update", "sys/mounts/ssh", type="ssh")
+        await node.request("update", "ssh/roles/a", key_type="otp", default_user="a", cidr_list="192.0.2.0/24")
+        await node.request("update", "ssh/creds/a", ip="192.0.2.1")
+        await node.request("update", "sys/quotas/rate-limit/one", rate=1, interval="1h")
+        await node.request("update", "sys/leases/revoke-prefix/ssh")
+        with pytest.raises(TooManyRequests):
+            await node.request("read", "sys/mounts")
+        assert node.core.components.metrics.read_total("quota.rate_limit.violation") == 1
+        assert node.core.components.metrics.summary("expire.revoke").count == 1

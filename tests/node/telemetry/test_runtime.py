@@ -18,7 +18,7 @@ def test_runtime_metrics_report_memory_and_garbage_collection():
         runtime.stop()
     assert after["runtime.total_gc_runs"] > before["runtime.total_gc_runs"]
     assert after["runtime.total_gc_pause_ns"] > before["runtime.total_gc_pause_ns"]
-    assert 1 << 20 < after["runtime.alloc_bytes"] < after["runtime.sys_bytes"]
+    assert 1 << 20 < after["runtime.alloc_bytes"] == after["runtime.sys_bytes"]
     assert after["runtime.num_goroutines"] >= 1
     assert runtime._on_collection not in gc.callbacks
 

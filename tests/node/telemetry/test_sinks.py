@@ -93,7 +93,7 @@ async def test_address_is_resolved_again_without_an_error(metrics, tmp_path, mon
             assert successor.recv(2000) == b"vault.raft.peers:3|g\n"
 
 
-async def test_sealed_node_continues_the_series_of_its_cluster():
+async def test_counter_continues_when_the_cluster_label_changes():
     labels = {"cluster": "c", "peer_id": "n1"}
     metrics = Metrics(get_cluster_name=lambda: labels["cluster"])
     metrics.record_token_created("token", "t", 60, "batch")
@@ -102,13 +102,13 @@ async def test_sealed_node_continues_the_series_of_its_cluster():
     with bind_socket() as collector:
         settings = SinkSettings("test", collector.getsockname(), MetricsSettings())
         with closing(sinks.MetricSink(settings, metrics, clock, read_node_labels=labels.copy)) as sink:
-            for cluster_name, value in (("c", 1), ("", 0)):
+            for cluster_name, value in (("unknown", 1), ("c", 0)):
                 labels["cluster"] = cluster_name
                 metrics.gauge("core.unsealed", value)
                 clock.advance(sinks.GAUGE_INTERVAL_SECONDS)
                 assert await sink.push()
                 assert collector.recv(2000).decode().split() == [
-                    f"vault.token.creation.root.token.t.1m.batch.c:{value}|c",
-                    "vault.raft_storage.stats.commit_index.n1.c:7|g",
-                    f"vault.core.unsealed.c:{value}|g",
+                    f"vault.token.creation.root.token.t.1m.batch.{cluster_name}:{value}|c",
+                    f"vault.raft_storage.stats.commit_index.n1.{cluster_name}:7|g",
+                    f"vault.core.unsealed.{cluster_name}:{value}|g",
                 ]

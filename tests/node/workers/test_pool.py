@@ -207,6 +207,25 @@ def test_metrics_aggregate_all_workers(node: KVNode, connect_pair: ConnectPair, 
     assert (count_handled("read"), count_handled("create")) == (10, 1)
 
 
+def test_statuses_violations_and_timers_of_workers_are_counted_once(node, connect_pair, nodes) -> None:
+    def read_counts() -> list[int]:
+        text = node.request("GET", "sys/metrics?format=prometheus").raw.decode()
+        series = ('status_code{code="405"', 'violation{.*name="counted"', "policy_get_policy_count")
+        return [sum(map(int, re.findall(rf"^vault_\w*{each}\S* (\d+)", text, re.MULTILINE))) for each in series]
+
+    path = "sys/policies/acl/default"
+    assert (
+        node.request("POST", "sys/quotas/rate-limit/counted", {"path": path, "rate": 2, "interval": "1h"}).status == 204
+    )
+    expected = [count + increase for count, increase in zip(read_counts(), (6, 4, 2), strict=True)]
+    first, second = connect_pair(nodes.token)
+    for client in (first, second) * 3:
+        client.get(path)
+        assert client.get("sys/tools/random") == 405
+    assert node.request("DELETE", "sys/quotas/rate-limit/counted").status == 204
+    nodes.eventually(lambda: read_counts() == expected, "all requests are counted")
+
+
 def test_stall_of_a_worker_or_the_core_process_is_logged_and_counted(node: KVNode, nodes: KVCluster) -> None:
     def read_stalled_milliseconds() -> float:
         text = node.request("GET", "sys/metrics?format=prometheus").raw.decode()

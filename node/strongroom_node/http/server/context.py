@@ -19,12 +19,20 @@ BYPASS_BATCH_MAX: Final = 64
 class ListenerContext:
     """A listener's current settings, its budgets, the node's health and the stage of shutdown."""
 
-    def __init__(self, settings: ListenerSettings, now: Callable[[], float], health: ListenerHealth) -> None:
-        """Read the time from `now`, which returns Unix seconds."""
+    def __init__(
+        self,
+        settings: ListenerSettings,
+        now: Callable[[], float],
+        health: ListenerHealth,
+        *,
+        record_response: Callable[[int], None],
+    ) -> None:
+        """Read the time from `now`, which returns Unix seconds. `record_response` counts a status."""
         self.loop = asyncio.get_running_loop()
         self.now = now
         self.date = DateHeader(time.time)  # nothing expires by it, and `now` costs five times as much
         self.health = health
+        self.record_response = record_response
         self.outbox = Outbox(self.loop)
         self.bodies = BodyBudget()
         self.input = InputBudget()

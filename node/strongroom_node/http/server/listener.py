@@ -47,7 +47,12 @@ class Listener:
         self.responder = responder
         self.loop = asyncio.get_running_loop()
         self.tls_context: ssl.SSLContext | None = None if settings.tls is None else create_tls_context(settings.tls)
-        self.context = ListenerContext(settings, now, ListenerHealth(responder.is_healthy))
+        self.context = ListenerContext(
+            settings,
+            now,
+            ListenerHealth(responder.is_healthy),
+            record_response=responder.components.metrics.record_response,
+        )
         self._http_server = web.Server(partial(handle_request, responder))
         self._drained = asyncio.Event()
         self.connections: dict[HTTPConnection, None] = {}

@@ -57,6 +57,8 @@ class APIResponse(web.StreamResponse):
                 and health.should_close(connection, head, self._response, is_local=connection.has_bypassed_queue)
             )
         )
+        if not connection.is_relayed:  # otherwise the core process has sent and counted the real response
+            connection.context.record_response(self._response.status)
         try:
             await self._write(request, keeps_alive=keeps_alive)
             if connection.buffer:  # from Python 3.12 on, aiohttp would handle a whole pipeline without yielding
