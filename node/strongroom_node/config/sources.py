@@ -1,5 +1,6 @@
 """The sources of a configuration: files, directories and `VAULT_LOCAL_CONFIG`."""
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,6 +11,8 @@ from strongroom_node.hcl import HCLError, Limits, ObjectValue, parse
 
 FILE_BYTES_MAX: Final = 4 << 20
 _SUFFIXES: Final = (".hcl", ".json")
+_LOCAL_CONFIG_FILE: Final = Path("/vault/config/local.json")
+"""Vault's image overwrites this file with `VAULT_LOCAL_CONFIG` at each start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,26 +39,34 @@ def read_variable(environ: Mapping[str, str], name: str) -> tuple[str, str] | No
 def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> list[ConfigSource]:
     """Read all sources in order of increasing precedence. Raises ConfigInvalid.
 
-    `VAULT_LOCAL_CONFIG` comes first, as when a container's entrypoint writes it to `local.json`. Each path follows,
-    with a directory's files sorted by name. Without paths, `VAULT_CONFIG_PATH` is used.
+    `VAULT_LOCAL_CONFIG` comes first, whether or not a path includes it. Each path follows. Without paths,
+    `VAULT_CONFIG_PATH` is used.
     """
-    sources: list[ConfigSource] = []
-    local_config = read_variable(environ, "LOCAL_CONFIG")
-    if local_config is not None:
-        sources.append(ConfigSource(local_config[0], parse_source(*local_config)))
+    local_sources = _read_local_config(environ)
+    local_names = {source.name for source in local_sources}
     requested_paths = list(paths)
     config_path = read_variable(environ, "CONFIG_PATH")
     if not requested_paths and config_path is not None:
         requested_paths = [config_path[1]]
-    for path in requested_paths:
-        try:
-            files = list(_list_config_files(Path(path)))
-        except OSError as error:
-            raise ConfigInvalid(f"{path}: {error.strerror}") from None
-        sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
-        if not files:
-            sources.append(ConfigSource(f"{path}, a directory without {' or '.join(_SUFFIXES)} files", parse("")))
-    return sources
+    sources = [source for path in requested_paths for source in read_path(path, environ)]
+    return local_sources + [source for source in sources if source.name not in local_names]
+
+
+def read_path(path: str | Path, environ: Mapping[str, str]) -> list[ConfigSource]:
+    """Read a file, or a directory's files sorted by name. Raises ConfigInvalid.
+
+    If the path includes `/vault/config/local.json`, `VAULT_LOCAL_CONFIG` replaces that file, and comes first.
+    """
+    try:
+        files = list(_list_config_files(Path(path)))
+        absolute_path = Path(os.path.abspath(path))  # noqa: PTH100 -- `resolve` would follow the links of a ConfigMap
+    except OSError as error:
+        raise ConfigInvalid(f"{path}: {error.strerror}") from None
+    sources = _read_local_config(environ) if absolute_path in (_LOCAL_CONFIG_FILE, _LOCAL_CONFIG_FILE.parent) else []
+    if sources:
+        files = [file for file in files if file.name != _LOCAL_CONFIG_FILE.name]
+    sources += [ConfigSource(str(file), parse_source(str(file), _read_config_file(file))) for file in files]
+    return sources or [ConfigSource(f"{path}, a directory without {' or '.join(_SUFFIXES)} files", parse(""))]
 
 
 def parse_source(name: str, text: str) -> ObjectValue:
@@ -64,6 +75,11 @@ def parse_source(name: str, text: str) -> ObjectValue:
         return parse(text, Limits(size_max=FILE_BYTES_MAX))
     except HCLError as error:
         raise NoticeCollector(name).build_error(error) from None
+
+
+def _read_local_config(environ: Mapping[str, str]) -> list[ConfigSource]:
+    variable = read_variable(environ, "LOCAL_CONFIG")
+    return [] if variable is None else [ConfigSource(variable[0], parse_source(*variable))]
 
 
 def _list_config_files(path: Path) -> Iterator[Path]:

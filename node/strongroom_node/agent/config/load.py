@@ -14,7 +14,7 @@ from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Pro
 from strongroom_node.agent.config.validate import find_errors
 from strongroom_node.agent.config.values import parse_subsystems
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.sources import ConfigSource, read_sources, read_variable
+from strongroom_node.config.sources import ConfigSource, read_path, read_variable
 from strongroom_node.config.telemetry import TelemetryConfig, decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
@@ -50,7 +50,7 @@ def load_config(paths: Sequence[str], environ: Mapping[str, str], program: Progr
     merger = _Merger(program, environ)
     for path in paths:
         try:
-            sources = read_sources([path], {})
+            sources = read_path(path, environ)
         except ConfigInvalid as error:
             merger.errors.append(str(error))
             continue
