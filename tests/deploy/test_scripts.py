@@ -59,6 +59,32 @@ def test_entrypoint_runs_other_programs_unchanged(programs):
     assert run("container/entrypoint.sh", "echo", "a b", programs=programs).stdout == "a b\n"
 
 
+@pytest.mark.parametrize(
+    ("name", "interface", "url", "expected"),
+    [
+        ("REDIRECT", "eth0", "", "http://192.0.2.7:8200"),
+        ("CLUSTER", "eth0", "", "https://192.0.2.7:8201"),
+        ("REDIRECT", "eth0", "https://[::]:443", "https://192.0.2.7:443"),
+        ("REDIRECT", "eth0", "https://without-port", "https://without-port"),
+        ("CLUSTER", "missing", "https://one:9201", "https://one:9201"),
+        ("CLUSTER", "", "https://one:9201", "https://one:9201"),
+    ],
+)
+def test_entrypoint_advertises_the_first_address_of_an_interface(programs, name, interface, url, expected):
+    (programs / "ip").write_text(
+        '#!/bin/sh\n[ "$6" = eth0 ] && printf "2: eth0 inet 192.0.2.%s/24 scope global\\n" 7 8'
+    )
+    (programs / "ip").chmod(0o755)
+    variables = {f"VAULT_{name}_INTERFACE": interface, f"VAULT_{name}_ADDR": url}
+    result = run("container/entrypoint.sh", "/bin/sh", "-c", f"echo $VAULT_{name}_ADDR", programs=programs, **variables)
+    assert result.stdout.strip() == expected
+    assert ("no IPv4 address" in result.stderr) == (interface == "missing")
+
+
+def test_entrypoint_disables_core_dumps(programs):
+    assert run("container/entrypoint.sh", "/bin/sh", "-c", "ulimit -Hc", programs=programs).stdout == "0\n"
+
+
 def test_entrypoint_starts_an_init_process_if_it_is_pid_1(programs):
     as_pid_1 = ["unshare", "--map-root-user", "--pid", "--fork"]
     if shutil.which("unshare") is None or subprocess.run([*as_pid_1, "true"], check=False).returncode:
