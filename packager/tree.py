@@ -44,6 +44,7 @@ def build_tree(runtime: Runtime, tree: Path) -> str:
     write_file(tree / "needrestart.conf", (_SYSTEMD / "needrestart.conf").read_text())
     write_system_files(tree / "system", "/usr/local")
     _collect_licenses(site_packages, tree / "licenses")
+    write_file(tree / "licenses/NOTICE", (FILES / "NOTICE").read_text())
     run("chmod", "-R", "u+w,go=u-w,a-s", tree)
     return version
 

@@ -184,6 +184,24 @@ def test_sbom_lists_the_installed_versions_which_are_locked_and_have_licenses(tr
     assert licensed == {"strongroom", *(component["name"] for component in components)}
 
 
+def test_notice_has_a_license_of_each_library_inside_a_wheel(tree):
+    notice = (tree / "licenses/NOTICE").read_text()
+    included = set(re.findall(r"^===== (\S+) =====$", notice, re.MULTILINE))
+    wheels = json.loads((tree / "sbom.cdx.json").read_text())["components"]
+    declared = [
+        (library["name"], entry.get("expression") or entry["license"]["id"])
+        for wheel in wheels
+        for library in wheel.get("components", ())
+        for entry in library.get("licenses", ())
+    ]
+    assert declared
+    for name, expression in declared:
+        for choice in re.split(" AND | WITH ", expression):
+            assert included & set(re.findall(r"[\w.-]+", choice)), (name, expression)
+            if re.search("GPL|MPL", choice) and " OR " not in choice:
+                assert f"/{name}\n" in notice, f"the notice lacks the source of {name}"
+
+
 def test_binaries_need_only_the_documented_libraries_of_the_host(tree):
     binaries = [tree / "bin/python3", *tree.rglob("*.so"), *tree.rglob("*.so.*")]
     headers = subprocess.check_output(["objdump", "--private-headers", *binaries], text=True)
