@@ -24,7 +24,7 @@ CLI_VARIABLES = {
     "VAULT_CLIENT_TIMEOUT": f"The request timeout; {TIMEOUT_SECONDS_DEFAULT:g}s by default.",
     "VAULT_CONFIG_PATH": "The file that sets `token_helper`; `~/.vault` by default. For `server`, a default `-config`.",
     "VAULT_HTTP_PROXY": "The proxy, if `VAULT_PROXY_ADDR` is not set.",
-    "VAULT_LOCAL_CONFIG": "Configuration text for `server`, read before the files.",
+    "VAULT_LOCAL_CONFIG": "Configuration text for `server`, read before files. Replaces `/vault/config/local.json`.",
     "VAULT_MAX_RETRIES": "The number of retries of any failed request, even a write whose result is unknown, "
     "as in Vault. If unset, only a 503 that has `Retry-After` and had no effect is retried, up to four times.",
     "VAULT_PROXY_ADDR": "The proxy. It takes precedence over `HTTPS_PROXY` and `HTTP_PROXY`.",
