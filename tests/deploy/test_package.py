@@ -200,6 +200,10 @@ def test_notice_has_a_license_of_each_library_inside_a_wheel(tree):
             assert included & set(re.findall(r"[\w.-]+", choice)), (name, expression)
             if re.search("GPL|MPL", choice) and " OR " not in choice:
                 assert f"/{name}\n" in notice, f"the notice lacks the source of {name}"
+            if re.search("MIT|BSD|ISC", choice) and " OR " not in choice and not any(tree.glob(f"licenses/*/*/{name}")):
+                assert f"\n    {name} " in notice, f"the notice lacks the copyright of {name}"
+    (standard_library,) = tree.glob("lib/python3.*")
+    assert f"Software incorporated in Python {standard_library.name.removeprefix('python')} " in notice
 
 
 def test_binaries_need_only_the_documented_libraries_of_the_host(tree):
