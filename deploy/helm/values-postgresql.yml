@@ -74,7 +74,11 @@ server:
       undo_window = "72h"
       # Rekey and root token generation need a token; docs/operations/key-rotation.md says what to do without any.
       enable_unauthenticated_access = []
-      telemetry { disable_hostname = true }
+      telemetry {
+        disable_hostname = true
+        # Metrics need no token here, so omit the names of policies and the number of root tokens.
+        prefix_filter = ["-vault.token.count.by_policy"]
+      }
       service_registration "kubernetes" {}
 
       # Keep a copy of this key: the data is lost without it. In production, prefer a KMS.

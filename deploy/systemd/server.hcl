@@ -48,7 +48,11 @@ audit "file" "main" {
 
 audit_file_dirs = ["/var/log/strongroom"]
 undo_window     = "72h"
-telemetry { disable_hostname = true }
+telemetry {
+  disable_hostname = true
+  # Metrics need no token here, so omit the names of policies and the number of root tokens.
+  prefix_filter = ["-vault.token.count.by_policy"]
+}
 
 # Rekey and root token generation need a token. Without any, add "generate-root" and send SIGHUP.
 enable_unauthenticated_access = []

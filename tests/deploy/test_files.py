@@ -16,8 +16,10 @@ from support.servers.helm.release import CHART
 
 from strongroom_node.config.load import merge_sources
 from strongroom_node.config.sources import ConfigSource, parse_source
+from strongroom_node.config.telemetry import build_metrics_settings
 from strongroom_node.http.server.acceptor import PENDING_CONNECTIONS_DIVISOR
 from strongroom_node.http.settings import CONNECTIONS_MAX
+from strongroom_node.telemetry.metrics import Metrics
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 COMPOSE = DEPLOY / "compose"
@@ -63,6 +65,17 @@ def test_shipped_configuration_has_no_unexpected_warning(name):
     assert loaded.config.ui
     assert loaded.config.enable_unauthenticated_access == ()
     assert loaded.config.telemetry.disable_hostname or name in {"compose/postgresql", "compose/mysql"}
+
+
+@pytest.mark.parametrize("name", [*CONFIGURATIONS, "systemd/server.hcl"])
+def test_shipped_configuration_exports_no_policy_name_without_a_token(name):
+    text = CONFIGURATIONS.get(name, (DEPLOY / name).read_text)()
+    variables = {"VAULT_CLUSTER_ADDR": "https://one:8201", "VAULT_PG_CONNECTION_URL": "postgres://vault@database/vault"}
+    config = merge_sources([ConfigSource(name, parse_source(name, text))], variables).config
+    metrics = Metrics(build_metrics_settings(config.telemetry, "one"))
+    metrics.gauge("token.count.by_policy", 1, namespace="root", policy="payroll")
+    is_public = any(listener.telemetry.unauthenticated_metrics_access for listener in config.listeners)
+    assert (b"payroll" in metrics.render("").body) != is_public
 
 
 @pytest.mark.parametrize("name", ["raft", "postgresql"])
