@@ -17,7 +17,7 @@ PACKAGES = (
     "storage/strongroom_storage",
     "client/strongroom_client",
 )
-PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown mv nc docker kubectl helm promtool await async"
+PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown mv nc sh docker kubectl helm promtool await async"
 FOREIGN_MESSAGES = {
     "Hostname mismatch": "OpenSSL",
     "SSL handshake failure": "HAProxy",
