@@ -9,9 +9,9 @@ import pytest
 from support.harness.faults.full_disk import FullDisk
 from support.harness.faults.hung_disk import reach_deadline, wait_for_recovery
 
-from strongroom_cluster import local, sync_speed
+from strongroom_cluster import local
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.disks import watch
+from strongroom_cluster.disks import sync_speed, watch
 from strongroom_cluster.errors import (
     ProposalDiskFull,
     ProposalDiskHung,
