@@ -149,7 +149,7 @@ class StatusTracker:
         """Return the peers that have stopped reporting. The connections to a frozen process stay open."""
         return self._peer_reports.keys() - self.list_reports().keys()
 
-    def find_conditions(self, node_id: str) -> NodeConditions:
+    def find_peer_conditions(self, node_id: str) -> NodeConditions:
         """Return the conditions of a peer that is not silent, even if it cannot connect to this node."""
         health = self._find_health(node_id)
         return health.conditions if health and health.age_seconds <= SILENT_AFTER_SECONDS else HEALTHY

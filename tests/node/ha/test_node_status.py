@@ -85,9 +85,9 @@ def test_all_readers_get_the_conditions_of_the_latest_message():
     node.advance(1, 5)
     tracker.record_report("b", PeerReport(0, None, False, ("audit_failing",), applied_index=14, pace=Pace()))
     assert tracker.describe("b")["conditions"] == ["audit_failing"]
-    assert tracker.find_conditions("b") == tracker.list_peer_reports()["b"].conditions == {"audit_failing"}
+    assert tracker.find_peer_conditions("b") == tracker.list_peer_reports()["b"].conditions == {"audit_failing"}
     node.advance(STATUS_AGE_SECONDS_MAX, 0)
-    assert (tracker.find_conditions("b"), tracker.describe("b")["lag_entries"]) == (set(), 1)
+    assert (tracker.find_peer_conditions("b"), tracker.describe("b")["lag_entries"]) == (set(), 1)
 
 
 async def test_echo_in_a_query_is_accepted_only_if_it_needs_no_write(tmp_path):

@@ -489,6 +489,6 @@ async def test_public_list_has_only_the_conditions_that_make_the_leader_fail_wri
             node.cluster.log.leader: NodeConditions(["audit_failing", "clock_wrong", "cluster_conflict"]),
             "standby": NodeConditions(["disk_hung"]),
         }
-        monkeypatch.setattr(node.cluster.statuses, "find_conditions", reported.get)
+        monkeypatch.setattr(node.cluster.statuses, "find_peer_conditions", reported.get)
         entries = describe_public_problems(node.core)["problems"]
         assert [(entry["code"], entry["node"]) for entry in entries] == [("audit_failing", "(active)")]

@@ -102,7 +102,7 @@ class MemberChecks:
         responsive = member.coordination.list_responsive_voters()
         reporting = {node_id for node_id, status in statuses.items() if status is not None}
         for node_id, status in statuses.items():
-            if Condition.SLOW in member.statuses.find_conditions(node_id):  # its echoes may be late
+            if Condition.SLOW in member.statuses.find_peer_conditions(node_id):  # its echoes may be late
                 yield nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
                 continue
             if status is None:
@@ -127,7 +127,7 @@ class MemberChecks:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)
         silent_seconds = self._measure_active_seconds() if echo_age_seconds is None else echo_age_seconds
         since = self._now() - silent_seconds
-        conditions = self._member.statuses.find_conditions(node_id)
+        conditions = self._member.statuses.find_peer_conditions(node_id)
         if Condition.DATABASE_DIVERGED in conditions:  # it knows no leader
             return database.DATABASE_DIVERGED.report(node=node_id, since=since)
         if Condition.FORWARDING_FAILING in conditions:

@@ -185,7 +185,7 @@ def _list_public_problems(core: Core) -> list[Problem]:
     else:
         # A sick leader without a successor may fail `sys/problems`, and a load balancer sends it no requests.
         leader = core.cluster.log.leader or ""
-        reported = core.cluster.statuses.find_conditions(leader) & _CONDITIONS_THAT_FAIL_WRITES
+        reported = core.cluster.statuses.find_peer_conditions(leader) & _CONDITIONS_THAT_FAIL_WRITES
         details = {Condition.SLOW.value: core.cluster.participant.describe_slowness(leader)}
         problems += report_conditions(reported, details, "(active)")
     return order_problems(problems)

@@ -124,7 +124,7 @@ async def test_slow_node_is_named_with_its_cause_until_it_recovers(cause, size, 
     history = await cluster.run(35)
     assert (set(history[:10]), set(history[20:])) == ({""}, {"a"})
     assert a.participant.has_healthy_majority
-    assert b.statuses.find_conditions("a") == {"slow"}
+    assert b.statuses.find_peer_conditions("a") == {"slow"}
     assert all(cause in node.participant.describe_slowness("a") for node in (a, b))
     a.set()
     assert (await cluster.run(14))[-1] == ""
@@ -277,7 +277,7 @@ async def test_older_node_gets_its_fields_and_no_verdict():
     cluster, a, b, _ = await start_cluster()
     a.set(is_older=True, delay=1.0)
     await cluster.run(20)
-    assert not b.statuses.find_conditions("a")
+    assert not b.statuses.find_peer_conditions("a")
     assert msgpack.decode(b.exchange.handle_query("a", b"")).keys() >= {"system_time", "confirmed_time", "is_healthy"}
 
 
