@@ -21,8 +21,16 @@ export function builtRulesFollowTheMountsVersion(assertEqual) {
 		scanRules(buildRules({ path, level, capabilities: ["update"] }, MOUNTS)).map((rule) =>
 			[rule.path, ...rule.capabilities.map(({ name }) => name)].join(" "),
 		);
-	assertEqual(build("v2/a/", "Read"), ["v2/data/a/* read", "v2/metadata/a/* read list"]);
-	assertEqual(build("v2/a", "Read"), ["v2/data/a read", "v2/metadata/a read"]);
+	assertEqual(build("v2/a/", "Read"), [
+		"v2/data/a/* read",
+		"v2/metadata/a/* read list",
+		"v2/delete/a/*",
+		"v2/undelete/a/*",
+	]);
+	assertEqual(build("v2/a", "Read"), ["v2/data/a read", "v2/metadata/a read", "v2/delete/a", "v2/undelete/a"]);
+	assertEqual(build("v2/a", "Read and write").slice(2), ["v2/delete/a", "v2/undelete/a"]);
+	assertEqual(build("v2/a/", "Read, write and delete").slice(4), ["sys/move update", "sys/undo update"]);
+	assertEqual(build("v1/a/", "Read, write and delete"), ["v1/a/* create read update delete list"]);
 	assertEqual(build("v1/a/", "Read"), ["v1/a/* read list"]);
 	assertEqual(build("pki/issue/web", "Read"), ["pki/issue/web update"]);
 	assertEqual(build("v2/a/", "Deny").length, 6);

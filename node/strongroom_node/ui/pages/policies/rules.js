@@ -10,14 +10,20 @@ export const CAPABILITIES = ["create", "read", "update", "patch", "delete", "lis
 export const KV_SECTIONS = ["data", "metadata", "delete", "undelete", "destroy", "subkeys"];
 const KV_ROOTS = [...KV_SECTIONS, "config"];
 
-const READ = { data: ["read"], metadata: ["read", "list"] };
+// Only the most specific rule applies, so each level names every section that any level grants. Otherwise a subfolder
+// would inherit the rest from its parent's level. Unlike deny, an empty list lets another policy grant the same path.
+const READ = { data: ["read"], metadata: ["read", "list"], delete: [], undelete: [] };
 const WRITE = { ...READ, data: ["create", "read", "update", "patch"] };
-/** The levels of access to key/value secrets: capabilities by section for version 2, and `plain` for version 1. */
+/**
+ * The levels of access to key/value secrets: capabilities by section for version 2, and `plain` for version 1. `tools`
+ * get `update` with version 2. They authorize each secret themselves, so they give no access to other secrets.
+ */
 export const KV_LEVELS = {
 	Read: { sections: READ, plain: ["read", "list"] },
 	"Read and write": { sections: WRITE, plain: ["create", "read", "update", "list"] },
 	"Read, write and delete": {
 		sections: { ...WRITE, data: [...WRITE.data, "delete"], delete: ["update"], undelete: ["update"] },
+		tools: ["sys/move", "sys/undo"],
 		plain: ["create", "read", "update", "delete", "list"],
 	},
 	Deny: { sections: Object.fromEntries(KV_SECTIONS.map((section) => [section, ["deny"]])), plain: ["deny"] },
@@ -116,10 +122,11 @@ export function buildRules({ path, level, capabilities }, mounts) {
 	const mount = findRuleMount(path, mounts);
 	if (!isKV(mount)) return formatBlock(pattern, capabilities);
 	const select = (names) => names.filter((name) => name !== "list" || pattern.endsWith("*"));
-	if (!isVersioned(mount)) return formatBlock(pattern, select(KV_LEVELS[level].plain));
-	return Object.entries(KV_LEVELS[level].sections)
-		.map(([section, names]) =>
-			formatBlock(`${mount.path}${section}/${pattern.slice(mount.path.length)}`, select(names)),
-		)
-		.join("\n");
+	const { sections, plain, tools = [] } = KV_LEVELS[level];
+	if (!isVersioned(mount)) return formatBlock(pattern, select(plain));
+	const blocks = Object.entries(sections).map(([section, names]) => {
+		const block = formatBlock(`${mount.path}${section}/${pattern.slice(mount.path.length)}`, select(names));
+		return names.length ? block : `# Overrides wider rules.\n${block}`;
+	});
+	return [...blocks, ...tools.map((tool) => formatBlock(tool, ["update"]))].join("\n");
 }
