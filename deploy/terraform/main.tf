@@ -1,6 +1,9 @@
-# A mount, a policy and an AppRole for one team.
-#   export VAULT_ADDR=... VAULT_TOKEN=...; terraform init && terraform apply -var team=shop
+# Policies, groups and roles for the teams in one YAML file. docs/reference/teams.md describes the file.
+#
+# The module manages no secrets engine, secret, password or secret ID. No plan can therefore delete a secret, and the
+# state holds none.
 terraform {
+  required_version = ">= 1.7"
   required_providers {
     vault = {
       source  = "hashicorp/vault"
@@ -9,40 +12,43 @@ terraform {
   }
 }
 
-variable "team" {
-  description = "The team's name, used for its mount, policy and role."
+variable "file" {
+  description = "The path of the YAML file that declares the teams."
   type        = string
+  default     = "teams.yaml"
 }
 
-resource "vault_mount" "secrets" {
-  path    = var.team
-  type    = "kv"
-  options = { version = "2" }
+module "declaration" {
+  source = "./declaration"
+  text   = file(var.file)
 }
 
-resource "vault_policy" "reader" {
-  name   = "${var.team}-reader"
-  policy = <<-EOT
-    path "${vault_mount.secrets.path}/data/*" {
-      capabilities = ["read"]
-    }
-  EOT
+locals {
+  mounts = module.declaration.result.mounts
+  grants = module.declaration.result.grants
+  roles  = module.declaration.result.roles
+
+  rule_format = "path %q {\n  capabilities = %s\n}\n"
 }
 
-resource "vault_auth_backend" "approle" {
-  path = "approle-${var.team}"
-  type = "approle"
+# Up to 0.7.0, this directory created these objects for one team. Without these blocks, a plan on such a state would
+# destroy that team's mount with its secrets.
+removed {
+  from = vault_mount.secrets
+  lifecycle { destroy = false }
 }
 
-resource "vault_approle_auth_backend_role" "program" {
-  backend        = vault_auth_backend.approle.path
-  role_name      = "program"
-  token_policies = [vault_policy.reader.name]
-  token_ttl      = 3600
-  token_max_ttl  = 86400
+removed {
+  from = vault_policy.reader
+  lifecycle { destroy = false }
 }
 
-output "role_id" {
-  description = "The role ID that the team's applications log in with, together with a secret ID."
-  value       = vault_approle_auth_backend_role.program.role_id
+removed {
+  from = vault_auth_backend.approle
+  lifecycle { destroy = false }
+}
+
+removed {
+  from = vault_approle_auth_backend_role.program
+  lifecycle { destroy = false }
 }

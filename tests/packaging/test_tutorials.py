@@ -6,10 +6,12 @@ import shutil
 
 import pytest
 from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_steps
+from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
 from support.servers.debian import package
 from support.servers.server import BINARY, free_port
+from support.servers.terraform import configure_terraform
 
 TUTORIALS = PROJECT / "docs" / "tutorials"
 
@@ -94,6 +96,22 @@ def test_postgresql_credentials_tutorial_runs_as_printed(tmp_path):
     environment = {**build_environment("psql", "jq", debian="postgres"), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
     with running_postgres() as postgres:
         run_steps(read_steps(TUTORIALS / "postgresql-credentials.md"), tmp_path, environment, {"5432": postgres.port})
+
+
+@pytest.mark.interop
+def test_first_week_tutorial_runs_as_printed(tmp_path):
+    environment = configure_terraform(tmp_path) | build_environment("psql", "openssl", debian="postgres")
+    environment["PATH"] = os.pathsep.join([str(find_program("vault", "terraform").parent), environment["PATH"]])
+    environment |= {"CHECKOUT": str(PROJECT), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
+    with running_postgres() as postgres:
+        run_steps(read_steps(TUTORIALS / "first-week.md"), tmp_path, environment, {"5432": postgres.port})
+
+
+def test_first_week_tutorial_starts_an_application_within_ten_commands():
+    steps = read_steps(TUTORIALS / "first-week.md", "Monday: the first application")
+    script = re.sub(r"(?s)<<'END'.*?\nEND", "", "".join(step.commands for step in steps))
+    assert len(re.findall(r"\n|;|&&|\|", script)) <= 10
+    assert steps[-1].output == "live-key\n"
 
 
 def test_every_tutorial_has_a_test():

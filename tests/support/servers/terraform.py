@@ -21,6 +21,22 @@ Resources = dict[str, dict[str, Any]]
 """The attributes of each managed resource, by address."""
 
 
+def configure_terraform(directory: Path) -> dict[str, str]:
+    """Write CLI settings that use the conda package as a filesystem mirror, and return Terraform's environment."""
+    settings = directory / "terraform.rc"
+    settings.write_text(CLI_CONFIGURATION.format(mirror=install_environment("vault") / "plugins"))
+    return {
+        "PATH": os.environ["PATH"],
+        "HOME": str(directory),
+        "CHECKPOINT_DISABLE": "1",
+        "TF_CLI_CONFIG_FILE": str(settings),
+        "TF_CLI_ARGS": "-no-color",
+        "TF_IN_AUTOMATION": "1",
+        "TF_INPUT": "0",
+        "GOGC": "400",  # each run starts the provider several times, and each start builds its whole schema
+    }
+
+
 @dataclass
 class Terraform:
     """A working directory, with the environment and the input variables of its runs."""
@@ -31,20 +47,8 @@ class Terraform:
 
     @classmethod
     def initialize(cls, directory: Path, environment: Mapping[str, str]) -> "Terraform":
-        """Run `terraform init` for the files in a directory, with the conda package as a filesystem mirror."""
-        settings = directory / "terraform.rc"
-        settings.write_text(CLI_CONFIGURATION.format(mirror=install_environment("vault") / "plugins"))
-        own = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(directory),
-            "CHECKPOINT_DISABLE": "1",
-            "TF_CLI_CONFIG_FILE": str(settings),
-            "TF_CLI_ARGS": "-no-color",
-            "TF_IN_AUTOMATION": "1",
-            "TF_INPUT": "0",
-            "GOGC": "400",  # each run starts the provider several times, and each start builds its whole schema
-        }
-        terraform = cls(directory, {**own, **environment})
+        """Run `terraform init` for the files in a directory."""
+        terraform = cls(directory, {**configure_terraform(directory), **environment})
         terraform.run("init")
         return terraform
 
