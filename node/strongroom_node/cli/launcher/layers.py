@@ -23,6 +23,11 @@ REVOKE_TIMEOUT_SECONDS: Final = 30.0
 """The limit on a revocation with its retries, whose delays add up to 16 s and outlast a failover."""
 
 
+def is_token_invalid(error: Exception) -> bool:
+    """Return whether the server reports the token as expired or revoked. After any other 403, it may work again."""
+    return isinstance(error, RequestFailed) and error.status == 403 and "invalid token" in "".join(error.errors)
+
+
 class LayerServices(NamedTuple):
     """What all layers share. Without a `watcher`, no source is read a second time."""
 
@@ -45,6 +50,11 @@ class Layer:
         self._lease_ids: list[str] = []
         self._read_task: asyncio.Task[Reading] | None = None
         self._session = services.session
+
+    @property
+    def has_lease(self) -> bool:
+        """Whether the current variables have a lease."""
+        return self._reading.lease is not None
 
     async def load(self) -> None:
         """Read the source. Raises CommandFailed, and then keeps the previous variables."""
@@ -139,7 +149,8 @@ class Layer:
                 try:
                     await self._session.request("PUT", path, idempotent=True, retries=RETRIES_DEFAULT)
                 except RequestFailed as error:
-                    if error.status != 403 or not await self._expire(lease_id):
+                    is_revoked = is_token_invalid(error)  # the server revokes a token's leases with it
+                    if not is_revoked and (error.status != 403 or not await self._expire(lease_id)):
                         raise
         except (ClientError, TimeoutError) as error:
             is_denied = isinstance(error, RequestFailed) and error.status == 403

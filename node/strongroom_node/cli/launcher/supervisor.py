@@ -12,8 +12,9 @@ from strongroom_client.errors import ClientError
 from strongroom_client.session import Session
 from strongroom_client.token_renewer import TokenRenewer
 from strongroom_client.watcher import Watcher
+from strongroom_node.cli.errors import SERVER_ERROR
 from strongroom_node.cli.launcher.child import ChildProcess, exit_like
-from strongroom_node.cli.launcher.layers import Layer, LayerServices
+from strongroom_node.cli.launcher.layers import Layer, LayerServices, is_token_invalid
 from strongroom_node.cli.launcher.program import Program
 from strongroom_node.cli.launcher.reader import SourceReader
 from strongroom_node.cli.launcher.variables import EnvironmentBuilder, Source
@@ -57,11 +58,12 @@ class _Supervisor:
         self._changed = asyncio.Event()
         self._terminated = asyncio.Event()
         self._termination_signal = 0
+        self._is_token_invalid = False
         self._stopping_tree: ProcessTree | WindowsProcessTree | None = None
         self._watcher: Watcher | None = None
 
     async def run(self, token_value: str) -> int:
-        """Return the program's exit status, or the negated signal that prevented its start."""
+        """Return the program's exit status, the negated signal that prevented its start, or an error's exit code."""
         loop = asyncio.get_running_loop()
 
         def handle_termination(number: int) -> None:
@@ -96,11 +98,14 @@ class _Supervisor:
     def _start_background_tasks(self, token_value: str) -> list[asyncio.Task[None]]:
         def warn(action: str, error: ClientError) -> None:
             self._warn(f"{'token lookup' if action == 'login' else action} failed: {error}")
+            if token_value and is_token_invalid(error):
+                self._is_token_invalid = True
+                self._changed.set()
 
         tasks = []
         if token_value:  # without one, an agent adds its own. Leases expire with their token, so it is renewed too.
             renewer = TokenRenewer(self._session, token(token_value), on_error=warn)
-            self._session.tokens = _FixedToken(token_value)
+            self._session.tokens = _FixedToken(token_value, request_lookup=renewer.request_login)
             tasks.append(asyncio.create_task(renewer.run()))
         if self._launch.restarts_on_change:
             self._watcher = Watcher(self._session, poll_seconds=POLL_INTERVAL_SECONDS, on_error=warn)
@@ -117,6 +122,10 @@ class _Supervisor:
         def build_environment() -> dict[str, str]:
             return self._launch.builder.build(layer.variables for layer in layers)
 
+        def has_lost_leases() -> bool:
+            is_watching = self._launch.restarts_on_change and not self._is_exiting()
+            return is_watching and self._is_token_invalid and any(layer.has_lease for layer in layers)
+
         while True:
             environment = build_environment()
             tree = await self._child.start(environment)
@@ -128,6 +137,14 @@ class _Supervisor:
             ]
             exit_task = asyncio.create_task(tree.wait_for_exit())
             while not exit_task.done() and (build_environment() == environment or self._is_exiting()):
+                if has_lost_leases():
+                    self._print_note(
+                        f"Stopping {self._launch.program.arguments[0]}: the token has expired or was revoked, and its "
+                        "leases with it. Log in again, or run a service with the agent, which logs in by itself."
+                    )
+                    await self._stop_tree(tree)
+                    await exit_task
+                    return SERVER_ERROR
                 self._changed.clear()
                 await _wait_for_task_or_event(exit_task, self._changed)
             if exit_task.done():
@@ -181,13 +198,15 @@ class _Supervisor:
 class _FixedToken:
     """A token source without logins. A failed lookup or renewal must not keep the token from revoking its leases."""
 
-    def __init__(self, value: str) -> None:
+    def __init__(self, value: str, *, request_lookup: Callable[[], None]) -> None:
         self._value = value
+        self._request_lookup = request_lookup
 
     async def get_token(self) -> str:
         return self._value
 
     async def check_token(self, token: str) -> bool:  # noqa: ARG002 -- TokenSource's signature
+        self._request_lookup()  # otherwise a revocation is noticed only at the token's next renewal
         return True
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:  # noqa: ARG002

@@ -254,6 +254,37 @@ def test_watch_replaces_a_revoked_lease(leases, start):
     assert REVOKE + "2" in leases.paths()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "is_stopped"),
+    [(["-watch", LEASED], True), ([LEASED], False), (["-watch", "-path=kv/a"], False)],
+)
+def test_invalid_token_stops_only_a_watched_program_with_a_lease(leases, start, words, is_stopped):
+    leases.add_response("GET", "sys/internal/ui/mounts/kv/a", {"data": {"path": "kv/", "type": "kv"}})
+    leases.add_response("GET", "kv/a", {"data": {"A": "a"}})
+    for request in (("GET", "auth/token/lookup-self"), ("PUT", "sys/leases/revoke/db/creds/a/1")):
+        del leases.responses[request]
+        leases.add_response(*request, {"errors": ["permission denied", "invalid token"]}, 403)
+    with start(leases, *words, "cat") as process:
+        assert "token lookup failed" in process.stderr.readline()
+        if not is_stopped:
+            print("running", file=process.stdin, flush=True)
+            assert process.stdout.readline() == "running\n"
+            process.stdin.close()
+        assert process.wait(120) == (2 if is_stopped else 0)
+        assert "stays valid" not in process.stderr.read()
+
+
+@pytest.mark.slow
+def test_watch_stops_the_program_when_its_token_is_revoked_long_before_a_renewal(leases, start):
+    invalid_token = {"errors": ["permission denied", "invalid token"]}
+    leases.add_response("GET", "auth/token/lookup-self", invalid_token, 403)  # the second lookup
+    leases.add_response("POST", "sys/watch", invalid_token, 403)
+    with start(leases, "-watch", LEASED, "cat") as process:
+        assert process.wait(120) == 2
+        assert "Stopping cat: the token has expired or was revoked" in process.stderr.read()
+
+
 def test_lease_and_token_are_renewed(leases, start):
     lease = {"lease_id": "db/creds/a/1", "lease_duration": 1, "renewable": True}
     del leases.responses["GET", "db/creds/a"], leases.responses["GET", "auth/token/lookup-self"]
