@@ -133,6 +133,7 @@ def test_code_snippets_escape_names_and_the_python_snippet_reads_the_secret(tab,
     api.write(f"{mount}/{'data/' * (kind == 'kv-v2')}it's", **fields)
     tab.go(f"{mount}/it's")
     tab.click("Use this secret")
+    expect(tab.page.locator("dialog pre").first).to_contain_text(f"strongroom run '-path={mount}/it'\\''s' -- ./app")
     snippets = {}
     for label in ("Agent template", "Python with hvac", "Terraform", "Kubernetes annotations"):
         tab.page.get_by_label("Read it with").select_option(label=label)

@@ -1,6 +1,6 @@
 // "Use this secret": how an application reads it. Names become string literals of each language, and no value appears.
 
-import { quoteJSON } from "../../copy_as.js";
+import { formatCLI, quoteJSON } from "../../copy_as.js";
 import { buildRead } from "./store.js";
 
 const IDENTIFIER = /^[A-Za-z_]\w*$/;
@@ -12,6 +12,12 @@ const formatIdentifier = (secret, separator) =>
 		.toLowerCase()
 		.replace(/[^a-z0-9]+/g, separator)
 		.replace(/^[^a-z]+|[^a-z0-9]+$/g, "") || "secret";
+
+function formatRun({ secret, namespace }) {
+	const path = /^[^/]*=/.test(secret.path) ? `/${secret.path}` : secret.path; // otherwise it reads as PREFIX=PATH
+	const command = formatCLI({ cli: ["run", `-path=${path}`, "--", "./app"] }, namespace);
+	return `# Each key becomes an environment variable.\n${command}`;
+}
 
 function formatTemplate({ secret, keys }) {
 	const data = secret.isVersioned ? ".Data.data" : ".Data";
@@ -72,6 +78,7 @@ function formatAnnotations(options) {
 }
 
 const FORMATTERS = {
+	"strongroom run": formatRun,
 	"Agent template": formatTemplate,
 	"Python with hvac": formatPython,
 	Terraform: formatTerraform,
