@@ -7,6 +7,7 @@ from support.harness.audit import run_audited_node, wait_for_entries
 from support.harness.kv_tools import build_policy
 
 from strongroom_node.cli.commands.approval import _format_requester
+from strongroom_node.cli.commands.offboard import _list_steps
 from strongroom_node.cli.commands.usage_reports import format_owner_name
 from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.identity.records import Alias, Entity
@@ -61,6 +62,7 @@ async def test_reports_name_the_person_behind_a_role_and_behind_a_child_token(tm
         names["approval"] = [
             _format_requester(await fetch("update", "control-group/request", accessor=pending.accessor))
         ]
+        names["offboard"] = _list_steps(await fetch("read", f"offboard/{auth.entity_id}", report=False))[:1]
         await node.request("delete", f"identity/entity/id/{auth.entity_id}")
         names["deleted entity"] = [(await fetch("update", "audit-find", path="secret/db"))["entries"][-1]["caller"]]
     assert {tool: rows for tool, rows in names.items() if {EMAIL in name for name in rows} != {True}} == {}

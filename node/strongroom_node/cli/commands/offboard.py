@@ -83,6 +83,10 @@ def _fetch_plan(context: Context, path: str, *, has_report: bool) -> Body:
         return context.call("Error reading the plan", "GET", path, query={"report": str(has_report).lower()}).data()
 
 
+def _get_name(plan: Body) -> str:
+    return str(plan.get("display_name") or plan["name"])  # release 0.7.0 has only the latter
+
+
 def _list_steps(plan: Body) -> list[str]:
     def list_counts(nouns: dict[str, str]) -> str:
         counts = plan["holdings"]
@@ -91,7 +95,7 @@ def _list_steps(plan: Body) -> list[str]:
         )
 
     return [
-        f"Disable the entity {plan['name']} ({plan['entity_id']})",
+        f"Disable the entity {_get_name(plan)} ({plan['entity_id']})",
         f"Revoke {list_counts(_REVOKED_KINDS)}, and all batch tokens; enabling the entity does not restore them",
         f"Withdraw {list_counts(_WITHDRAWN_KINDS)}",
     ]
@@ -111,7 +115,7 @@ def _apply_plan(context: Context, path: str, plan: Body) -> int:
     print_response_warnings(context, response)
     exit_code = PENDING if state == "revoking" else OK
     if context.format == "table":
-        name = escape_controls(plan["name"])
+        name = escape_controls(_get_name(plan))
         context.streams.print_line(
             f"{name} is disabled, and the server continues to revoke."
             if state == "revoking"

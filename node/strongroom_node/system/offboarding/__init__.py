@@ -60,6 +60,7 @@ PATHS: Final = allow_in_namespaces(
         response_fields={
             "entity_id": Text("ID of the entity."),
             "name": Text("Name of the entity."),
+            "display_name": Text("Name of the entity or, if that was generated, its login name."),
             "state": _STATE,
             "is_self": Bool("Whether the offboarding revokes the caller's own token."),
             "holdings": Map(

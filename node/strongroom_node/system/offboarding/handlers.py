@@ -7,6 +7,7 @@ from strongroom_node.core.components import Components
 from strongroom_node.core.offboarding.holdings import Person, find_holdings
 from strongroom_node.expiration.owners import Owner
 from strongroom_node.identity import entities, offboarding
+from strongroom_node.identity.display_names import find_display_name
 from strongroom_node.identity.records import Entity
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.request import Operation, Request
@@ -34,6 +35,7 @@ async def read_plan(engine: "SystemEngine", request: Request) -> Response:
     data = {
         "entity_id": entity.id,
         "name": entity.name,
+        "display_name": find_display_name(entity) or entity.name,
         "state": _get_state(components, entity),
         "is_self": _is_self(components, request, entity),
         "holdings": plan.describe_counts(),
