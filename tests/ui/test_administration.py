@@ -93,6 +93,10 @@ def test_usage_and_audit_pages_show_a_denied_request_and_escape_its_path(admin, 
         expect(page.locator("main .notice.danger")).to_be_visible()  # the administrator's own token is allowed
 
         admin.go("sys/audit-find")
+        admin.fill("Path", "secret/")
+        admin.click("Search")
+        expect(page.get_by_label("Path", exact=True).and_(page.locator("input"))).to_have_value("secret/*")
+        admin.go("sys/audit-find")
         admin.fill("Caller", "INTERN")
         admin.click("Search")
         expect(page.locator("tbody tr")).to_have_count(2)

@@ -1,5 +1,6 @@
 """The secrets engines visible to a token, used for hints about mistyped paths."""
 
+import shlex
 from collections.abc import Iterator, Mapping
 from typing import Final
 
@@ -39,7 +40,7 @@ def find_mount(path: str, mounts: Mapping[str, Body]) -> str:
     return max((mount for mount in mounts if f"{path}/".startswith(mount)), key=len, default="")
 
 
-def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
+def suggest_mount(path: str, mounts: Mapping[str, Body], program: str) -> str:
     """Return a hint if no engine is mounted at a path; an empty string if one is, or if the mounts are unknown."""
     if not mounts or find_mount(path, mounts):
         return ""
@@ -52,7 +53,9 @@ def suggest_mount(path: str, mounts: Mapping[str, Body]) -> str:
     reason = f"No secrets engine visible to this token is mounted at {first_segment}/."
     if suggestion:
         return f"{reason} Did you mean {suggestion}?"
-    return f"{reason} K/V engines are at {', '.join(kv_mounts)}." if kv_mounts else reason
+    if kv_mounts:
+        return f"{reason} K/V engines are at {', '.join(kv_mounts)}."
+    return f"{reason} If there is none, enable one: {program} secrets enable -path={shlex.quote(first_segment)} kv-v2"
 
 
 def find_kv_v2_path_warnings(rules: str, mounts: Mapping[str, Body]) -> Iterator[str]:

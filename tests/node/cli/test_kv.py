@@ -257,6 +257,7 @@ def test_kv_get_with_field_data_prints_all_keys_of_the_secret(strongroom, v2: Fa
         ("team/db", {"secret/": "kv", "cubbyhole/": "cubbyhole"}, "at team/. Did you mean secret/team/db?"),
         ("secrets/db", {"secret/": "kv", "kv/": "kv"}, "at secrets/. Did you mean secret/db?"),
         ("x/db", {"secret/": "kv", "kv/": "kv"}, "at x/. K/V engines are at secret/, kv/."),
+        ("x/db", {"sys/": "system"}, "at x/. If there is none, enable one: vault secrets enable -path=x kv-v2"),
         ("secret/db", {"secret/": "kv"}, ""),
     ],
 )

@@ -1,5 +1,6 @@
 """`audit find`: search the audit log of every node for requests to a path."""
 
+import shlex
 from typing import Any, Final
 
 from strongroom_node.cli.audit_logs.reader import warn_uncovered
@@ -35,6 +36,11 @@ def _find_entries(context: Context) -> int:
         print_value(context, report)
     else:
         _print_entries(context, entries, nodes, is_covered=not report["uncovered"])
+        path = context.arguments[0]
+        # A folder's own entries are only listings, which must not be mistaken for all requests to its secrets.
+        if not path.endswith("*") and (path.endswith("/") or all(entry["operation"] == "list" for entry in entries)):
+            pattern = shlex.quote(f"{path.rstrip('/')}/*".lstrip("/"))
+            context.streams.print_line(escape_controls(f"To include everything below this path, search for {pattern}"))
         if report["truncated"]:
             context.streams.print_stderr(
                 f"Stopped after {format_count(limit, 'entry', 'entries')}. Use -limit=0 to see all."

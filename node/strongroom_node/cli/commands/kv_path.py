@@ -74,7 +74,7 @@ def find_kv_mount(context: Context, path: str) -> tuple[str, int]:
         if error.status == 404:
             context.client_cache.stop_reusing_connections()
             return "", 1
-        hint = suggest_mount(path, list_visible_engines(context, "")) if error.status == 403 else ""
+        hint = suggest_mount(path, list_visible_engines(context, ""), context.program) if error.status == 403 else ""
         if hint:
             raise CommandFailed(f"{error}\n\n{hint}") from None
         raise

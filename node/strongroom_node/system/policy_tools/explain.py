@@ -345,6 +345,15 @@ def lacks_kv_prefix(target: RoutedQuery) -> bool:
     return target.query.path[len(target.route.mount.path) :].partition("/")[0] not in (*VERSIONED_PREFIXES, "config")
 
 
+def suggest_api_path(target: RoutedQuery) -> str:
+    """Return the path with the KV version 2 prefix that it lacks, or an empty string if it lacks none."""
+    if target.route is None or not lacks_kv_prefix(target):
+        return ""
+    mount = target.route.mount.path
+    prefix = "metadata" if target.query.operations[0] in LISTS else "data"
+    return f"{mount}{prefix}/{target.query.path[len(mount) :]}"
+
+
 def _build_hints(acl: ACL, target: RoutedQuery, decisions: dict[str, bool]) -> list[str]:
     hints = []
     if len(set(decisions.values())) > 1:
@@ -353,9 +362,8 @@ def _build_hints(acl: ACL, target: RoutedQuery, decisions: dict[str, bool]) -> l
         return hints
     query, mount = target.query, target.route.mount.path
     prefix, _, name = query.path[len(mount) :].partition("/")
-    if lacks_kv_prefix(target):
-        prefix = "metadata" if query.operations[0] in LISTS else "data"
-        hints.append(f"{mount} is KV version 2: the API path is {mount}{prefix}/{query.path[len(mount) :]}.")
+    if api_path := suggest_api_path(target):
+        hints.append(f"{mount} is KV version 2: the API path is {api_path}.")
     elif not any(decisions.values()) and is_allowed(acl, replace(query, path=mount + name), query.operations[-1]):
         hints.append(f'A rule allows {mount}{name}, but {mount} is KV version 2: its paths need "{prefix}/".')
     return hints

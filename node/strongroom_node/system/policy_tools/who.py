@@ -27,8 +27,8 @@ from strongroom_node.system.policy_tools.explain import (
     API_PREFIX_HINT,
     REQUEST_FIELDS,
     has_api_prefix,
-    lacks_kv_prefix,
     parse_query,
+    suggest_api_path,
 )
 from strongroom_node.system.policy_tools.holders import iter_holders
 from strongroom_node.system.usage.path_filter import PathFilter
@@ -52,10 +52,12 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
     query = parse_query(request)
     target = route_query(find_route(engine.components.router, query.path), query)
     query = target.query
-    if has_api_prefix(target):
-        usage.warnings.append(API_PREFIX_HINT)
-    if lacks_kv_prefix(target):
+    suggested_path = suggest_api_path(target)
+    if suggested_path:
         usage.warnings.append('The mount is KV version 2: its API paths have "data/" or "metadata/" after the mount.')
+    if has_api_prefix(target):
+        suggested_path = query.path.removeprefix("v1/")
+        usage.warnings.append(API_PREFIX_HINT)
     if target.declaration is not None and not target.declaration.needs_policy:
         usage.warnings.append("This path is not subject to ACL policies.")
     policies = await _load_matching_policies(engine, query)
@@ -89,6 +91,7 @@ async def report_access(engine: "SystemEngine", request: Request) -> Response:
     top_callers = heapq.nlargest(limit, (callers or {}).items(), key=lambda item: item[1].requests)
     return usage.build_response(
         path=query.path,
+        suggested_path=suggested_path,
         policies=[
             _describe_policy(engine, policies[name], access, query)
             async for name, access in iter_time_sliced(access_by_policy.items())
@@ -220,6 +223,7 @@ PATHS: Final = (
         response_fields={
             **PERIOD_RESPONSE_FIELDS,
             "path": Text("The path that policies are matched against."),
+            "suggested_path": Text("The corrected path, if `path` lacks a KV version 2 prefix or starts with `v1/`."),
             "policies": AnyValue("The policies that allow the request, with name, access, line and path."),
             "holders": AnyValue("Their holders, with kind, path, policies, access, requests and last_time."),
             "callers": AnyValue("The callers that sent the request, with requests and last_time."),

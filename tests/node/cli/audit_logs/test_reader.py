@@ -187,6 +187,12 @@ def test_audit_find_warns_of_an_uncovered_period_or_an_older_server_and_succeeds
     assert len(json.loads(strongroom("audit", "find", "-format=json", "kv/a").out)["uncovered"]) == 1
 
 
+@pytest.mark.parametrize(("path", "has_hint"), [("kv/hr/", True), ("kv/hr", True), ("kv/hr/*", False)])
+def test_audit_find_suggests_the_pattern_for_a_folder(strongroom, vault, path, has_hint):
+    vault.add_response("PUT", "sys/audit-find", {"data": {"entries": [], "nodes": [], "next": "", "uncovered": []}})
+    assert strongroom("audit", "find", path).out.partition("search for ")[2] == "'kv/hr/*'\n" * has_hint
+
+
 @pytest.mark.parametrize("name", ["audit.log.1", "audit.log.1.gz", "audit.log-20231114", "audit.1.log"])
 @pytest.mark.parametrize("own_file", ["unchanged", "renamed", "archived"])
 def test_file_with_a_name_of_logrotate_hides_no_gap_after_the_device_has_rotated(verify, log, name, own_file):

@@ -118,3 +118,16 @@ async def test_holders_of_one_policy_are_listed_only_if_the_caller_may_see_them(
         "holders": [{"kind": "group", "path": "identity/group/name/platform"}],
         "totals": {"holders": 1, "hidden_holders": 1},
     }
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "suggestion"),
+    [
+        ("read", "secret/team/db", PATH),
+        ("list", "secret/team/", "secret/metadata/team/"),
+        ("read", f"/v1/{PATH}", PATH),
+        ("read", PATH, ""),
+    ],
+)
+async def test_api_path_is_suggested_for_another_spelling(node, operation, path, suggestion):
+    assert (await find_who(node, path=path, operation=operation))["suggested_path"] == suggestion

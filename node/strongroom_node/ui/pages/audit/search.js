@@ -39,7 +39,10 @@ const NoDevice = () =>
 	});
 
 function Filters(state) {
-	const onsubmit = () => navigate(FIND, { ...state, path: state.path.trim() || "*", caller: state.caller.trim() });
+	function onsubmit() {
+		const path = state.path.trim().replace(/\/$/, "/*") || "*"; // a folder alone would match only its listings
+		navigate(FIND, { ...state, path, caller: state.caller.trim() });
+	}
 	return h(
 		"form",
 		{ class: "full audit-filters", onsubmit },
