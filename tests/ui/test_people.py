@@ -3,7 +3,9 @@
 import re
 import shlex
 import time
+from dataclasses import replace
 
+import pytest
 from playwright.sync_api import expect
 from support.fakes.authenticator import Authenticator
 from support.harness.clients.browser import API, unique
@@ -28,6 +30,32 @@ def test_adding_a_person_overwrites_no_existing_user_and_is_rolled_back_if_it_fa
     tab.click("Add person")
     tab.expect_text("is an external group")
     assert api.read(f"identity/entity/name/{name}") is api.read(f"auth/userpass/users/{name}") is None
+
+
+@pytest.mark.parametrize("is_name_taken", [False, True])
+def test_first_person_is_offered_the_password_login_and_can_change_only_their_own(tab, open_tab, api, is_name_taken):
+    team = api.create_namespace()
+    other_rules = 'path "auth/*" { capabilities = ["update"] }'
+    if is_name_taken:
+        team.write("sys/policies/acl/own-password", policy=other_rules)
+    tab.go(f"identity/entity?namespace={team.namespace}")
+    tab.click("Enable an auth method")
+    tab.page.get_by_role("link", name="Username and password").click()
+    tab.click("Enable")
+    tab.expect_title("Add a person")
+    for label, text in {"Name": "Ann Lee", "Username": "Ann", "Password": "first"}.items():
+        tab.fill(label, text)
+    tab.click("Add person")
+    tab.expect_title("Ann Lee")
+    assert (team.read("sys/policies/acl/own-password")["policy"] == other_rules) == is_name_taken
+
+    team.write("auth/userpass/users/anna", password="first")
+    ann = replace(team, token=team.write("auth/userpass/login/ann", password="first")["auth"]["client_token"])
+    for username, status in (("ann", 204), ("anna", 403)):
+        assert ann.send("POST", f"auth/userpass/users/{username}/password", {"password": "second"})[0] == status
+    login = open_tab()
+    login.load(f"?namespace={team.namespace}")
+    expect(login.page.get_by_label("Method")).to_have_value("userpass/")
 
 
 def test_canceled_enrollment_leaves_no_secret_and_the_person_can_enroll_on_the_account_page(tab, api):

@@ -41,6 +41,7 @@ const METHODS = {
 	okta: ["Okta", "Users of an Okta organization."],
 	radius: ["RADIUS", "Users of a RADIUS server."],
 };
+const LOGIN_PAGE_TYPES = ["userpass", "oidc", "ldap", "okta", "radius"];
 const CATALOG = "sys/plugins/catalog";
 
 async function listTypes(isAuth) {
@@ -70,7 +71,7 @@ export default async function openEnable(page) {
 						null,
 						h(
 							"a",
-							{ class: "card", href: link(page.path, { type: name }) },
+							{ class: "card", href: link(page.path, { type: name, for: page.query.for }) },
 							h("span", { class: "tile" }, Icon(findIcon(name.split("-")[0], isAuth))),
 							h("div", null, h("strong", null, title), h("p", { class: "help" }, description)),
 						),
@@ -88,7 +89,7 @@ function suggestPath(name, isAuth) {
 }
 
 function openForm(page, isAuth, type, [title, summary]) {
-	const values = { path: suggestPath(type.split("-")[0], isAuth) };
+	const values = { path: suggestPath(type.split("-")[0], isAuth), listed: isAuth && LOGIN_PAGE_TYPES.includes(type) };
 	const fields = [
 		{
 			name: "path",
@@ -124,12 +125,14 @@ function openForm(page, isAuth, type, [title, summary]) {
 		const { warnings } = await send(request);
 		await refreshMounts();
 		announce([`Enabled ${request.mountPath}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "ok");
-		navigate(request.mountPath);
+		// Every other auth method must be configured before a person can use it.
+		if (page.query.for === "person" && type === "userpass") navigate("identity/entity", { mount: request.mountPath });
+		else navigate(request.mountPath);
 	}
 	const form = createForm({ fields, values, submit });
 	return () =>
 		Page(
 			{ title: `Enable ${title}`, summary, requests: () => [buildRequest(form.readChanges())] },
-			form.view({ text: "Enable" }, Button({ href: link(page.path) }, "Back")),
+			form.view({ text: "Enable" }, Button({ href: link(page.path, { for: page.query.for }) }, "Back")),
 		);
 }

@@ -17,6 +17,7 @@ import { formatMethod, TOTP } from "../mfa/coverage.js";
 import { enroll } from "../mfa/enroll.js";
 import { ENTITY, findUserPath, formatName } from "../people/directory.js";
 import { createPasswordForm } from "../people/password_form.js";
+import { formatPasswordRule } from "../people/password_policy.js";
 import { openOwnPasskeys } from "./passkeys.js";
 
 const MFA_RULES = { [`${TOTP}status`]: "read", [`${TOTP}generate`]: "update", [`${TOTP}verify`]: "update" };
@@ -67,8 +68,7 @@ async function openPassword(alias) {
 	const path = `${findUserPath(alias)}/password`;
 	if ((await loadCapabilities([path]))(path, "update"))
 		return createPasswordForm(findUserPath(alias), "Change password");
-	const template = `${alias.mount_path}users/{{identity.entity.aliases.${alias.mount_accessor}.name}}/password`;
-	return () => MissingRule("change your password", formatRule(template, ["update"]));
+	return () => MissingRule("change your password", formatPasswordRule(alias.mount_path, alias.mount_accessor));
 }
 
 async function openMFA(can) {

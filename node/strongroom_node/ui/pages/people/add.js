@@ -1,10 +1,10 @@
 // Add a person: the entity, its alias, its memberships and its user, together.
 
-import { loadCapabilities, read, remove, write } from "../../api.js";
+import { loadCapabilities, read, remove, send, write } from "../../api.js";
 import { catalog } from "../../catalog.js";
-import { Button, Notice } from "../../components/basics.js";
+import { Button, Field, Notice } from "../../components/basics.js";
 import { JobForm, runWithRollback, SelectField, TextField } from "../../components/job_form.js";
-import { Page } from "../../components/page.js";
+import { CodeBlock, Page } from "../../components/page.js";
 import { createPicker } from "../../components/picker.js";
 import { announce } from "../../components/status.js";
 import { POLICIES } from "../../references.js";
@@ -20,12 +20,14 @@ import {
 	MEMBERSHIPS,
 	readGroups,
 } from "./directory.js";
+import { findPasswordPolicy, formatPasswordRule } from "./password_policy.js";
 
 const LOOKUP = "identity/lookup/entity";
 export const ADD_PATHS = ["identity/entity", "identity/entity-alias", LOOKUP];
 const PERSONAL_TYPES = ["userpass", "oidc", "ldap", "okta", "radius", "github", "jwt"];
 
-export async function openAddPerson(page) {
+/** Return the auth mounts at which the caller can add a login. A userpass mount has its `passwordPolicy`. */
+async function loadMounts() {
 	const candidates = PERSONAL_TYPES.flatMap((type) =>
 		catalog.mounts.filter((mount) => mount.isAuth && mount.type === type),
 	);
@@ -33,11 +35,22 @@ export async function openAddPerson(page) {
 	const mounts = candidates.filter(
 		({ type, path }) => type !== "userpass" || can(`${path}users/name`, "read", "create"),
 	);
+	return Promise.all(
+		mounts.map(async (mount) => ({
+			...mount,
+			passwordPolicy: mount.type === "userpass" ? await findPasswordPolicy(mount).catch(() => null) : null,
+		})),
+	);
+}
+
+export async function openAddPerson(page) {
+	const mounts = await loadMounts();
 	const { mount, user = "" } = page.query;
 	const state = {
 		name: user,
 		username: user,
 		password: "",
+		mayChangePassword: true,
 		isSaved: false,
 		inherited: { groups: [], isComplete: true },
 	};
@@ -54,14 +67,7 @@ export async function openAddPerson(page) {
 		const inherited = await readGroups(ids, "parent_group_ids").catch(() => ({ groups: [], isComplete: false }));
 		if (ids === groups.values) state.inherited = inherited;
 	}
-	const describe = () => ({
-		name: state.name.trim(),
-		mount: mounts.find(({ path }) => path === state.mount),
-		username: state.username.trim(),
-		password: state.password,
-		policies: policies.values,
-		groupIDs: groups.values,
-	});
+	const describe = () => describePerson(state, mounts, { policies, groups, isExisting: isExisting() });
 	const isExisting = () => Boolean(user) && state.username === user && state.mount === mount;
 	async function submit() {
 		const id = await createPerson(describe(), isExisting());
@@ -79,21 +85,58 @@ export async function openAddPerson(page) {
 				LoginFields(state, mounts, isExisting()),
 				groups.view(),
 				policies.view(),
-				PolicyEffect(
-					"This person will have these policies:",
-					collectPolicies([{ policies: policies.values }, ...state.inherited.groups]),
-				),
+				PolicyEffect("This person will have these policies:", listPolicies(describe(), state.inherited.groups)),
 				!state.inherited.isComplete && UnreadableGroups(),
 			),
 		);
 }
 
+function describePerson(state, mounts, { policies, groups, isExisting }) {
+	const mount = mounts.find(({ path }) => path === state.mount);
+	const passwordPolicy = state.mayChangePassword && !isExisting ? mount?.passwordPolicy : null;
+	const username = state.username.trim();
+	return {
+		name: state.name.trim(),
+		mount,
+		username: mount?.type === "userpass" ? username.toLowerCase() : username, // as in the path of its password
+		password: state.password,
+		passwordPolicy,
+		policies: [...new Set([...policies.values, ...(passwordPolicy ? [passwordPolicy.name] : [])])],
+		groupIDs: groups.values,
+	};
+}
+
+// A policy that the form has yet to create would be marked as missing.
+function listPolicies(person, groups) {
+	const newName = person.passwordPolicy?.request && person.passwordPolicy.name;
+	return collectPolicies([{ policies: person.policies.filter((name) => name !== newName) }, ...groups]);
+}
+
+function PasswordPermission(state, { path, accessor, passwordPolicy }) {
+	if (!passwordPolicy)
+		return h(
+			"details",
+			null,
+			h("summary", null, "To change the password, this person needs a policy with this rule"),
+			CodeBlock(formatPasswordRule(path, accessor), "the policy rule"),
+		);
+	return Field({
+		id: "person-own-password",
+		label: "May change their password",
+		help: `${passwordPolicy.request ? "Creates and attaches" : "Attaches"} the policy ${passwordPolicy.name}.`,
+		type: "checkbox",
+		checked: state.mayChangePassword,
+		onchange: (event) => (state.mayChangePassword = event.target.checked),
+	});
+}
+
 function LoginFields(state, mounts, isExisting) {
 	if (!mounts.length) {
-		const enable = h("a", { href: link("sys/auth") }, "Enable an auth method");
+		const enable = h("a", { href: link("sys/auth", { for: "person" }) }, "Enable an auth method");
 		return Notice("info", "This person will have no login. ", enable, " such as userpass or OIDC first.");
 	}
-	const hasPassword = mounts.find(({ path }) => path === state.mount).type === "userpass";
+	const mount = mounts.find(({ path }) => path === state.mount);
+	const hasPassword = mount.type === "userpass";
 	return [
 		SelectField(
 			state,
@@ -110,10 +153,11 @@ function LoginFields(state, mounts, isExisting) {
 		hasPassword &&
 			!isExisting &&
 			TextField(state, "password", "Password", { required: true, type: "password", autocomplete: "new-password" }),
+		hasPassword && !isExisting && PasswordPermission(state, mount),
 	];
 }
 
-const listRequests = ({ name, mount, username, password, policies }) => [
+const listRequests = ({ name, mount, username, password, passwordPolicy, policies }) => [
 	{ label: "Create the entity", method: "POST", path: "identity/entity", body: { name, policies } },
 	mount && {
 		label: "Create the alias",
@@ -121,6 +165,7 @@ const listRequests = ({ name, mount, username, password, policies }) => [
 		path: "identity/entity-alias",
 		body: { name: username, mount_accessor: mount.accessor, canonical_id: "<entity ID>" },
 	},
+	passwordPolicy?.request,
 	mount?.type === "userpass" && {
 		label: "Create the user",
 		method: "POST",
@@ -143,10 +188,19 @@ async function requireUnused({ name, mount, username }, newUserPath) {
 	if (await read(newUserPath)) throw new Error(`The user ${username} already exists. Choose it in the list of people.`);
 }
 
+// The policy may have been written since the form was opened. People share it, so a rollback does not delete it.
+async function ensurePasswordPolicy({ mount, passwordPolicy }) {
+	const current = await findPasswordPolicy(mount);
+	if (current?.name !== passwordPolicy.name)
+		throw new Error(`The policy ${passwordPolicy.name} has changed. Open this form again.`);
+	if (current.request) await send(current.request);
+}
+
 async function createPerson(person, isExisting) {
 	const { name, mount, username, password, policies, groupIDs } = person;
 	const newUserPath = mount?.type === "userpass" && !isExisting && `${mount.path}users/${username}`;
 	await requireUnused(person, newUserPath);
+	if (person.passwordPolicy) await ensurePasswordPolicy(person);
 	return runWithRollback(async (onFailure) => {
 		const { id } = (await write("identity/entity", { name, policies })).data;
 		onFailure("entity", () => remove(ENTITY + id)); // with its alias and memberships
