@@ -20,7 +20,7 @@ variable "file" {
 
 module "declaration" {
   source = "./declaration"
-  text   = file(var.file)
+  text   = local.has_only_former_example ? "{environments: [], teams: {}}" : file(var.file)
 }
 
 locals {
@@ -29,26 +29,4 @@ locals {
   roles  = module.declaration.result.roles
 
   rule_format = "path %q {\n  capabilities = %s\n}\n"
-}
-
-# Up to 0.7.0, this directory created these objects for one team. Without these blocks, a plan on such a state would
-# destroy that team's mount with its secrets.
-removed {
-  from = vault_mount.secrets
-  lifecycle { destroy = false }
-}
-
-removed {
-  from = vault_policy.reader
-  lifecycle { destroy = false }
-}
-
-removed {
-  from = vault_auth_backend.approle
-  lifecycle { destroy = false }
-}
-
-removed {
-  from = vault_approle_auth_backend_role.program
-  lifecycle { destroy = false }
 }

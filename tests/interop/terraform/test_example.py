@@ -27,9 +27,17 @@ def test_former_example_keeps_its_secrets_and_logins_after_the_module_is_applied
     credentials = {"role_id": terraform.run("output", "-raw", "role_id"), "secret_id": secret_id}
 
     shutil.copytree(MODULE, tmp_path, dirs_exist_ok=True)
+    terraform.run("init")
+    example_objects = target.list_objects()
+    terraform.apply()
+    assert terraform.run("output", "-raw", "role_id") == credentials["role_id"]
+    assert target.list_objects() == example_objects
+    events = terraform.record_events("plan", "-var=team=second")
+    (error,) = [event["diagnostic"] for event in events if event["@level"] == "error"]
+    assert "Declare it in teams.yaml" in error["detail"], error
+
     (tmp_path / "teams.yaml").write_text("environments: [prod]\nteams: {example: {}}")
     terraform.variables.clear()
-    terraform.run("init")
     terraform.apply()
     terraform.destroy()
 
