@@ -280,6 +280,8 @@ def test_removed_or_renamed_team_loses_access_and_its_secrets_stay(company, new_
     paths = [f"secret/data/pay/{environment}/{app}" for environment in ("dev", "prod") for app in apps]
     for path in paths:
         company.write(path, **SECRET)
+    credentials = company.read("auth/apps/role/pay.invoices.prod/role-id")
+    credentials["secret_id"] = company.write("auth/apps/role/pay.invoices.prod/secret-id").data["secret_id"]
     document = yaml.safe_load(FIRST_TEAM + SECOND_TEAM)
     team = document["teams"].pop("pay")
     if new_name:
@@ -290,6 +292,25 @@ def test_removed_or_renamed_team_loses_access_and_its_secrets_stay(company, new_
         assert not [name for name, token in tokens.items() if company.is_allowed(token, "GET", path)]
         assert company.read(path)["data"] == SECRET["data"]
     assert company.try_operations(tokens["/pay-leads"], "pay-eu/staging/invoices") == READ
+    assert company.node.request("POST", "auth/apps/login", credentials).status == 400
+    assert company.node.request("POST", "auth/token/renew-self", {}, tokens["pay.invoices.prod"]).status != 200
+
+    company.apply(FIRST_TEAM + SECOND_TEAM)
+    credentials |= company.read("auth/apps/role/pay.invoices.prod/role-id")
+    assert company.node.request("POST", "auth/apps/login", credentials).status == 400
+
+
+@pytest.mark.usefixtures("two_teams")
+def test_copy_reaches_no_undeclared_team_or_environment(company):
+    token = company.log_in_person("bob")
+    own = "pay-eu/staging"
+    for other in (own, "pay-eu/dev", "pay/staging"):
+        company.write(f"secret/data/{other}/copied/db", **SECRET)
+        for (source, target), name in product(((own, other), (other, own)), ("copied/", "copied/db")):
+            body = {"from": f"secret/{source}/{name}", "to": f"secret/{target}/{uuid4()}", "copy": True}
+            assert company.is_allowed(token, "POST", "sys/move", body) == (other == own), body
+    body = {"from": "secret/pay-eu/", "to": f"secret/{own}/all/", "copy": True}
+    assert not company.is_allowed(token, "POST", "sys/move", body)
 
 
 def test_last_user_or_group_that_leaves_a_shared_level_loses_access(company):
