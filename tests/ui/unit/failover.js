@@ -31,7 +31,7 @@ export function drillFailsForEachLossAndForALongGap(assertEqual) {
 export function drillFailsIfHalfOfTheRequestsOutsideTheGapFail(assertEqual) {
 	const check = (...failures) =>
 		listProblems(
-			{ state: "completed" },
+			{ state: "completed", node: "n0", successor: "n1" },
 			{ ...LOAD, reads: [...LOAD.reads, ...failures.map((sample) => ({ ...sample, isFailed: true }))] },
 		);
 	assertEqual(check({ time: 50 }, { time: 6000 }, { time: 6500 }), ["3 of 6 reads outside the longest gap failed."]);
