@@ -56,7 +56,8 @@ RULES = (
         "guards sim faults/test_sync.py node/system/kv_tools/test_cluster.py node/usage/test_cluster.py"
         " node/test_anonymous_budget.py node/system/test_crowds.py node/system/test_pauses.py"
         " compat/test_agent_templates.py compat/test_bao_client.py compat/test_import.py compat/test_openssh.py"
-        " compat/test_transit_peer.py cluster/integrity/test_replacement.py",
+        " compat/test_transit_peer.py cluster/integrity/test_replacement.py node/sites/test_real_nodes.py"
+        " packaging/test_ci_run.py",
     ),
     Rule(
         "extended",
@@ -70,7 +71,7 @@ RULES = (
         "extended",
         FAST,
         "node/engines node/auth node/agent node/sync node/takeover node/handback node/backup/object_stores"
-        " node/system/kv_tools node/ha/join/clouds",
+        " node/system/kv_tools node/ha/join/clouds node/plugin_host node/seals/awskms",
     ),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),
