@@ -17,7 +17,7 @@ const METHODS = {
 	okta: "Okta",
 	radius: "RADIUS",
 };
-const PRESELECTED_TYPES = ["oidc", "ldap", "okta", "radius", "userpass"];
+export const PRESELECTED_TYPES = ["oidc", "ldap", "okta", "radius", "userpass"];
 
 /** Return the view of the login. `purpose` is a sentence that says why the user is asked to log in. */
 export function openLogin(purpose) {

@@ -8,6 +8,7 @@ import { Page } from "../components/page.js";
 import { announce } from "../components/status.js";
 import { h } from "../render.js";
 import { link, navigate } from "../router.js";
+import { PRESELECTED_TYPES } from "./login.js";
 
 const ENGINES = {
 	"kv-v2": ["Key/value", "Static secrets, with versions and undo."],
@@ -41,7 +42,6 @@ const METHODS = {
 	okta: ["Okta", "Users of an Okta organization."],
 	radius: ["RADIUS", "Users of a RADIUS server."],
 };
-const LOGIN_PAGE_TYPES = ["userpass", "oidc", "ldap", "okta", "radius"];
 const CATALOG = "sys/plugins/catalog";
 
 async function listTypes(isAuth) {
@@ -89,7 +89,7 @@ function suggestPath(name, isAuth) {
 }
 
 function openForm(page, isAuth, type, [title, summary]) {
-	const values = { path: suggestPath(type.split("-")[0], isAuth), listed: isAuth && LOGIN_PAGE_TYPES.includes(type) };
+	const values = { path: suggestPath(type.split("-")[0], isAuth), listed: isAuth && PRESELECTED_TYPES.includes(type) };
 	const fields = [
 		{
 			name: "path",
