@@ -38,8 +38,7 @@ from strongroom_node.server.plan import ServerPlan, build_log_settings, load_ser
 from strongroom_node.server.registrations import create_publishers, create_state_reader
 from strongroom_node.server.unit_status import format_status, read_watchdog_seconds, report_status
 from strongroom_node.telemetry.deprecations import log_deprecated_names
-from strongroom_node.telemetry.log import ServerLog
-from strongroom_node.telemetry.log_output import LogOutput
+from strongroom_node.telemetry.log import LogOutput, ServerLog
 from strongroom_storage import process_memory
 from strongroom_storage.errors import StorageError
 

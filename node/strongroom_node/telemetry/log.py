@@ -2,7 +2,10 @@
 
 import asyncio
 import logging
+import os
+import select
 import sys
+import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -13,7 +16,6 @@ import structlog
 from strongroom_node.process.journal import add_priority, is_journal
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
-from strongroom_node.telemetry.log_output import LogOutput
 
 LEVELS: Final[Mapping[str, int]] = {"trace": 0, "debug": 10, "info": 20, "warn": 30, "error": 40}
 _LEVEL_ALIASES: Final = {"warning": "warn", "err": "error", "notice": "info"}
@@ -23,6 +25,9 @@ PREREGISTERED_LOGGER_NAMES: Final = (
     "token",
 )  # fmt: skip
 """Loggers that are registered before their first message."""
+
+WRITE_TIMEOUT_SECONDS: Final = 0.1
+"""How long the reader may take to make room. A burst then loses no line, and the wait causes no election."""
 
 LOGGERS_MAX: Final = 256
 _ABOVE_ALL_LEVELS: Final = 100
@@ -108,6 +113,56 @@ class _Logger(structlog.BoundLoggerBase):
         named_log: _NamedLog = self._logger
         if level_number >= named_log.log.get_threshold(named_log.name):
             self._proxy_to_logger(level, event, **fields)
+
+
+class LogOutput:
+    """A stream that drops lines after a timeout, until its reader returns. Any thread may write.
+
+    The descriptor stays in blocking mode, because other processes share that mode.
+    """
+
+    def __init__(self, stream: TextIO) -> None:
+        self.lines_lost = 0
+        self._stream = stream
+        self._lock = threading.RLock()  # a finalizer may log during a write
+        self._unwritten = b""
+        """The rest of the line that timed out. It precedes the next line, so that no line is truncated."""
+        try:
+            self._descriptor = stream.fileno() if hasattr(select, "poll") else -1  # the agent also runs on Windows
+        except (AttributeError, OSError, ValueError):
+            self._descriptor = -1
+
+    @property
+    def is_blocked(self) -> bool:
+        """Return whether a write has timed out, and the reader has not returned yet."""
+        return bool(self._unwritten) and not self._wait_until_writable(0)
+
+    def write(self, line: str) -> None:
+        """Write a line, or count it as lost. Never raises."""
+        with self._lock:
+            try:
+                if self._descriptor < 0:
+                    self._stream.write(line)
+                    self._stream.flush()
+                elif self._stream.closed or self.is_blocked or not self._flush():
+                    self.lines_lost += 1
+                else:
+                    self._unwritten = line.encode(self._stream.encoding, "backslashreplace")
+                    self._flush()
+            except (OSError, ValueError):  # the stream is closed
+                self._unwritten = b""
+                self.lines_lost += 1
+
+    def _flush(self) -> bool:
+        while self._unwritten and self._wait_until_writable(WRITE_TIMEOUT_SECONDS):
+            # A writable pipe may block on more than PIPE_BUF bytes.
+            self._unwritten = self._unwritten[os.write(self._descriptor, self._unwritten[: select.PIPE_BUF]) :]
+        return not self._unwritten
+
+    def _wait_until_writable(self, timeout_seconds: float) -> bool:
+        poll = select.poll()
+        poll.register(self._descriptor, select.POLLOUT)
+        return bool(poll.poll(timeout_seconds * 1000))
 
 
 class ServerLog:

@@ -8,15 +8,14 @@ from contextlib import suppress
 import pytest
 
 from strongroom_node.server.start import _print_line
-from strongroom_node.telemetry import log_output
-from strongroom_node.telemetry.log import LogSettings, ServerLog
+from strongroom_node.telemetry.log import LogOutput, LogSettings, ServerLog
 
 pytestmark = pytest.mark.timeout(60)
 
 
 @pytest.fixture(params=["pipe", "socket"])
 def ends(request, monkeypatch):
-    monkeypatch.setattr(log_output, "WRITE_TIMEOUT_SECONDS", 0)
+    monkeypatch.setattr("strongroom_node.telemetry.log.WRITE_TIMEOUT_SECONDS", 0)
     descriptors = os.pipe() if request.param == "pipe" else [each.detach() for each in socket.socketpair()]
     with os.fdopen(descriptors[0], "rb") as reader, os.fdopen(descriptors[1], "w") as writer:
         yield reader, writer
@@ -52,15 +51,15 @@ def test_lines_are_dropped_and_counted_until_the_reader_returns(ends):
 
 
 def test_line_that_exceeds_the_buffer_does_not_block(ends):
-    output = log_output.LogOutput(ends[1])
+    output = LogOutput(ends[1])
     output.write("x" * (1 << 21))
     assert output.is_blocked
 
 
 def test_burst_loses_nothing_while_the_stream_is_read(ends, monkeypatch):
-    monkeypatch.setattr(log_output, "WRITE_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr("strongroom_node.telemetry.log.WRITE_TIMEOUT_SECONDS", 60)
     reader, writer = ends
-    output = log_output.LogOutput(writer)
+    output = LogOutput(writer)
     line = "x" * 100_000 + "\n"
     with ThreadPoolExecutor() as pool, writer:
         received = pool.submit(reader.read)
