@@ -177,8 +177,9 @@ stage_sim() {
 # Usage: require_program PROGRAM [PACKAGE]
 require_program() {
   if command -v "$1" >/dev/null; then return; fi
-  apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${2:-$1}"
+  # apt-get fails if the other lane is running it.
+  flock "$work/apt.lock" apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive flock "$work/apt.lock" apt-get install -y -qq --no-install-recommends "${2:-$1}"
 }
 
 require_hosts() {
