@@ -1,11 +1,13 @@
 """The README's install commands work outside the checkout, in a new environment."""
 
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from support.harness.manual import PROJECT, Step, read_quick_start, run_steps
 from support.servers.server import clean_environment
 
@@ -67,3 +69,16 @@ def test_manual_installs_a_clone_with_the_tested_versions(tmp_path):
     assert set(installed.lower().replace("_", "-").split()) <= set(
         (PROJECT / "requirements/constraints.txt").read_text().split()
     )
+
+
+def test_commands_of_the_laptop_job_pass_on_linux(tmp_path):
+    steps = yaml.safe_load((PROJECT / ".github/workflows/release.yml").read_text())["jobs"]["laptop"]["steps"]
+    for directory in steps[0]["with"]["sparse-checkout"].split():
+        shutil.copytree(PROJECT / directory, tmp_path / directory)
+    for file in ("pyproject.toml", "tests/conftest.py"):  # a sparse checkout has the files of parent directories
+        shutil.copy(PROJECT / file, tmp_path / file)
+    built_package(tmp_path / "dist")
+    shutil.copy(PROJECT / "requirements/constraints.txt", tmp_path / "dist")
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
+    environment = clean_environment(tmp_path, {"PATH": f"{tmp_path}/venv/bin{os.pathsep}{os.environ['PATH']}"})
+    subprocess.run(["bash", "-euc", steps[-1]["run"]], cwd=tmp_path, env=environment, check=True)

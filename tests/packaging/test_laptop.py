@@ -130,6 +130,12 @@ def test_agent_renders_a_template_on_macos(node, tmp_path):
     assert (tmp_path / "out").read_text() == "s3cret"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("system", ["macos", "windows"])
+def test_portable_tests_pass(system):
+    run_on(system, sys.executable, "-m", "pytest", "-c", "tests/portable/standalone.ini", "tests/portable")
+
+
 NOT_IMPORTABLE_ON_WINDOWS = ("--ignore=tests/node/cli/importer", "--ignore=tests/node/cli/test_agent.py")
 NOT_ON_WINDOWS = """
     test_signal_releases_the_lock[SIGHUP]

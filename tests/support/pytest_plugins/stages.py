@@ -57,7 +57,7 @@ RULES = (
         " node/test_anonymous_budget.py node/system/test_crowds.py node/system/test_pauses.py"
         " compat/test_agent_templates.py compat/test_bao_client.py compat/test_import.py compat/test_openssh.py"
         " compat/test_transit_peer.py cluster/integrity/test_replacement.py node/sites/test_real_nodes.py"
-        " packaging/test_ci_run.py",
+        " packaging/test_ci_run.py portable",
     ),
     Rule(
         "extended",
