@@ -53,6 +53,12 @@ def test_ca_mode_runs_ssh_with_a_temporary_signed_key(strongroom, vault: FakeVau
     assert not Path(words[3].partition("=")[2]).exists()
 
 
+def test_default_key_is_found_in_the_windows_profile(strongroom, vault: FakeVault, read_invocation, home) -> None:
+    vault.add_response("PUT", "ssh/sign/ops", {"data": {"signed_key": "signed\n"}})
+    strongroom("ssh", "-mode=ca", "-role=ops", "ubuntu@web-1", HOME="", USERPROFILE=str(home.parent))
+    assert read_invocation()["words"][:2] == ["-i", str(home / "id_ed25519")]
+
+
 def test_host_key_mount_point_trusts_only_hosts_signed_by_its_ca(
     strongroom, vault: FakeVault, read_invocation, home
 ) -> None:
