@@ -21,6 +21,7 @@ from drills.links import partitions, slow_links
 from drills.overload import bursts
 from drills.overload.pools import overload_pools
 from drills.stage import Plan
+from support.servers.released import LATEST
 
 DRILLS = {
     "kill-leader": Plan(processes.kill_leader, 50, 3),
@@ -36,6 +37,9 @@ DRILLS = {
     "upgrade": Plan(upgrades.upgrade, 3, 1, upgrades.prepare),
     "upgrade-previous": Plan(upgrades.upgrade, 3, 1, upgrades.prepare_previous),
     "rollback": Plan(upgrades.rollback, 2, 1, upgrades.prepare_rollback),
+    "rollback-latest": Plan(
+        partial(upgrades.rollback, commit=LATEST), 2, 1, partial(upgrades.prepare_rollback, commit=LATEST)
+    ),
     "upgrade-sites": Plan(upgrades.upgrade_sites, 1, 1, upgrades.prepare_previous),
     "mixed-versions": Plan(upgrades.mixed_versions, 10, 0, upgrades.prepare),
     "change-members": Plan(members.change_members, 3, 1),

@@ -89,16 +89,16 @@ async def _alternate(drill: Drill, should_continue: Callable[[int], bool]) -> No
     drill.report.add_client_counts(load)
 
 
-def prepare_rollback(drill: Drill) -> None:
-    """Start with the previous release, and allow backups and audit files in the drill's directory."""
-    prepare_previous(drill)
+def prepare_rollback(drill: Drill, commit: str = PREVIOUS) -> None:
+    """Start with a release, and allow backups and audit files in the drill's directory."""
+    prepare(drill, commit)
     folder = drill.cluster.folder
     (folder / "bucket").mkdir()
     drill.cluster.extra += f'snapshot_dirs = ["{folder}/bucket"]\naudit_file_dirs = ["{folder}"]\n'
     drill.cluster.extra += f'audit "file" "main" {{ options {{ file_path = "{folder}/audit.log" }} }}\n'
 
 
-async def rollback(drill: Drill) -> None:
+async def rollback(drill: Drill, commit: str = PREVIOUS) -> None:
     """Move all nodes forward, back and forward under load, then complete the upgrade. No request may fail.
 
     Each version must find the other's AppRole entities, and recover from the log archive that both have written.
@@ -106,12 +106,14 @@ async def rollback(drill: Drill) -> None:
     cluster = drill.cluster
     await asyncio.to_thread(_configure, cluster)
     entities: dict[str, str] = {}
+    has_earlier_format = STORAGE_FORMATS[commit] < LATEST_FORMAT
     async with running_balanced_load(cluster) as load:
         for binary in [BINARY, cluster.binary] * drill.times + [BINARY]:
-            await _replace_version(drill, cluster, binary)
+            await _replace_version(drill, cluster, binary, limits_format=has_earlier_format)
             await asyncio.to_thread(_check_logins, cluster, entities)
             await asyncio.to_thread(_check_recovery, cluster)
-        await _complete_upgrade(drill, cluster)
+        if has_earlier_format:
+            await _complete_upgrade(drill, cluster)
         await asyncio.to_thread(_check_logins, cluster, entities)
     await asyncio.to_thread(cluster.verify_replicas)
     drill.report.add_client_counts(load)
@@ -152,16 +154,19 @@ def _is_ready(cluster: Cluster, node: Node) -> bool:
     return is_serving and bool(nodes) and all(each["safe_to_stop"] for each in nodes)
 
 
-async def _replace_version(drill: Drill, cluster: Cluster, binary: Path) -> None:
+async def _replace_version(drill: Drill, cluster: Cluster, binary: Path, *, limits_format: bool = True) -> None:
     cluster.binary = binary
     for node in cluster:
         await asyncio.sleep(REST_SECONDS)
         assert await asyncio.to_thread(cluster.stop, node) == 0, node.log[-2000:]
-        node.extra = node.extra.replace(LIMIT, "") + LIMIT
+        if limits_format:
+            node.extra = node.extra.replace(LIMIT, "") + LIMIT
         await asyncio.to_thread(cluster.start, node)
         await asyncio.to_thread(cluster.wait, lambda node=node: _is_ready(cluster, node), f"{node.name} is ready")
         assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
+    if not limits_format:
+        return
     if binary == BINARY:
         await _require_previous_format(cluster, len(cluster.nodes))
     else:

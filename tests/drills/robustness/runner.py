@@ -19,8 +19,8 @@ from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
 from support.servers.released import STORAGE_FORMATS
 
-RELEASES = [*STORAGE_FORMATS][-2:]
-"""Upgrades start from the two latest releases with an earlier storage format. An odd seed selects the later one."""
+RELEASES = [*reversed(STORAGE_FORMATS)][:2]
+"""Upgrades start from the two latest releases. An even seed selects the later one."""
 
 
 def run_schedule(

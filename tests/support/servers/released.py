@@ -8,6 +8,7 @@ from pathlib import Path
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
 PREVIOUS = "a1c4abd"
+"""The latest release with an earlier storage format."""
 RELEASE_COMMITS = {
     "0.1.0": FIRST,
     "0.2.0": "7ce299e",
@@ -17,7 +18,8 @@ RELEASE_COMMITS = {
     "0.6.0": PREVIOUS,
     "0.7.0": "707d4c0",
 }
-STORAGE_FORMATS = {FIRST: 1, RELEASE_COMMITS["0.5.0"]: 5, PREVIOUS: 6}
+LATEST = [*RELEASE_COMMITS.values()][-1]
+STORAGE_FORMATS = {FIRST: 1, RELEASE_COMMITS["0.5.0"]: 5, PREVIOUS: 6, RELEASE_COMMITS["0.7.0"]: 7}
 """The storage formats of the releases that tests upgrade from, by commit."""
 LAYERS = ("storage", "cluster", "node", "client")
 
