@@ -16,10 +16,10 @@ release_groups=(gate cluster integrations hosts overload)
 group_cluster() { run_lanes "faults remaining other_drills sim" "robustness drills"; }
 
 group_integrations() {
-  run_lanes "extended replays terraform differences takeover plugins" "programs pages jobs tutorials disaster acme"
+  run_lanes "extended replays terraform differences takeover plugins pages jobs" "programs tutorials disaster"
 }
 
-group_hosts() { run_lanes "package new_cluster" "install deploy packaged"; }
+group_hosts() { run_lanes "package deploy" "install new_cluster packaged"; }
 
 group_overload() { run_lanes overload; }
 
@@ -126,11 +126,13 @@ stage_failover() {
   make sim ARGS="--seeds 200"
 }
 
+# The stage `failover` has the other short Raft drills.
 stage_drills() {
-  in_release make drill ARGS=--short
-  in_release make drill ARGS="--storage postgresql --short kill-leader rollback"
+  in_release make drill ARGS="--short --except kill-leader partition upgrade upgrade-previous rollback"
+  in_release make drill ARGS="--storage postgresql --short kill-leader rollback-latest"
   in_release make drill ARGS="--storage mysql kill-leader --times 2"
-  in_sweep make drill ARGS="--storage postgresql --short --except kill-leader rollback"
+  in_sweep make drill ARGS="--short upgrade-previous rollback"
+  in_sweep make drill ARGS="--storage postgresql --short --except kill-leader rollback-latest"
 }
 
 stage_other_drills() {

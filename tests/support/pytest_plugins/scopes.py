@@ -14,8 +14,8 @@ from support.pytest_plugins.stages import TESTS, find_stage
 from support.servers.released import RELEASE_COMMITS
 
 GATE_STAGES = {"unit", "integration", "conformance", "interop", "ui", "site"}
-SWEEP_STAGES = {"reference", "robustness", "fuzz"}
-"""The tests of tests, and the long runs of the fuzzers."""
+SWEEP_STAGES = {"reference", "robustness", "fuzz", "acme"}
+"""The tests of tests, the long runs of the fuzzers, and the ACME clients, which take minutes to compile."""
 
 SWEEP_FILES = {
     "interop/test_database_postgresql.py",
@@ -45,6 +45,25 @@ ROTATED_FILES = (
     "interop/terraform/test_takeover.py",
     "interop/test_namespace_storages.py",
     "interop/test_external_keys.py",
+    "ui/jobs/",
+    "compat/test_conformance.py",
+    "deploy/test_autoscaling.py",
+    "deploy/test_container.py",
+    "deploy/test_supervision.py",
+    "deploy/test_failed_nodes.py",
+    "deploy/test_install_script.py",
+    "deploy/test_alerts.py",
+    "interop/takeover/storages/",
+    "jobs/",
+    "deploy/orchestrators/",
+    "interop/test_snapshot_buckets.py",
+    "interop/test_backup_checks.py",
+    "deploy/test_monitoring.py",
+    "ui/passkeys/",
+    "sim/test_simulator.py",
+    "interop/test_pki_external_keys.py",
+    "interop/test_kubernetes_engine.py",
+    "interop/test_active_directory.py",
 )
 """The most expensive tests of `integrations` and `hosts`. A release runs one in `ROTATION` of these entries.
 
