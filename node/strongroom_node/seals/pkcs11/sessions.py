@@ -110,8 +110,8 @@ class TokenSessions:
             raise SealUnavailable("an earlier call to the HSM has not returned")
         library = None
         try:
-            library = _load_library(path)
             with _lock_logins(path):
+                library = _load_library(path)  # SoftHSM misses a token whose file another process's login is rewriting
                 session = self._open_session(library, may_follow_failed_login=may_follow_failed_login)
             with session:
                 return work(session)

@@ -231,3 +231,14 @@ async def test_login_holds_a_lock_that_other_processes_see_but_does_not_depend_o
         monkeypatch.setattr(sessions, "LOGIN_LOCK_TIMEOUT_SECONDS", 0.005)
         await token_sessions.call(lambda _: None)
     assert token.logins == 2
+
+
+async def test_library_is_initialized_under_the_login_lock(token, library, monkeypatch):
+    def check_lock(_path):
+        with open(library, "rb") as file, pytest.raises(BlockingIOError):
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return token
+
+    monkeypatch.setattr(sessions, "_load_library", check_lock)
+    await sessions.TokenSessions(sessions.PKCS11LoginSettings(library, 0, "", token.pin), "").call(lambda _: None)
+    assert token.logins == 1
