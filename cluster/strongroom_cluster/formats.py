@@ -17,8 +17,8 @@ OLDEST_FORMAT: Final = 1
 LATEST_FORMAT: Final = 7
 # The lowest value of `max_storage_format`: the format of the last release without that setting.
 FORMAT_LIMIT_MIN: Final = 5
-# The first release that reads each earlier format.
-RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0"}
+# The first release that reads each format, unless that is this version. A cluster can roll back to it.
+RELEASES_BY_FORMAT: Final = {1: "0.1.0", 2: "0.2.0", 3: "0.3.0", 4: "0.4.0", 5: "0.5.0", 6: "0.6.0", 7: "0.7.0"}
 
 
 class WireMessage(msgspec.Struct, frozen=True, array_like=True):

@@ -165,6 +165,8 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path, *, limi
         await asyncio.to_thread(cluster.wait, lambda node=node: _is_ready(cluster, node), f"{node.name} is ready")
         assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
+    if binary == BINARY:
+        assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["rollback_possible"]
     if not limits_format:
         return
     if binary == BINARY:

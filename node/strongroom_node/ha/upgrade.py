@@ -58,7 +58,7 @@ def describe_storage_format(barrier: Barrier) -> dict[str, Any]:
     return {
         "current": current,
         "latest": LATEST_FORMAT,
-        "rollback_possible": current < LATEST_FORMAT,
+        "rollback_possible": current in RELEASES_BY_FORMAT,
         "rollback_version": RELEASES_BY_FORMAT.get(current),
         "waiting_for": barrier.list_format_blockers(LATEST_FORMAT),
     }

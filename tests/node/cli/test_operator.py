@@ -315,6 +315,14 @@ def test_members_warns_if_no_node_holds_the_format(strongroom, vault: FakeVault,
     assert "No node reports max_storage_format" in strongroom("operator", "members", is_terminal=True).out
 
 
+def test_members_does_not_call_an_upgrade_final_that_keeps_the_format(strongroom, vault: FakeVault) -> None:
+    storage_format = {"current": 7, "latest": 7, "rollback_possible": True, "rollback_version": "0.7.0"}
+    vault.add_response("GET", "sys/ha-status", {"nodes": [], "storage_format": storage_format | {"waiting_for": []}})
+    output = strongroom("operator", "members", is_terminal=True).out
+    assert output.endswith("Rollback: possible to 0.7.0 (storage format 7)\n")
+    assert "Rollback:" not in strongroom("operator", "members").out
+
+
 def test_members_shows_conditions(strongroom, vault: FakeVault) -> None:
     nodes = [{"node_id": "a", "conditions": ["audit_failing", "disk_low"]}, {"node_id": "b", "conditions": []}]
     vault.add_response("GET", "sys/ha-status", {"nodes": nodes})

@@ -54,7 +54,7 @@ def test_cluster_page_shows_a_failover_and_three_browsers_unseal_the_old_leader(
     watcher.expect_text("if one more node fails: 2 of 3 voters healthy")
     watcher.expect_text("Failure tolerance: no node can fail")
     watcher.expect_text(f"Safe to stop now, one at a time: {node.name}")
-    watcher.expect_text("Rollback: not possible")
+    watcher.expect_text("Rollback: possible to 0.7.0")
     watcher.check_accessibility()
     cluster.start(node)
     tabs = [open_tab(node.address, bypass_csp=not number) for number in range(3)]

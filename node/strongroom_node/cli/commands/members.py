@@ -80,7 +80,7 @@ def _list_members(context: Context) -> int:
         for row, node in zip(rows, members, strict=True):
             row.append(",".join(node.get("conditions") or ()))
     _print_with_verification(context, list(columns), rows, members)
-    if storage_format and not members and storage_format["rollback_possible"]:
+    if storage_format and not members and storage_format["current"] < storage_format["latest"]:
         _print_upgrade_status(context, storage_format, members)
     return OK
 
@@ -131,7 +131,7 @@ def _print_upgrade_status(
     if storage_format["waiting_for"]:
         lines.append(f"Format {storage_format['latest']} waits for: {', '.join(storage_format['waiting_for'])}")
     is_held = any(reason.startswith("max_storage_format") for reason in storage_format["waiting_for"])
-    if storage_format["rollback_possible"] and not is_held:
+    if current < storage_format["latest"] and not is_held:
         lines.append("No node reports max_storage_format: the upgrade is final once all nodes run this release.")
     if late := [node["node_id"] for node in members if (node["max_storage_format"] or current) < current]:
         lines.append(f"max_storage_format cannot lower the format, and has no effect on: {', '.join(late)}")
