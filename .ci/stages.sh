@@ -13,7 +13,7 @@ group_gate() {
 
 release_groups=(gate cluster integrations hosts overload)
 
-group_cluster() { run_lanes "faults remaining other_drills sim" "robustness drills"; }
+group_cluster() { run_lanes "faults remaining" "robustness drills other_drills sim"; }
 
 group_integrations() {
   run_lanes "extended replays terraform differences takeover plugins pages jobs" "programs tutorials disaster"
