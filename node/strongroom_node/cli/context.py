@@ -52,6 +52,11 @@ class Context(NamedTuple):
     """Whether this is tab completion, which neither reports an approval request nor waits for one."""
 
     @property
+    def home(self) -> str:
+        """The home directory that the environment names, or "". Windows sets only USERPROFILE."""
+        return self.environment.get("HOME") or self.environment.get("USERPROFILE", "")
+
+    @property
     def format(self) -> str:
         """Return the output format, which is "table" for commands without the flag."""
         return self.flags.get_string("format").lower() if self.flags.is_declared("format") else "table"

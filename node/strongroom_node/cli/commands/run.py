@@ -37,7 +37,7 @@ def _select_secrets(context: Context) -> tuple[list[Source], list[str]]:
 
 def _list_allowed_names(context: Context) -> list[str]:
     names = list(context.flags.get_list("allow"))
-    home = context.environment.get("HOME") or context.environment.get("USERPROFILE")
+    home = context.home
     directories = (context.environment.get("XDG_CONFIG_HOME", ""), f"{home}/.config" if home else "")
     directory = next(filter(os.path.isabs, directories), "")  # a relative one would be inside the clone
     if directory and os.path.lexists(path := f"{directory}/strongroom/run.hcl"):

@@ -86,8 +86,7 @@ def _connect_with_certificate(context: Context, user: str, host: str, options: S
 
 def _find_key_files(context: Context) -> tuple[str, str]:
     """Return the private and public key paths from the flags, or else those of the first default key that exists."""
-    home = context.environment.get("HOME") or context.environment.get("USERPROFILE", "")
-    directory = os.path.join(home, ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
+    directory = os.path.join(context.home, ".ssh")  # noqa: PTH118  -- pathlib costs 5 ms
     paths = [os.path.join(directory, name) for name in DEFAULT_KEY_FILES]  # noqa: PTH118
     default_path = next((path for path in paths if os.path.exists(f"{path}.pub")), paths[0])  # noqa: PTH110
     public_key_path = context.flags.get_string("public-key-path") or f"{default_path}.pub"
