@@ -167,11 +167,9 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path, *, limi
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
     if binary == BINARY:
         assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["rollback_possible"]
-    if not limits_format:
-        return
-    if binary == BINARY:
-        await _require_previous_format(cluster, len(cluster.nodes))
-    else:
+        if limits_format:
+            await _require_previous_format(cluster, len(cluster.nodes))
+    elif limits_format:
         status = await asyncio.to_thread(_read_status, cluster)
         assert status["storage_format"]["latest"] == PREVIOUS_FORMAT, "this version still runs"
 
