@@ -64,6 +64,7 @@ class DatabaseConnector:
         self._node_id = node_id
         self._preferred_server = 0  # the server that responded last is tried first
         self._failed_logins: dict[int, _FailedLogin] = {}  # by server
+        self._login_locks = [asyncio.Lock() for _ in range(dialect.server_count)]
         self._logged_risks: set[str] = set()
 
     @property
@@ -137,19 +138,7 @@ class DatabaseConnector:
         return await self._dialect.connect(server, self._node_id)
 
     async def _log_in_and_register(self, server: int) -> DatabaseSession:
-        """Open a session for the log. During a backoff, repeat the last error, so that no request waits for it."""
-        delay_seconds = RETRY_DELAY_SECONDS
-        if failed := self._failed_logins.get(server):
-            if time.monotonic() < failed.retry_at:
-                raise failed.error.with_traceback(None)
-            delay_seconds = failed.delay_seconds * _BACKOFF_FACTOR
-            self._record_failed_login(server, failed.error, delay_seconds)  # other tasks skip this attempt
-        try:
-            session = await self._log_in(server)
-        except (DatabaseUnreachable, DatabaseRejected) as error:
-            self._record_failed_login(server, error, delay_seconds)
-            raise
-        self._failed_logins.pop(server, None)
+        session = await self._log_in_with_backoff(server)
         try:
             await session.register(LATEST_FORMAT)
         except BaseException:
@@ -157,13 +146,28 @@ class DatabaseConnector:
             raise
         return session
 
-    def _record_failed_login(
-        self, server: int, error: DatabaseUnreachable | DatabaseRejected, delay_seconds: float
-    ) -> None:
-        if delay_seconds := min(delay_seconds, _BACKOFF_SECONDS_MAX_BY_INCIDENT.get(error.incident, 0.0)):
-            self._failed_logins[server] = _FailedLogin(error, delay_seconds, time.monotonic() + delay_seconds)
-        else:
+    async def _log_in_with_backoff(self, server: int) -> DatabaseSession:
+        """Log in, one task at a time, because even a failed login takes one of the server's connections.
+
+        The tasks that have waited for a failed login get its error. So do all during a backoff, without waiting.
+        """
+        requested_at, lock = time.monotonic(), self._login_locks[server]
+        failed = self._failed_logins.get(server)
+        if failed and failed.delay_seconds and lock.locked():
+            raise failed.error.with_traceback(None)
+        async with lock:
+            failed = self._failed_logins.get(server)
+            if failed and requested_at < failed.retry_at:
+                raise failed.error.with_traceback(None)
+            try:
+                session = await self._log_in(server)
+            except (DatabaseUnreachable, DatabaseRejected) as error:
+                delay = max(RETRY_DELAY_SECONDS, failed.delay_seconds * _BACKOFF_FACTOR if failed else 0.0)
+                delay = min(delay, _BACKOFF_SECONDS_MAX_BY_INCIDENT.get(error.incident, 0.0))
+                self._failed_logins[server] = _FailedLogin(error, delay, time.monotonic() + delay)
+                raise
             self._failed_logins.pop(server, None)
+            return session
 
     async def _connect_with_retries(self, retries_max: int) -> DatabaseSession:
         """Connect, retrying while the database starts or creates our role. A `retries_max` of 0 means no limit."""

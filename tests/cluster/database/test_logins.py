@@ -60,6 +60,24 @@ async def test_only_logins_that_reach_the_server_back_off(monkeypatch, error, lo
     assert dialect.login_count in logins
 
 
+@pytest.mark.parametrize("incident", [Incident.BLOCKED, Incident.UNREACHABLE])
+async def test_tasks_that_reconnect_together_share_one_failed_login(incident):
+    class Dialect:
+        server_count = 2
+
+        async def connect(self, server, _node_id):
+            logins.append(server)
+            for _ in range(10):  # until the other tasks wait too
+                await asyncio.sleep(0)
+            raise DatabaseUnreachable("no session", incident)
+
+    logins = []
+    database = connector.DatabaseConnector(Dialect(), pytest.fail, "a")
+    errors = await asyncio.gather(*(database.open() for _ in range(3)), return_exceptions=True)
+    assert [error.incident for error in errors] == [incident] * 3
+    assert logins == [0, 1]
+
+
 async def test_node_starts_while_a_proxy_keeps_the_connections_of_its_dead_process(harness, database_server, tmp_path):
     if not harness.is_mysql and not await harness.sql("SELECT FROM pg_settings WHERE name = 'idle_session_timeout'"):
         pytest.skip("not applicable: PostgreSQL 13 has no idle timeout")
