@@ -100,6 +100,11 @@ def test_summary_has_the_duration_of_a_failed_stage_and_the_total_cpu_time(tmp_p
     ]
 
 
+def test_last_lines_of_a_failed_stage_precede_the_summary(tmp_path):
+    result = run_ci(tmp_path, '#!/bin/sh\ntest "$1" != instructions || ! echo over budget\n')
+    assert result.stdout.partition("\n== summary\n")[0].splitlines()[-2] == "[instructions] over budget"
+
+
 def test_check_selects_the_tests_of_the_unit_stage(tmp_path):
     output = run_ci(tmp_path, '#!/bin/sh\necho "$*"\n', "check").stdout
     assert re.findall(r"(?m)^lint\b|--stage=\w+", output) == ["lint", "--stage=unit"]
