@@ -18,6 +18,9 @@ SLOW_SECONDS: Final = 0.15
 RECOVERED_SECONDS: Final = 0.05
 """The same for a node that is already slow. It has no clients then, so it looks better than it would serve."""
 
+RETRY_SECONDS: Final = 300.0
+"""How long only that lower threshold keeps a node slow. Its normal delay may lie between the two."""
+
 SLOW_RATIO: Final = 4.0
 """How many times slower than the other peers a slow one is."""
 
@@ -83,6 +86,7 @@ def _create_window() -> deque[float]:
 @dataclass(slots=True)
 class _Samples:
     distance_seconds: float = DISTANCE_SECONDS_MAX
+    confirmed_at: float = -inf  # when the samples last sufficed for a new vote
     pace: Pace = field(default_factory=Pace)
     delays: deque[float] = field(default_factory=_create_window)
     unexcused_delays: deque[float] = field(default_factory=_create_window)
@@ -139,7 +143,7 @@ class SlownessJudge:
         self.has_suspect = bool(self.slow_peers) or any(
             max(samples.unexcused_delays) >= SLOW_SECONDS for samples in self._samples.values()
         )
-        slow_peers = set(filter(self._is_slow, self._samples)) if self.has_suspect else set()
+        slow_peers = {peer for peer in self._samples if self._judge(peer, now)} if self.has_suspect else set()
         is_new_suspect = leader in slow_peers - self.slow_peers - {self._slow_leader}
         if leader and is_new_suspect and now < self._excused_until[self._samples[leader].pace.bottleneck]:
             for bottleneck in _CAUSES:  # one odd sample must not end the excuse
@@ -147,13 +151,16 @@ class SlownessJudge:
             slow_peers -= {leader}
         self.slow_peers = frozenset(slow_peers)
 
-    def _is_slow(self, peer: str) -> bool:
-        """Compare a peer with the median peer, so that this node's own slowness cancels out."""
+    def _judge(self, peer: str, now: float) -> bool:
+        """Return whether a peer is slow, compared with the median peer, so that this node's slowness cancels out."""
         references = self._samples.values() if len(self._samples) > 1 else [self._own_samples]
         usual_seconds = median_low(samples.usual_seconds for samples in references)
         delays = sorted(self._samples[peer].unexcused_delays)
-        if peer not in self.slow_peers:
-            return delays[-LASTING_COUNT] >= max(SLOW_SECONDS, SLOW_RATIO * usual_seconds)
+        if delays[-LASTING_COUNT] >= max(SLOW_SECONDS, SLOW_RATIO * usual_seconds):
+            self._samples[peer].confirmed_at = now
+            return True
+        if peer not in self.slow_peers or now >= self._samples[peer].confirmed_at + RETRY_SECONDS:
+            return False
         # A brief stall of the others must not return a node that is still slow to service.
         lasting_seconds = median_low(sorted(samples.delays)[-LASTING_COUNT] for samples in references)
         is_still_slower = delays[-LASTING_COUNT] >= max(RECOVERED_SECONDS, SLOW_RATIO / 2 * lasting_seconds)

@@ -195,6 +195,16 @@ async def test_one_of_two_database_nodes_is_slow_only_by_its_own_measurements_an
     assert not a.participant.has_healthy_majority
 
 
+@pytest.mark.parametrize(("sync_seconds", "slow"), [(0.06, ""), (0.16, "a")])
+async def test_slow_node_returns_at_a_delay_that_would_not_have_made_it_slow(sync_seconds, slow):
+    cluster, a, *_ = await start_cluster()
+    a.set(**FAULTS["disk"])
+    await cluster.run(20)
+    a.set(pace=Pace(sync_seconds))
+    history = await cluster.run(330)
+    assert (set(history[:300]), set(history[310:])) == ({"a"}, {slow})
+
+
 async def test_slow_node_returns_only_if_the_others_become_slow_for_long():
     cluster, a, *others = await start_cluster()
     a.set(**FAULTS["disk"])
