@@ -10,6 +10,7 @@ from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseC
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
+    TERM_STEP_MAX,
     DatabaseRejected,
     DatabaseSession,
     DatabaseUnreachable,
@@ -24,6 +25,9 @@ _log = structlog.get_logger("strongroom.database")
 
 RECONNECT_TIMEOUT_SECONDS: Final = 5.0
 """How long to try to reconnect to the database before the outcome of an append counts as unknown."""
+
+_FAILOVER_TERM_STEP: Final = 100 * TERM_STEP_MAX
+"""Exceeds the terms that a silent node may have started on the former primary, so that its fork counts as older."""
 
 _FENCED_REASON: Final = "another node has taken over, or the database has lost entries"
 
@@ -71,8 +75,9 @@ class LeaderLease:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         term = leader_row.term
-        if term < self._verifier.highest_term:  # the database has lost a term
-            term = self._verifier.highest_term + 1
+        is_after_failover = term == self._verifier.failover_term
+        if is_after_failover or term < self._verifier.highest_term:  # the database may have lost terms
+            term = max(term, self._verifier.highest_term) + (_FAILOVER_TERM_STEP if is_after_failover else 1)
             if not await session.repair_leader_row(leader_row, term, leader_row.format):
                 return False
         self.term = self.first_term = await session.take_leadership(term, self._address)

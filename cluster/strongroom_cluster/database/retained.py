@@ -20,6 +20,10 @@ ENTRY_OVERHEAD_BYTES: Final = 256
 _BATCH_ENTRIES_MAX: Final = 256  # in MySQL, each entry is one branch of a UNION
 
 
+def _may_be_replica(row: LeaderRow, last_row: LeaderRow) -> bool:
+    return row.table_id == last_row.table_id and last_row.renewed_at - row.renewed_at <= ROLLBACK_SECONDS_MAX
+
+
 class RetainedEntries:
     """Consecutive entries that end at the local copy's position. Times are in monotonic seconds.
 
@@ -53,16 +57,18 @@ class RetainedEntries:
         self._predecessor = LogEntry(entry.log_index, entry.term, b"")
         self.size_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
 
+    def can_follow_peer(self, row: LeaderRow, last_row: LeaderRow) -> bool:
+        """Return whether a replica also lacks earlier entries, which a peer that has run for longer may append."""
+        return _may_be_replica(row, last_row) and 0 < row.last_index < self._predecessor.log_index
+
     def select_missing(self, extent: LogExtent, last_row: LeaderRow, bytes_max: int) -> list[LogEntry]:
         """Return the next entries of one term that the log lacks, or none if they must not be appended again.
 
         `last_row` is the latest leader row from before the loss.
         """
         row = extent.row
-        if row.table_id != last_row.table_id or last_row.renewed_at - row.renewed_at > ROLLBACK_SECONDS_MAX:
-            return []
         offset = row.last_index - self._predecessor.log_index
-        if not 0 <= offset < len(self._entries):
+        if not _may_be_replica(row, last_row) or not 0 <= offset < len(self._entries):
             return []
         previous = self._entries[offset - 1][0] if offset else self._predecessor
         term = self._entries[offset][0].term

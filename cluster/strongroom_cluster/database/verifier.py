@@ -61,6 +61,8 @@ class LogVerifier:
         """Why an operator must choose between the database and a node's copy, or ""."""
         self.highest_term = 0
         """The highest term that this node or a peer has seen."""
+        self.failover_term: int | None = None
+        """The leader row's term when this node last found another server, on which no leader had appended yet."""
         self.report_count = 0
         """How often this node has told a peer its position."""
         self.unverified_index = -1
@@ -115,6 +117,8 @@ class LogVerifier:
         except BaseException:
             self.schedule(max(check, Check.OWN_COPY))
             raise
+        if self._last_row is not None and session.server_id != self._server_id and not extent.has_established_leader:
+            self.failover_term = extent.row.term
         self._last_row = extent.row
         self._server_id = session.server_id
         self._accepted_at = time.monotonic()
@@ -135,10 +139,14 @@ class LogVerifier:
             if not (reason := describe_divergence(position, extent)):
                 break
             self.schedule(Check.PEERS)
-            entries = []
+            entries, can_follow_peer = [], False
             if self._last_row is not None and extent.history_id == position.history_id:
                 entries = self._copy.retained.select_missing(extent, self._last_row, session.batch_bytes_max)
-            if not entries or await session.is_log_table_recreated():
+                can_follow_peer = self._copy.retained.can_follow_peer(extent.row, self._last_row)
+            if not (entries or can_follow_peer) or await session.is_log_table_recreated():
+                self._copy.discard_retained_entries()  # a half-restored database may later look like a lagging replica
+                entries = []
+            if not entries:
                 await self._record_divergence(reason, extent)
                 raise DatabaseDiverged(f"{reason}. {describe_remedies(self._directory)}")
             first, term, _ = entries[0]
@@ -154,7 +162,6 @@ class LogVerifier:
 
     async def _record_divergence(self, reason: str, extent: LogExtent) -> None:
         position = self._copy.position
-        self._copy.discard_retained_entries()  # a half-restored database may later look like a lagging replica
         self._is_superseded |= is_superseded(position.term, extent)
         if extent.history_id == position.history_id:
             self._copy.record_comparison(is_ahead=True)
@@ -200,7 +207,7 @@ class LogVerifier:
                     raise DatabaseDiverged(f"{reason}; waiting for that node to append it again")
                 self.divergence = reason
                 remedies = describe_remedies("that node's local copy")
-                raise DatabaseDiverged(f"{reason}. {remedies}")
+                raise DatabaseDiverged(f"{reason}. First check that the node can reach the database. {remedies}")
             if self._awaited.get(peer) is awaited:
                 del self._awaited[peer]
         return extent

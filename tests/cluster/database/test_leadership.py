@@ -8,7 +8,7 @@ from support.harness.polling import wait_until
 
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.leadership import LeaderLease
-from strongroom_cluster.database.port import DatabaseUnreachable, EntryStatus
+from strongroom_cluster.database.port import TERM_STEP_MAX, DatabaseUnreachable, EntryStatus
 from strongroom_cluster.errors import ProposalTimedOut
 from strongroom_cluster.health.incidents import IncidentLog
 
@@ -19,6 +19,7 @@ class FakeDatabase:
     """A connector, its session and a verifier. With an `entry`, an append gets no response and the log then has that."""
 
     is_open = True
+    failover_term = None
     highest_term = applied_index = 0
 
     def __init__(self, entry=None):
@@ -124,3 +125,16 @@ async def test_standby_whose_disk_hangs_takes_over_only_if_it_has_no_peers(harne
     assert not standby.log.is_active
     standby.log.peer_addresses = []
     await wait_until(lambda: standby.log.is_active)
+
+
+@pytest.mark.parametrize(("failover_term", "exceeds_lost_terms"), [(TERM - 1, True), (TERM - 2, False), (None, False)])
+async def test_first_term_after_a_failover_exceeds_those_of_a_silent_node(failover_term, exceeds_lost_terms):
+    async def repair_leader_row(_row, term, _format):
+        database.term = term
+        return True
+
+    database = FakeDatabase()
+    database.failover_term, database.repair_leader_row = failover_term, repair_leader_row
+    lease = LeaderLease(database, database, "a", "a:1")
+    assert await lease.acquire(database, await database.read_leader_row())
+    assert (lease.term > 10 * TERM_STEP_MAX) == exceeds_lost_terms

@@ -1,5 +1,6 @@
 """When a node compares the log with its copy and its peers, and whose position it trusts. No server runs."""
 
+from contextlib import suppress
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -94,6 +95,23 @@ async def test_forked_or_restored_log_is_left_unchanged(node, changes, is_recrea
     with pytest.raises(DatabaseDiverged):
         await node.poll()
     assert node.database.tables == tables
+
+
+@pytest.mark.parametrize("restore", [{}, {"table_id": 2}, {"renewed_at": 60.0}, {"log": ()}])
+async def test_restarted_node_appends_its_entries_after_those_of_a_peer_but_not_after_a_restore(node, restore):
+    repaired_by_peer = vars(node.database.tables)
+    node.store.log._copy.discard_retained_entries()
+    whole_log = (*LOG, LogEntry(3, 7, NOOP_ENTRY))
+    node.database.commit(log=whole_log)
+    await node.poll()
+    node.database.commit(**{"log": LOG[:1]} | restore)
+    with pytest.raises(DatabaseDiverged):
+        await node.poll()
+    node.database.commit(**repaired_by_peer)
+    with suppress(DatabaseDiverged):
+        await node.poll()
+    assert node.database.tables.log == (LOG if restore else whole_log)
+    assert bool(node.verifier.divergence) == bool(restore)
 
 
 @pytest.mark.parametrize(

@@ -217,8 +217,11 @@ class RollbackWorld:
         await asyncio.sleep(1)
         lagging_since = time.monotonic()
         await self._wait_until_served(lost)
+        self._partitioned.add(lost)  # the others rightly wait for any entry that it reports
+        for _ in range(self._rng.choice([0, 3])):  # each reconnection raises the term
+            self._disconnect(lost, 0)
+            await self._wait_until_served(lost)
         self._has_forked = True
-        self._partitioned.add(lost)
         self._database.promote_replica(time.monotonic() - lagging_since)
         self._disconnect(lost, float("inf"))
         await asyncio.sleep(1)
@@ -227,7 +230,7 @@ class RollbackWorld:
             self._disconnect(name, 0)
         await self._wait_until_served(others)
         self._partitioned.clear()
-        self._disconnect(lost, 0)
+        self._disconnect(lost, self._rng.choice([0, float("inf")]))
         await asyncio.sleep(10)
         self._database.promote_replica(0)
         self._database.cut_sessions()
