@@ -86,11 +86,12 @@ def test_each_team_logs_in_without_a_role_name_and_gets_only_its_own_secrets(gui
         assert log_in(guide, provider, *groups) is None
     assert log_in(guide, provider, "dev", email_verified=False) is None
     assert guide.api.read("identity/group/name/platform")["policies"] == ["unrelated"]
-    assert member.send("GET", "secret/data/platform/db")[0] == 403  # the rejected logins reported other groups
+    assert member.send("GET", "secret/data/platform/db")[0] == 404  # a rejected login changes no membership
 
     guide.run_again("oidc")
     save_team(guide, "logs", "dev")
     assert list_policies(guide, provider, "dev") == ["oidc-dev", "oidc-logs"]
+    assert member.send("GET", "secret/data/platform/db")[0] == 403
     guide.tab.page.evaluate("localStorage.clear()")  # the method of the last login takes precedence
     guide.tab.page.get_by_role("button", name="Log out").click()
     expect(guide.tab.page.get_by_label("Method")).to_have_value("oidc/")
