@@ -5,6 +5,7 @@ have left displace all requests, and so cause further timeouts. See docs/design/
 """
 
 import asyncio
+import math
 import socket
 import time
 from collections import Counter
@@ -37,6 +38,13 @@ IMPATIENT_TIMEOUTS_MIN: Final = 4
 """Abandoned requests after which a program's ambiguous closes count too. A pool that times out loses dozens at once."""
 
 HANDSHAKES_PER_ITERATION_MAX: Final = 4
+
+SINGLE_HANDSHAKE_SECONDS: Final = 2.0
+"""For this time after a waiting program has wasted a socket, the first budget starts one handshake per iteration.
+
+On a slow host, a connection takes more CPU time than the budget charges for it. Each batch would then pay for a full
+next one, and the long iterations would delay all other clients.
+"""
 
 LIGHT_SOCKETS_MAX: Final = 15
 """A program with no more waiting sockets is light, unless it is being shed. See `_start_light_programs`."""
@@ -74,6 +82,7 @@ class HandshakeQueue:
         self._read_cpu_seconds = read_cpu_seconds
         self._last_start_cpu_seconds = 0.0
         self._light_spent_until_cpu_seconds = 0.0
+        self._last_waste_at = -math.inf
         self._queue: FairQueue[socket.socket] = FairQueue(detects_by_group=True)
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
@@ -116,6 +125,7 @@ class HandshakeQueue:
         """
         if (ticket := self._queue.find_oldest((group, address))) is None:
             return
+        self._last_waste_at = self._monotonic()
         if not is_ambiguous:
             self._timeouts_by_group[group] += 1
         elif self._timeouts_by_group[group] < IMPATIENT_TIMEOUTS_MIN:
@@ -144,7 +154,8 @@ class HandshakeQueue:
         now = self._monotonic()
         self._expire(now)
         due_count = int((cpu_seconds - self._last_start_cpu_seconds) / BUSY_CPU_SECONDS_PER_HANDSHAKE)
-        batch = min(max(due_count, was_idle), HANDSHAKES_PER_ITERATION_MAX)
+        batch_max = 1 if now - self._last_waste_at < SINGLE_HANDSHAKE_SECONDS else HANDSHAKES_PER_ITERATION_MAX
+        batch = min(max(due_count, was_idle), batch_max)
         started_count = skipped_count = 0
         while self._waiting and started_count < batch and skipped_count < _SKIPS_PER_ITERATION:
             if self._start_next(now):
@@ -203,6 +214,7 @@ class HandshakeQueue:
         return now < self._shedding_deadlines.get(source, now)
 
     def _reject(self, client: socket.socket, reason: str) -> None:
+        self._last_waste_at = self._monotonic()
         self._waiting.pop(client, None)
         client.close()
         self._record_rejection(QUEUE_NAME, reason)

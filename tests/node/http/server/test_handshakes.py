@@ -89,6 +89,28 @@ async def test_handshakes_use_idle_time_and_a_share_of_busy_time(sockets, iterat
     sockets.queue.close()
 
 
+@pytest.mark.parametrize(
+    ("event", "count"),
+    [
+        (lambda queue: queue.record_abandoned_request("app", GROUP), 1),
+        (lambda queue: queue.record_abandoned_request("app", GROUP, is_ambiguous=True), 1),
+        (lambda queue: queue.evict(), 1),
+        (lambda queue: queue.record_abandoned_request("other", GROUP), 4),
+    ],
+    ids=["timeout", "unused connection", "rejection", "client without waiting sockets"],
+)
+async def test_long_iteration_starts_one_handshake_while_sockets_are_wasted(sockets, event, count):
+    for _ in range(50):
+        sockets.add()
+    event(sockets.queue)
+    for total in (count, count + 4):
+        sockets.cpu_seconds += 0.04
+        await asyncio.sleep(0)
+        assert len(sockets.started) == total
+        sockets.now += handshakes.SINGLE_HANDSHAKE_SECONDS
+    sockets.queue.close()
+
+
 async def test_client_that_has_left_gets_no_handshake(sockets):
     closed = sockets.add(has_left=True)
     waiting = sockets.add()
