@@ -12,25 +12,29 @@ from support.servers.loopback import LoopbackServer
 from support.servers.relay import ShapedRelay
 from support.servers.server import free_port
 
+KEEPALIVE_TIMEOUT_SECONDS = 10.0
+"""A node closes a silent peer's connection within this time: five idle seconds, and five for the probes."""
+
 
 class Link(ShapedRelay):
     """The connections that one node has opened to another."""
 
     def __init__(self, target_port: int) -> None:
         super().__init__(target_port)
-        self._writers: set[asyncio.StreamWriter] = set()
+        self._tasks_by_writer: dict[asyncio.StreamWriter, asyncio.Task] = {}
 
     async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._writers.add(writer)
+        self._tasks_by_writer[writer] = asyncio.current_task()
         try:
             await self._pass_both_ways(reader, writer)
         finally:
-            self._writers.remove(writer)
+            del self._tasks_by_writer[writer]
 
     def close_connections(self) -> None:
-        """Close the source's end of each connection. The target learns of that only once traffic passes."""
-        for writer in self._writers:
+        """Close the source's end of each connection now, and the target's when its keepalives would fail."""
+        for writer, task in self._tasks_by_writer.items():
             writer.transport.abort()
+            asyncio.get_running_loop().call_later(KEEPALIVE_TIMEOUT_SECONDS, task.cancel)
 
 
 class Fabric:
