@@ -55,6 +55,9 @@ jobs:
           path: run/sweep
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
+      - name: Discard the committed results, so that every stage runs
+        if: matrix.command == 'release'
+        run: rm -rf .ci/results
       - name: Run the tests
         run: .ci/run ${{ matrix.command }} ${{ matrix.command == 'sweep' && '300' || '' }}
       - name: Save the progress of the sweep

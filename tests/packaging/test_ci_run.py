@@ -167,6 +167,35 @@ def test_release_continues_with_what_has_not_passed_on_the_same_commit(tmp_path,
     assert sorted(list_calls(tmp_path, "release")[1]) == sorted(make_calls["release"])
 
 
+def test_release_continues_in_a_clone_with_the_committed_results(tmp_path):
+    origin, clone = tmp_path / "origin", tmp_path / "clone"
+    origin.mkdir()
+    assert list_calls(origin, "release", "hosts", "gate", "integrations", "cluster")[0] == 0
+    commit_all(origin)
+    subprocess.run(["git", "clone", origin, clone], capture_output=True, check=True)
+    assert list_calls(clone, "release") == (0, ["drill ARGS=overload"])
+    require_release_run(clone)
+
+
+def test_release_runs_only_the_named_groups_in_their_order(tmp_path, make_calls):
+    code, calls = list_calls(tmp_path, "release", "overload", "gate")
+    assert (code, calls[0], sorted(calls[1:])) == (0, "drill ARGS=overload", sorted(make_calls[""]))
+    assert run_ci(tmp_path, FAKE_MAKE, "missing").stdout.split() == ["cluster", "integrations", "hosts"]
+
+
+@pytest.mark.parametrize("name", ["faults", "long", "gate cluster", ""])
+def test_release_rejects_an_unknown_group(tmp_path, name):
+    assert list_calls(tmp_path, "release", "overload", name) == (2, [])
+
+
+def test_release_replaces_the_committed_results_of_other_files(tmp_path):
+    list_calls(tmp_path, "release", "overload")
+    (tmp_path / ".ci/other").touch()
+    commit_all(tmp_path)
+    assert list_calls(tmp_path, "release", "overload") == (0, ["drill ARGS=overload"])
+    assert len(list((tmp_path / ".ci/results").iterdir())) == 1
+
+
 def test_interrupted_release_continues_with_the_interrupted_stage(tmp_path):
     list_calls(tmp_path, "release", script='test "$2" != ARGS=overload || kill -KILL 0')
     assert list_calls(tmp_path, "release") == (0, ["drill ARGS=overload"])
