@@ -13,7 +13,7 @@ from support.servers.relay import ShapedRelay
 from support.servers.server import free_port
 
 KEEPALIVE_TIMEOUT_SECONDS = 10.0
-"""A node closes a silent peer's connection within this time: five idle seconds, and five for the probes."""
+"""A node closes a silent forwarding connection within this time: five idle seconds, and five for the probes."""
 
 
 class Link(ShapedRelay):
