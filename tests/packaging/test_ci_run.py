@@ -180,11 +180,11 @@ def test_release_continues_in_a_clone_with_the_committed_results(tmp_path):
 def test_release_runs_only_the_named_groups_in_their_order(tmp_path, make_calls):
     code, calls = list_calls(tmp_path, "release", "overload", "gate")
     assert (code, calls[0], sorted(calls[1:])) == (0, "drill ARGS=overload", sorted(make_calls[""]))
-    assert run_ci(tmp_path, FAKE_MAKE, "missing").stdout.split() == ["cluster", "integrations", "hosts"]
+    assert run_ci(tmp_path, FAKE_MAKE, "release", "gate").stdout.endswith("still needs: cluster integrations hosts\n")
 
 
-@pytest.mark.parametrize("name", ["faults", "long", "gate cluster", ""])
-def test_release_rejects_an_unknown_group(tmp_path, name):
+@pytest.mark.parametrize("name", ["faults", "long", "gate cluster", "gate\nother", "", "overload"])
+def test_release_rejects_an_unknown_or_repeated_group(tmp_path, name):
     assert list_calls(tmp_path, "release", "overload", name) == (2, [])
 
 
