@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 # `make release VERSION=...` writes these two lines.
-RELEASE = "0.7.0"
-RELEASE_SOURCE_SHA256 = "8dd37e35cd9946c725f7dbceed298612d4442b7548643b8a5eefbe27c54f01bd"
+RELEASE = "0.8.0"
+RELEASE_SOURCE_SHA256 = "d98e2abf5b3b62ec436390439f78891f3387e7a018cbc43aa15d4bb5b6e762a5"
 
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
