@@ -17,9 +17,16 @@ RELEASE_COMMITS = {
     "0.5.0": "1680784",
     "0.6.0": PREVIOUS,
     "0.7.0": "707d4c0",
+    "0.8.0": "14ba79d",
 }
 LATEST = [*RELEASE_COMMITS.values()][-1]
-STORAGE_FORMATS = {FIRST: 1, RELEASE_COMMITS["0.5.0"]: 5, PREVIOUS: 6, RELEASE_COMMITS["0.7.0"]: 7}
+STORAGE_FORMATS = {
+    FIRST: 1,
+    RELEASE_COMMITS["0.5.0"]: 5,
+    PREVIOUS: 6,
+    RELEASE_COMMITS["0.7.0"]: 7,
+    RELEASE_COMMITS["0.8.0"]: 7,
+}
 """The storage formats of the releases that tests upgrade from, by commit."""
 LAYERS = ("storage", "cluster", "node", "client")
 
