@@ -17,10 +17,10 @@ from drills.robustness.site import RequestFailed, Site
 from drills.robustness.storages import STORAGES, Storage
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
-from support.servers.released import STORAGE_FORMATS
+from support.servers.released import LATEST, PREVIOUS
 
-RELEASES = [*reversed(STORAGE_FORMATS)][:2]
-"""Upgrades start from the two latest releases. An even seed selects the later one."""
+RELEASES = (LATEST, PREVIOUS)
+"""An even seed upgrades from the latest release, and an odd one from the latest with an earlier storage format."""
 
 
 def run_schedule(
