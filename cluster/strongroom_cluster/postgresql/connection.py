@@ -37,7 +37,8 @@ _SETTINGS: Final = {
 # The first query of a session runs under the role's search path, so all its names are schema-qualified.
 _DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
-    " pg_catalog.current_setting('synchronous_standby_names'), pg_catalog.pg_backend_pid()"
+    " pg_catalog.current_setting('synchronous_standby_names'), pg_catalog.pg_backend_pid(),"
+    " pg_catalog.current_setting('transaction_read_only')"
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
 _SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
@@ -138,11 +139,17 @@ class PostgresqlConnection:
 
 
 async def connect(address: DatabaseAddress, server: tuple[str, int], application_name: str) -> PostgresqlConnection:
-    """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected."""
+    """Open a session with one server, which must accept writes. Raises DatabaseUnreachable or DatabaseRejected.
+
+    Only a query shows the server's role. The driver's `target_session_attrs` reads it from the parameters of the login,
+    which PgBouncer repeats from its first connection to that server.
+    """
     session = await _log_in(address, server, application_name, max_cached_statement_lifetime=0)
     try:
         (row,) = await session.query(_DESCRIBE_SERVER)
-        session.schemas, session.fsync, session.standby_names, session.backend_pid = row
+        session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only = row
+        if read_only == "on":
+            raise DatabaseUnreachable(f"{session.server} is read-only")
         await session.query(_PIN_SEARCH_PATH)
         await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
@@ -192,7 +199,7 @@ async def _log_in(
                 port=port,
                 loop=loop,
                 ssl=address.system_tls and address.system_tls.load_context(),
-                target_session_attrs="read-write",
+                target_session_attrs="any",  # overrides PGTARGETSESSIONATTRS
                 server_settings={"application_name": application_name},
                 **driver_options,
             )
@@ -202,8 +209,6 @@ async def _log_in(
         raise DatabaseUnreachable(
             f"{server_address} did not respond within {time.monotonic() - started_at:.0f} s"
         ) from error
-    except asyncpg.TargetServerAttributeNotMatched as error:
-        raise DatabaseUnreachable(f"{server_address} is read-only") from error
     except (asyncpg.PostgresError, *_CONNECTION_ERRORS, ValueError) as error:
         raise DatabaseUnreachable(f"{server_address}: {error}") from error
     return PostgresqlConnection(connection, server_address)

@@ -78,7 +78,8 @@ and running with the privileges of the connection's user.
 """
 _READ_ONLY_CODES: Final = frozenset({"0A000", "25006"})
 _SERVER_SETTINGS_QUERY: Final = """SELECT pg_catalog.current_setting('password_encryption'::pg_catalog.text),
-pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text)"""
+pg_catalog.current_setting('synchronous_standby_names'::pg_catalog.text),
+pg_catalog.current_setting('transaction_read_only'::pg_catalog.text)"""
 _EXISTING_ROLES_QUERY: Final = """SELECT rolname::text, coalesce(shobj_description(oid, 'pg_authid'), '') FROM pg_roles
 WHERE rolname = ANY($1::text[])"""
 _MARKS_QUERY: Final = """SELECT r.rolname::text, d.description FROM pg_shdescription d
@@ -103,6 +104,7 @@ class PostgreSQLSession:
         accepts_scram_verifier = settings[0] == "scram-sha-256"
         has_synchronous_standby = bool(settings[1])  # a COMMIT that waits for such a standby has no timeout
         self.server = ServerInfo(takes_verifier=accepts_scram_verifier, may_outlast_timeout=has_synchronous_standby)
+        self.was_read_only_at_login: bool = settings[2] == "on"
         self.version: int = connection.get_server_version().major
         self._prepared_change: UserChange | None = None
 
@@ -277,19 +279,39 @@ class PostgreSQL:
         return tuple(statement.fill(values, verifier) for statement in statements)
 
     async def connect(self, address: DatabaseAddress, username: str, password: str, tls: TLSFiles) -> PostgreSQLSession:
-        """Log in. With several hosts, use the first writable one."""
+        """Log in. With several hosts, use the first writable one.
+
+        Only a query shows a server's role: at login, PgBouncer repeats the one that it saw first.
+        """
+        failure: Exception = SystemUnreachable("all hosts are read-only")
+        for host, port in address.hosts:
+            try:
+                session = await self._log_in(address, host, port, username, password, tls)
+            except ConnectionLimitReached:
+                raise
+            except (OSError, SystemUnreachable) as error:
+                failure = error
+                continue
+            if len(address.hosts) == 1 or not session.was_read_only_at_login:
+                return session
+            session.abort()
+        raise failure
+
+    async def _log_in(
+        self, address: DatabaseAddress, host: str, port: int, username: str, password: str, tls: TLSFiles
+    ) -> PostgreSQLSession:
         login = address.format_username(username)
         original_text = "\n".join((address.database, *(name for name, _ in address.settings)))  # errors may show these
         with _translate_errors(UserChange(login, original_text=original_text), login):
             connection = await asyncpg.connect(
-                host=[host for host, _ in address.hosts],
-                port=[port for _, port in address.hosts],
+                host=host,
+                port=port,
                 user=login,
                 password=password,
                 database=address.database or username,
                 ssl=_build_ssl_argument(address.tls, tls),
                 server_settings={"application_name": "strongroom", **dict(address.settings)},
-                target_session_attrs="read-write" if len(address.hosts) > 1 else "any",
+                target_session_attrs="any",
                 statement_cache_size=0,  # a pooler may route each transaction to another server
             )
             try:
