@@ -148,13 +148,14 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], application
     try:
         (row,) = await session.query(_DESCRIBE_SERVER)
         session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only = row
-        if read_only == "on":
-            raise DatabaseUnreachable(f"{session.server} is read-only")
         await session.query(_PIN_SEARCH_PATH)
         await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
         session.terminate()
         raise
+    if read_only == "on":
+        session.terminate()
+        raise DatabaseUnreachable(f"{session.server} is read-only")
     return session
 
 
