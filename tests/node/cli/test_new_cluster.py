@@ -4,6 +4,7 @@ import io
 import itertools
 import json
 import os
+import re
 import shlex
 import socket
 import ssl
@@ -134,6 +135,24 @@ def test_proxy_protocol_is_off_at_both_ends_without_a_balancer_source(generate):
     assert "Without -balancer-source" in generate("-balancer=lb", "a").err
     assert "send-proxy" not in (OUT / "haproxy.cfg").read_text()
     assert not load_node("a").listeners[0].proxy_protocol_behavior
+
+
+@pytest.mark.parametrize(
+    ("arguments", "family"),
+    [
+        ("a 10.0.0.1", "ipv4"),
+        ("-balancer-source=10.0.0.5 -balancer-source=fd00::5 a", "ipv4"),
+        ("-balancer-source=fd00::5 a", "ipv6"),
+    ],
+)
+def test_haproxy_prefers_the_address_family_of_the_balancer_sources(generate, arguments, family):
+    generate(*arguments.split())
+    assert f"default-server resolvers dns resolve-prefer {family}\n" in (OUT / "haproxy.cfg").read_text()
+
+
+def test_haproxy_uses_no_name_server_if_all_hosts_are_addresses(generate):
+    generate("-balancer=lb", "-balancer-source=fd00::5", "10.0.0.1", "fd00::1")
+    assert not re.search("resolvers|resolv.conf|resolve[-_]", (OUT / "haproxy.cfg").read_text())
 
 
 def test_every_kind_of_host_stays_text_in_every_file(generate):

@@ -68,6 +68,11 @@ def render_haproxy(template: str, settings: ClusterSettings) -> str:
     replacements = {r"(?:    server .*\n)+": servers, r"#\n# The PROXY protocol.*\n(?:#.*\n)+": ""}
     if not settings.balancer_sources:
         replacements[" send-proxy-v2 check-send-proxy"] = ""
+    if all(node.address for node in settings.nodes):  # HAProxy then needs no /etc/resolv.conf
+        replacements[r"(?:#.*\n)+resolvers dns\n(?:    .*\n)+\n"] = ""
+        replacements[r"(?:    #.*\n)+    default-server resolvers .*\n"] = ""
+    elif settings.balancer_sources and all(":" in source for source in settings.balancer_sources):
+        replacements["resolve-prefer ipv4"] = "resolve-prefer ipv6"
     if settings.is_local:
         replacements["bind :8200"] = f"bind {parse_host(settings.balancer).format_endpoint()}"
     elif any(":" in name for name in (settings.balancer, *settings.hosts, *settings.balancer_sources)):
