@@ -20,7 +20,6 @@ from strongroom_cluster.database.snapshots import DatabaseSnapshots
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.history import LogHistory
-from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("strongroom.database")
 
@@ -92,9 +91,9 @@ class LogCompactor:
             except LogUnreadable as error:
                 _log.warning("log compaction failed", reason=str(error))  # the follower fails too, and stops the node
                 return
-            except (ClusterError, StorageError) as error:  # StorageError if the local copy is replaced meanwhile
+            except Exception as error:  # noqa: BLE001 -- if this task ended, the tables would grow unnoticed
                 if not self._is_stopping:
-                    _log.warning("log compaction failed", reason=str(error))
+                    _log.warning("log compaction failed", reason=str(error) or type(error).__name__)
                 if isinstance(error, DatabaseRejected):
                     self._database.incidents.record(error.incident, str(error))
                 delay = _RETRY_DELAY_SECONDS

@@ -459,25 +459,36 @@ class DatabaseLog(NotifyingLog):
                     session.terminate()
 
     async def _serve_as_leader(self) -> None:
-        """Append proposals until leadership is lost or given up."""
+        """Append proposals until leadership is lost or given up. An unexpected error stops the node."""
         compaction_task = asyncio.get_running_loop().create_task(
             self._compactor.run(self.propose), name="database compaction"
         )
+        try:
+            await self._append_proposals()
+            await self._release_leadership()
+            await compaction_task
+        except Exception as error:  # noqa: BLE001  -- this node may still hold the lease, without renewing it
+            compaction_task.cancel()
+            self._fail_log(error)
+        finally:
+            self._leader_task = None
+
+    async def _append_proposals(self) -> None:
         try:
             await self._appends.run()
         except StoreFull as error:
             _log.warning("leadership released: no disk space for the local copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
             self._fail_log(error)
+
+    async def _release_leadership(self) -> None:
+        self._compactor.stop()
         self._notifier.set_state(LeadershipState.STANDBY)
         self._set_leader(None)
-        self._compactor.stop()
         if not self._leader_lease.term and self._leader_lease.is_connected:
             # If the tables were restored, this poll warns the standbys before they find the leadership free.
             await asyncio.wait([self._follower.request_read_index()], timeout=RENEW_INTERVAL_SECONDS)
         await self._leader_lease.release(self._follower.session)
-        await asyncio.wait([compaction_task])
-        self._leader_task = None
 
     def _record_leader_row(self, leader_row: LeaderRow) -> None:
         self.leader_address = leader_row.address

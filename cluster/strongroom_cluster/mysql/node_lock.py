@@ -5,6 +5,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import structlog
@@ -12,6 +13,7 @@ import structlog
 from strongroom_cluster.database.port import IDLE_TIMEOUT_SECONDS, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.mysql.connection import MySQLConnection
 from strongroom_cluster.mysql.schema import LockNames, Tables
+from strongroom_cluster.supervision import supervise_loop
 
 _log = structlog.get_logger("strongroom.mysql")
 
@@ -56,9 +58,9 @@ class NodeLock:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         if self._keepalive_task is None and await self._acquire_or_ping(registration):
-            self._keepalive_task = asyncio.get_running_loop().create_task(
-                self._run_keepalive_loop(registration), name="mysql node lock"
-            )
+            name = "mysql node lock"
+            keepalive = supervise_loop(name, partial(self._run_keepalive_loop, registration))
+            self._keepalive_task = asyncio.get_running_loop().create_task(keepalive, name=name)
         return self._keepalive_task is not None
 
     async def _acquire_or_ping(self, registration: NodeRegistration) -> bool:

@@ -100,18 +100,22 @@ class PostgresqlConnection:
                 raise DatabaseUnreachable(f"{self.server}: {error}") from error
             incident = Incident.DISK_FULL if error.sqlstate == _DISK_FULL else Incident.STATEMENT_REJECTED
             raise DatabaseRejected(str(error), incident) from error
-        except _CONNECTION_ERRORS as error:
+        except BaseException as error:
+            is_lost = self._is_connection_error(error)
             self.terminate()
+            if not is_lost:
+                raise
             raise DatabaseUnreachable(f"{self.server} is unreachable: {str(error) or type(error).__name__}") from error
-        except BaseException:
-            self.terminate()
-            raise
         finally:
             timer.cancel()
         if self._warning:
             self.terminate()
             raise DatabaseUnreachable(f"{self.server}: {self._warning}")
         return rows
+
+    def _is_connection_error(self, error: BaseException) -> bool:
+        """Count any error of a closed connection. If it closes between two steps, the driver raises AttributeError."""
+        return isinstance(error, _CONNECTION_ERRORS) or (isinstance(error, Exception) and not self.is_open)
 
     async def create_if_missing(self, lock_key: int, script: str, exists_query: str, *arguments: object) -> None:
         """Run `script` unless `exists_query` returns a row, while holding the advisory lock `lock_key`.
