@@ -9,6 +9,7 @@ class Incident(StrEnum):
     """A kind of event. The value is shown without a token, so it names no host, user or path."""
 
     UNREACHABLE = "the database is unreachable or read-only"
+    READ_ONLY = "the database's primary is read-only, as when its disk is nearly full"
     LOGIN_REJECTED = "the database rejects the login"
     STATEMENT_REJECTED = "the database rejects a statement"
     DISK_FULL = "the database has no space left"

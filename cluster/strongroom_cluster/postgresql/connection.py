@@ -29,6 +29,7 @@ _SETTINGS: Final = {
     "statement_timeout": "0",
     "lock_timeout": f"{QUERY_TIMEOUT_SECONDS + 0.5}s",  # ends a waiting statement soon after its client has left
     "idle_session_timeout": "0",
+    "transaction_timeout": "0",
     "tcp_keepalives_idle": "5",
     "tcp_keepalives_interval": "2",
     "tcp_keepalives_count": "3",
@@ -38,7 +39,7 @@ _SETTINGS: Final = {
 _DESCRIBE_SERVER: Final = (
     "SELECT pg_catalog.current_schemas(false)::pg_catalog.text[], pg_catalog.current_setting('fsync'),"
     " pg_catalog.current_setting('synchronous_standby_names'), pg_catalog.pg_backend_pid(),"
-    " pg_catalog.current_setting('transaction_read_only')"
+    " pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_is_in_recovery()"
 )
 _PIN_SEARCH_PATH: Final = "SET search_path = pg_catalog, pg_temp"
 _SELECT_BACKEND_PID: Final = "SELECT pg_catalog.pg_backend_pid()"
@@ -133,6 +134,16 @@ class PostgresqlConnection:
             error_type = DatabaseRejected if isinstance(error, asyncpg.PostgresError) else DatabaseUnreachable
             raise error_type(f"{self.server}: {str(error) or type(error).__name__}") from error
 
+    def require_writable(self, read_only: str, *, is_replica: bool = False) -> None:
+        """Close the connection if `transaction_read_only` is on. Raises DatabaseUnreachable.
+
+        A cutover makes the former primary read-only and leaves its sessions open, so its reads may be stale.
+        """
+        if read_only == "on":
+            self.terminate()
+            incident = Incident.UNREACHABLE if is_replica else Incident.READ_ONLY
+            raise DatabaseUnreachable(f"{self.server} is read-only", incident)
+
     def terminate(self) -> None:
         """Terminate the connection. Idempotent."""
         self._connection.terminate()
@@ -151,15 +162,13 @@ async def connect(address: DatabaseAddress, server: tuple[str, int], application
     session = await _log_in(address, server, application_name, max_cached_statement_lifetime=0)
     try:
         (row,) = await session.query(_DESCRIBE_SERVER)
-        session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only = row
+        session.schemas, session.fsync, session.standby_names, session.backend_pid, read_only, is_replica = row
         await session.query(_PIN_SEARCH_PATH)
         await session.query(_APPLY_SETTINGS, list(_SETTINGS), list(_SETTINGS.values()))
     except BaseException:
         session.terminate()
         raise
-    if read_only == "on":
-        session.terminate()
-        raise DatabaseUnreachable(f"{session.server} is read-only")
+    session.require_writable(read_only, is_replica=is_replica)
     return session
 
 

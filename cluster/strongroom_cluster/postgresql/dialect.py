@@ -1,5 +1,6 @@
 """A node's access to PostgreSQL."""
 
+import hashlib
 from typing import Final
 
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseSession, DatabaseUnreachable
@@ -20,6 +21,17 @@ _FIND_ABANDONED_BACKENDS: Final = (
     " AND query_start < now() - $2::int * interval '1 second'"
 )
 
+_APPLICATION_NAME_BYTES_MAX: Final = 63
+
+
+def build_application_name(node_id: str) -> str:
+    """Return a name that identifies a node's sessions, and is short enough that the server does not truncate it."""
+    name = f"strongroom {node_id}"
+    if len(name) <= _APPLICATION_NAME_BYTES_MAX:
+        return name
+    digest = hashlib.sha256(node_id.encode()).hexdigest()[:16]
+    return name[: _APPLICATION_NAME_BYTES_MAX - len(digest)] + digest
+
 
 class PostgresqlDialect:
     """The `DatabaseDialect` of PostgreSQL."""
@@ -37,7 +49,7 @@ class PostgresqlDialect:
 
     async def connect(self, server: int, node_id: str) -> DatabaseSession:
         """Open a session; see `DatabaseDialect`."""
-        host_port, application_name = self._address.servers[server], f"strongroom {node_id}"
+        host_port, application_name = self._address.servers[server], build_application_name(node_id)
         if server not in self._session_mode_servers:
             await require_session_mode(self._address, host_port, application_name)
             self._session_mode_servers.add(server)

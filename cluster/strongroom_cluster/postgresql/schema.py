@@ -110,7 +110,7 @@ _LEADER_ROW: Final = (
     + _IS_LEADER_CONNECTED.format(row="l")
     + f" AS is_connected, {_LAST_INDEX} AS last_index, l.format,"
     + " date_part('epoch', l.renewed) AS renewed_at, pg_relation_filenode({log_name}::regclass) AS table_id,"
-    + " current_setting('synchronous_standby_names') AS standbys"
+    + " current_setting('synchronous_standby_names') AS standbys, current_setting('transaction_read_only') AS read_only"
 )
 _ENTRIES: Final = (
     "e.index, e.term AS entry_term, e.data FROM {lead} AS l"

@@ -137,13 +137,27 @@ class PostgresqlSession:
         rows = await (
             self._read(sql.read_leader, sql.read_leader_and_verify) if verify_primary else self._query(sql.read_leader)
         )
-        return _parse_leader_row(self._require_one_row(rows))
+        return self._parse_leader_row(self._require_one_row(rows))
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row and the next entries in one statement."""
         rows = await self._read(self._sql.fetch, self._sql.fetch_and_verify, after)
         entries = [LogEntry(row["index"], row["entry_term"], row["data"]) for row in rows if row["index"] is not None]
-        return _parse_leader_row(rows[0]), entries
+        return self._parse_leader_row(rows[0]), entries
+
+    def _parse_leader_row(self, row: Any) -> LeaderRow:
+        self._connection.require_writable(row["read_only"])
+        return LeaderRow(
+            row["term"],
+            row["holder"],
+            row["address"],
+            row["seconds_since_renewal"],
+            row["is_connected"],
+            row["last_index"],
+            row["format"],
+            row["renewed_at"],
+            row["table_id"],
+        )
 
     async def _read(self, query: str, verifying_query: str, *arguments: object) -> list[Any]:
         """Run `query`, or `verifying_query` if the server has synchronous standbys, which can be added at any time.
@@ -174,7 +188,7 @@ class PostgresqlSession:
     async def read_extent(self, index: int) -> LogExtent:
         """Read the leader row, the end of the log and the term of entry `index`."""
         row = self._require_one_row(await self._query(self._sql.read_extent, index))
-        return LogExtent(_parse_leader_row(row), row["history"], row["last_term"] or 0, row["entry_term"])
+        return LogExtent(self._parse_leader_row(row), row["history"], row["last_term"] or 0, row["entry_term"])
 
     async def is_log_table_recreated(self) -> bool:
         """Return False, because the leader row has the number of the table's file."""
@@ -270,17 +284,3 @@ class PostgresqlSession:
             self.terminate()
         if rejections:
             raise rejections[0]
-
-
-def _parse_leader_row(row: Any) -> LeaderRow:
-    return LeaderRow(
-        row["term"],
-        row["holder"],
-        row["address"],
-        row["seconds_since_renewal"],
-        row["is_connected"],
-        row["last_index"],
-        row["format"],
-        row["renewed_at"],
-        row["table_id"],
-    )

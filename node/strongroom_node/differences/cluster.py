@@ -116,3 +116,12 @@ FAILED_AUDIT_DEVICE: Final = Difference(
     handback=Effect(Action.REPORT, "the target must be able to write to it, or it serves no request"),
     is_tested=False,
 )
+READ_ONLY_DATABASE: Final = Difference(
+    request="Read while the PostgreSQL or MySQL storage is read-only",
+    strongroom="503, because [another server may be the primary](operations/database-storage.md#outages)",
+    vault="Served by a single node",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)

@@ -22,7 +22,9 @@ from support.servers.server import free_port
 
 from strongroom_cluster.database import connector
 from strongroom_cluster.database.port import DatabaseUnreachable
+from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
+from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.connection import connect
 from strongroom_storage.errors import StorageError
@@ -210,3 +212,29 @@ async def test_second_leader_row_from_a_dump_that_was_loaded_over_the_tables_is_
     await harness.sql("INSERT INTO {lead} SELECT 5, holder, address, renewed, 0, NULL, history, format FROM {lead}")
     with pytest.raises(StorageError, match="exists more than once"):
         await harness.start("b")
+
+
+async def test_standby_stops_reading_once_its_server_is_made_read_only(tmp_path):
+    """The standby sends no write that would fail, and its session stays open, as after a cutover."""
+    with running_postgres() as server:
+        harness = DatabaseHarness(tmp_path, server.url)
+        standby = await harness.start("a", campaigns=False)
+        run_statements(server, "ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
+        await wait_until(lambda: standby.log.outage_cause is Incident.READ_ONLY)
+        with pytest.raises(ProposalRejected):
+            await standby.log.read_index()
+        run_statements(server, "ALTER SYSTEM RESET default_transaction_read_only", "SELECT pg_reload_conf()")
+        await wait_until(lambda: standby.log._follower.session.is_open)
+        assert await standby.log.read_index() == 0
+        await harness.close()
+
+
+async def test_long_node_ids_get_different_application_names(harness: DatabaseHarness, postgres):
+    harness.url = harness.url.replace("/app?", f"/{await create_database(postgres)}?")
+    for node_id in ("n" * 52 + "1", "n" * 52 + "2"):
+        await harness.start(node_id, campaigns=False)
+    names = await harness.sql(
+        "SELECT DISTINCT application_name FROM pg_stat_activity"
+        " WHERE datname = current_database() AND starts_with(application_name, 'strongroom ')"
+    )
+    assert len(names) == 2
