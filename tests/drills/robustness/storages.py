@@ -4,10 +4,10 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from drills.robustness.actions import Actions
+from drills.robustness.database.actions import DatabaseActions
+from drills.robustness.database.faults import DatabaseFaults
+from drills.robustness.database.site import DatabaseSite
 from drills.robustness.faults import Faults
-from drills.robustness.postgresql.actions import DatabaseActions
-from drills.robustness.postgresql.faults import DatabaseFaults
-from drills.robustness.postgresql.site import DatabaseSite
 from drills.robustness.schedule import (
     DATABASE_KINDS,
     RAFT_KINDS,

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from drills.preload import compile_library
-from drills.robustness.postgresql.servers import ReplicatedPostgres
+from drills.robustness.database.postgresql import ReplicatedPostgres
 from drills.robustness.site import Site
 from support.harness.clusters.cluster import Node
 

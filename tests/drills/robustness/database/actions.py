@@ -9,7 +9,7 @@ from functools import partial
 from drills.history import Violation
 from drills.robustness import model
 from drills.robustness.actions import Actions
-from drills.robustness.postgresql.site import DatabaseSite
+from drills.robustness.database.site import DatabaseSite
 from support.harness.clusters.cluster import Cluster, Node
 
 LAG_SECONDS_MIN = 3.0

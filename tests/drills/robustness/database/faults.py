@@ -10,8 +10,8 @@ from contextlib import suppress
 from drills.history import Violation
 from drills.robustness import model
 from drills.robustness.copies import copied_machines
+from drills.robustness.database.site import DatabaseSite
 from drills.robustness.faults import Faults
-from drills.robustness.postgresql.site import DatabaseSite
 from support.harness.clusters.cluster import Node
 from support.servers.server import ServerDidNotStart
 
