@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 
 from support.harness.clusters.cluster import Node
-from support.servers.loopback import LoopbackServer
+from support.servers.loopback import HOST, LoopbackServer
 from support.servers.relay import ShapedRelay
 from support.servers.server import free_port
 
@@ -17,10 +17,11 @@ KEEPALIVE_TIMEOUT_SECONDS = 10.0
 
 
 class Link(ShapedRelay):
-    """The connections that one node has opened to another."""
+    """The connections that one node has opened to another, or to a server. The target sees them come from `source`."""
 
-    def __init__(self, target_port: int) -> None:
+    def __init__(self, target_port: int, source: str = HOST) -> None:
         super().__init__(target_port)
+        self._source = source
         self._tasks_by_writer: dict[asyncio.StreamWriter, asyncio.Task] = {}
 
     async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -36,13 +37,17 @@ class Link(ShapedRelay):
             writer.transport.abort()
             asyncio.get_running_loop().call_later(KEEPALIVE_TIMEOUT_SECONDS, task.cancel)
 
+    async def _connect_to_target(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        return await asyncio.open_connection(HOST, self.target_port, local_addr=(self._source, 0))
+
 
 class Fabric:
     """Create it before the nodes start."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._links = {(source.name, target.name): Link(target.cluster_port) for source in nodes for target in nodes}
-        self._names_by_host: dict[str, str] = {}
+        self.names_by_source: dict[str, str] = {}
+        """The name of each node, by the IP address from which it connects."""
         self._isolated: set[str] = set()
         self._closed_pairs: list[set[str]] = []
         self._servers = AsyncExitStack()
@@ -59,11 +64,18 @@ class Fabric:
 
     def add_server(self, port: int) -> int:
         """Link all nodes to a server, such as a database, and return the port at which they reach it."""
-        name = f"server-{port}"
-        self._links |= {(source, name): Link(port) for source in (name, *self._names_by_host.values())}
-        relay = LoopbackServer(partial(self._route, name), free_port())
-        self._run(self._servers.enter_async_context(relay))
-        return relay.port
+        relay_port = free_port()
+        name = f"server-{relay_port}"
+        self._links[name, name] = Link(port)
+        self._links |= {(node, name): Link(port, source) for source, node in self.names_by_source.items()}
+        self._run(self._servers.enter_async_context(LoopbackServer(partial(self._route, name), relay_port)))
+        return relay_port
+
+    def redirect_server(self, relay_port: int, port: int) -> None:
+        """Pass the new connections to a port from `add_server` to another server."""
+        for (_, target), link in self._links.items():
+            if target == f"server-{relay_port}":
+                link.target_port = port
 
     def set_isolated(self, node: Node, *, is_isolated: bool) -> None:
         """Hold or release all traffic between a node and its peers and servers. Clients still reach the node."""
@@ -106,10 +118,10 @@ class Fabric:
     async def _listen(self, nodes: Sequence[Node]) -> None:
         for number, node in enumerate(nodes, 10):
             node.environment["DRILL_SOURCE"] = host = f"127.0.0.{number}"
-            self._names_by_host[host] = node.name
+            self.names_by_source[host] = node.name
             node.relay_port = free_port()
             await self._servers.enter_async_context(LoopbackServer(partial(self._route, node.name), node.relay_port))
 
     async def _route(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        source = self._names_by_host.get(writer.get_extra_info("peername")[0], target)
+        source = self.names_by_source.get(writer.get_extra_info("peername")[0], target)
         await self._links[source, target].forward(reader, writer)

@@ -55,9 +55,6 @@ MEMORY_BYTES_MAX = 256 << 20
 
 USAGE_BYTES_MAX = {"store": STORE_BYTES_MAX, "directory": DIRECTORY_BYTES_MAX, "memory": MEMORY_BYTES_MAX}
 
-DATABASE_CONNECTIONS_MAX = 5
-"""The manual's limit for each node."""
-
 _DIFFERENCE = re.compile(r"replicas differ.*")
 
 
@@ -306,13 +303,13 @@ def check_usage(record: Record) -> dict[str, int]:
     return peaks
 
 
-def check_connections(peaks: Mapping[str, int]) -> None:
+def check_connections(peaks: Mapping[str, int], limit: int) -> None:
     """Check the highest number of database connections of each node."""
     for name, count in peaks.items():
         if not count:
             raise Violation(f"no database connection of {name} was measured")
-        if count > DATABASE_CONNECTIONS_MAX:
-            raise Violation(f"{name} had {count} database connections, above {DATABASE_CONNECTIONS_MAX}")
+        if count > limit:
+            raise Violation(f"{name} had {count} database connections, above {limit}")
 
 
 def check_audit(record: Record, audited_ids: Collection[str]) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from drills.robustness.actions import Actions
 from drills.robustness.database.actions import DatabaseActions
 from drills.robustness.database.faults import DatabaseFaults
-from drills.robustness.database.site import DatabaseSite
+from drills.robustness.database.site import MariaDBSite, PostgresSite
 from drills.robustness.faults import Faults
 from drills.robustness.schedule import (
     DATABASE_KINDS,
@@ -31,11 +31,19 @@ class Storage:
 STORAGES = {
     "raft": Storage(Site, Faults, Actions, RAFT_KINDS, draw_short_schedule, ["haproxy"]),
     "postgresql": Storage(
-        DatabaseSite,
+        PostgresSite,
         DatabaseFaults,
         DatabaseActions,
         DATABASE_KINDS,
         draw_short_database_schedule,
         ["haproxy", "postgres"],
+    ),
+    "mariadb": Storage(
+        MariaDBSite,
+        DatabaseFaults,
+        DatabaseActions,
+        DATABASE_KINDS,
+        draw_short_database_schedule,
+        ["haproxy", "mariadb"],
     ),
 }

@@ -248,6 +248,6 @@ def test_run_fails_if_a_limited_quantity_was_never_measured(sufficient_record, c
 
 @pytest.mark.parametrize(("count", "message"), [(6, "n1 had 6 database connections"), (0, "of n1 was measured")])
 def test_node_with_too_many_or_no_database_connections_is_a_violation(count, message):
-    model.check_connections({"n0": 5, "n1": 1})
+    model.check_connections({"n0": 5, "n1": 1}, 5)
     with pytest.raises(Violation, match=message):
-        model.check_connections({"n0": 5, "n1": count})
+        model.check_connections({"n0": 5, "n1": count}, 5)

@@ -28,9 +28,12 @@ class Relay(LoopbackServer):
     def address(self) -> str:
         return f"{HOST}:{self.port}"
 
+    async def _connect_to_target(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        return await asyncio.open_connection(HOST, self.target_port)
+
     async def _pass_both_ways(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.accepted += 1
-        there, back = await asyncio.open_connection(HOST, self.target_port)
+        there, back = await self._connect_to_target()
         ways = [asyncio.ensure_future(self._pass(reader, back)), asyncio.ensure_future(self._pass(there, writer))]
         try:
             await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""The actions that only a run on PostgreSQL has, or that differ there. A failover declares no rewind: it may lose nothing."""
+"""The actions that only a run on a database has, or that differ there. A failover declares no rewind: it may lose nothing."""
 
 import itertools
 import math
@@ -22,7 +22,7 @@ class DatabaseActions(Actions):
     _site: DatabaseSite
 
     def run_synchronous_failover(self, _node: Node) -> None:
-        """Promote the standby. The old primary keeps running until all nodes serve without it."""
+        """Promote the replica. The old primary keeps running until all nodes serve without it."""
         self._site.database.promote_replica()
         self._traffic.wait_until_served()
         self._site.wait_until_serving()
@@ -65,7 +65,7 @@ class DatabaseActions(Actions):
         script = site.database.dump()
         span = model.Span(started_at, time.monotonic())
         site.database.replace_database(DUMP_DATABASE, script)
-        storage = site.database.format_stanza([site.database.primary.port], DUMP_DATABASE)
+        storage = site.database.format_stanza(DUMP_DATABASE)
         with closing(Cluster(site.folder / "dump", 1, environment=site.environment, storage=storage)) as restored:
             restored.seal = site.seal
             (node,) = restored
@@ -89,4 +89,4 @@ class DatabaseActions(Actions):
 
     def _destroy_cluster(self) -> None:
         super()._destroy_cluster()
-        self._site.database.create_tables()
+        self._site.database.reset()

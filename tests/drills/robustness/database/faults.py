@@ -1,4 +1,4 @@
-"""The faults that only a run on PostgreSQL has, or that differ there."""
+"""The faults that only a run on a database has, or that differ there."""
 
 import random
 import threading
@@ -30,7 +30,7 @@ class DatabaseFaults(Faults):
         site.has_database_outage = False
 
     def inject_stopped_standby(self, _node: Node, _rng: random.Random) -> Iterator[None]:
-        """Stop the synchronous standby. Each commit then keeps its backend, even if the node disconnects."""
+        """Stop the synchronous standby. Each commit then keeps its session, even if the node disconnects."""
         site = self._site
         site.has_database_outage = True
         site.database.replica.stop()
@@ -41,7 +41,7 @@ class DatabaseFaults(Faults):
                 yield
             finally:
                 healing.set()
-        model.check_connections(peaks.result())
+        model.check_connections(peaks.result(), site.database.node_connections_max)
         site.database.replica.start()
         site.has_database_outage = False
 

@@ -4,59 +4,55 @@ import asyncio
 import shutil
 import subprocess
 from collections import Counter
-from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
 import asyncpg
-import trustme
+from drills.robustness.database.servers import DATABASE, HOST_NAME, USER, ReplicatedDatabase, Wait
+from drills.robustness.fabric import Fabric
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, START_SECONDS_MAX, folder, run
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.debian import PROJECT, package
 
-HOST_NAME = "localhost"  # the certificate has no IP address
-DATABASE = "vault"
-ROLE = "vault"  # as in grants.sql
 PASSWORD = "vaultpw"
 SCRIPTS = ("deploy/postgresql/schema.sql", "deploy/postgresql/grants.sql")
 CLIENT_RULES = f"""\
-hostssl all         {ROLE}  127.0.0.1/32 scram-sha-256
+hostssl all         {USER}  127.0.0.0/8  scram-sha-256
 host    all         {ADMIN} 127.0.0.1/32 scram-sha-256
 host    replication {ADMIN} 127.0.0.1/32 scram-sha-256
 """
 
 
-class ReplicatedPostgres:
-    """Runs until `closing` is closed. The replica is a synchronous standby, except during a failover.
+class ReplicatedPostgres(ReplicatedDatabase):
+    """Runs until `closing` is closed. The nodes' URL lists both servers."""
 
-    The CA's certificate and the servers' logs go to `directory`. `wait` waits for a condition with a description.
-    """
+    storage_type = "postgresql"
+    node_connections_max = 5
+    primary: Postgres
+    replica: Postgres
 
-    def __init__(
-        self, directory: Path, closing: ExitStack, wait: Callable[[Callable[[], object], str], object]
-    ) -> None:
+    def __init__(self, directory: Path, closing: ExitStack, fabric: Fabric, wait: Wait) -> None:
+        super().__init__(directory, fabric, wait)
         self._package = package("postgres")
-        self._ca_file = directory / "postgres-ca.pem"
-        self._wait = wait
         self.primary = closing.enter_context(running_postgres())
         self.replica = Postgres(self._package, folder("postgres-replica-"), {})
         closing.callback(shutil.rmtree, self.replica.home)
         self._require_tls()
         _configure(self.primary, "wal_keep_size", "256MB")  # a stopped replica must be able to catch up
-        _query(self.primary, f"CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'")
+        _query(self.primary, f"CREATE ROLE {USER} LOGIN PASSWORD '{PASSWORD}'")
         closing.callback(self.replica.crash)
         self.rebuild_replica()
-        for number, server in enumerate((self.primary, self.replica)):
-            closing.callback(shutil.copyfile, server.home / "log", directory / f"postgres-{number}.log")
+        self._ports = {server: fabric.add_server(server.port) for server in (self.primary, self.replica)}
+        for server in self._ports:
+            closing.callback(self._save_log, server)
 
-    def format_stanza(self, ports: Sequence[int], database: str = DATABASE) -> str:
-        """Return the storage stanza of a node that reaches the servers at `ports`."""
-        hosts = ",".join(f"{HOST_NAME}:{port}" for port in ports)
-        url = f"postgres://{ROLE}:{PASSWORD}@{hosts}/{database}?sslmode=verify-full&sslrootcert={self._ca_file}"
+    def format_stanza(self, database: str = DATABASE) -> str:
+        hosts = ",".join(f"{HOST_NAME}:{port}" for port in self._ports.values())
+        url = f"postgres://{USER}:{PASSWORD}@{hosts}/{database}?sslmode=verify-full&sslrootcert={self._ca_file}"
         return f'"postgresql" {{\n  connection_url = "{url}"\n  skip_create_table = "true"\n}}'
 
-    def create_tables(self, release: str = "") -> None:
-        """Replace the database with an empty one, by the scripts of the commit `release`, or else of this version."""
+    def reset(self, release: str = "") -> None:
+        """Create the tables with the supplied scripts, because the nodes' role may not."""
         self.replace_database(DATABASE, "".join(_read_script(path, release) for path in SCRIPTS))
 
     def replace_database(self, name: str, script: str) -> None:
@@ -70,25 +66,21 @@ class ReplicatedPostgres:
         return file.read_text()
 
     def interrupt_replication(self) -> None:
-        """Make the replica asynchronous, and let it receive no further commits."""
         _configure(self.primary, "synchronous_standby_names", "")
         _configure(self.replica, "primary_conninfo", "")
         self._wait(lambda: not self._list_replication_states(), "the replica is disconnected")
 
     def read_replica_index(self) -> int:
-        """Return the last index of the nodes' log on the replica."""
         query = (
             "SELECT max(index) FROM (SELECT index FROM strongroom_log UNION SELECT index FROM strongroom_states) AS i"
         )
         return _query(self.replica, query, DATABASE)[0]
 
     def promote_replica(self) -> None:
-        """Swap the roles. The old primary is not touched, and the new one has no standby until `rebuild_replica`."""
         assert _query(self.replica, "SELECT pg_promote()") == [True], self.replica.log[-2000:]
         self.primary, self.replica = self.replica, self.primary
 
     def rebuild_replica(self) -> None:
-        """Replace the replica with a copy of the primary, and make it synchronous."""
         data = self.replica.home / "data"
         self.replica.crash()
         shutil.rmtree(data, ignore_errors=True)
@@ -101,23 +93,15 @@ class ReplicatedPostgres:
         self._wait(lambda: self._list_replication_states() == ["sync"], "the replica is synchronous")
 
     def count_connections(self) -> Counter[str]:
-        """Return the number of the primary's backends by node ID, including those whose client has left."""
-        names = _query(self.primary, f"SELECT application_name FROM pg_stat_activity WHERE usename = '{ROLE}'")
+        names = _query(self.primary, f"SELECT application_name FROM pg_stat_activity WHERE usename = '{USER}'")
         return Counter(name.removeprefix("strongroom ") for name in names)
 
     def _list_replication_states(self) -> list[str]:
         return _query(self.primary, "SELECT sync_state FROM pg_stat_replication WHERE state = 'streaming'")
 
     def _require_tls(self) -> None:
-        ca = trustme.CA()  # valid for centuries, and so for a node with a wrong clock
-        ca.cert_pem.write_to_path(self._ca_file)
-        leaf = ca.issue_cert(HOST_NAME)
-        data = self.primary.home / "data"
-        for name, pem in (("server.crt", leaf.cert_chain_pems[0]), ("server.key", leaf.private_key_pem)):
-            pem.write_to_path(data / name)
-            (data / name).chmod(0o600)
-            shutil.chown(data / name, data.stat().st_uid)
-        (data / "pg_hba.conf").write_text(CLIENT_RULES)
+        self._install_certificate(self.primary)
+        (self.primary.home / "data" / "pg_hba.conf").write_text(CLIENT_RULES)
         _configure(self.primary, "ssl", "on")
 
     def _run_client(self, program: str, database: str, *flags: str, script: str = "") -> None:
