@@ -38,7 +38,18 @@ DATABASE_ACTIONS = ("synchronous-failover", "lagging-failover", "dump")
 """No fault starts during an action, so the node that wrote the entries that a failover loses is still running."""
 QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node", *DATABASE_ACTIONS)
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
-ACTIONS = (*QUORUM_ACTIONS, "replace-node", "change-seal", "peers-json", "recover", "blackout", "restart-safe-nodes")
+POSTGRESQL_ACTIONS = ("pooled-switchover",)
+"""These need a URL with both servers. A node on MySQL has one address, and makes no choice."""
+ACTIONS = (
+    *QUORUM_ACTIONS,
+    *POSTGRESQL_ACTIONS,
+    "replace-node",
+    "change-seal",
+    "peers-json",
+    "recover",
+    "blackout",
+    "restart-safe-nodes",
+)
 UPGRADE_ACTIONS = ("upgrade", "rollback", "complete-upgrade")
 QUORUM_FAULTS = ("kill", "pause", "partition", "hung-disk")
 """Any two of these stop all writes. `long-outage` waits with two, while the operator reads the list of problems."""
@@ -46,11 +57,19 @@ DATABASE_OUTAGES = ("stopped-standby", "stopped-primary")
 """Each of these stops all writes, and has its own long outage. With a database, the faults of two nodes stop nothing."""
 FAULTS = (*OUTAGES, *IMPAIRMENTS, *DEGRADATIONS, *SLOWDOWNS)
 KINDS = (*FAULTS, *ACTIONS, *DATABASE_OUTAGES, "backlog", "upgrade", "long-outage")
-RAFT_KINDS = tuple(kind for kind in KINDS if kind not in {*DATABASE_ACTIONS, *DATABASE_OUTAGES, "slow-dns"})
-DATABASE_KINDS = tuple(kind for kind in KINDS if kind not in {"peers-json", "stale-peers-json", "long-outage"})
+RAFT_KINDS = tuple(
+    kind for kind in KINDS if kind not in {*DATABASE_ACTIONS, *POSTGRESQL_ACTIONS, *DATABASE_OUTAGES, "slow-dns"}
+)
+POSTGRESQL_KINDS = tuple(kind for kind in KINDS if kind not in {"peers-json", "stale-peers-json", "long-outage"})
+DATABASE_KINDS = tuple(kind for kind in POSTGRESQL_KINDS if kind not in POSTGRESQL_ACTIONS)
 DISK_KINDS = frozenset({"full-disk", "power-failure", "blackout"})
 """The kinds that need a mounted disk, and therefore root."""
-PREPARATIONS = {"restore": "save-snapshot", "recover": "await-archive", "blackout": "backlog"}
+PREPARATIONS = {
+    "restore": "save-snapshot",
+    "recover": "await-archive",
+    "blackout": "backlog",
+    "pooled-switchover": "start-poolers",
+}
 
 
 @dataclass(frozen=True)

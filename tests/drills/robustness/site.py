@@ -204,6 +204,9 @@ class Site(Cluster):
                 raise Violation(f"timed out waiting until {what}; health: {health}{last_error}")
             time.sleep(POLL_INTERVAL_SECONDS)
 
+    def list_active(self) -> list[Node]:
+        return [node for node in self.available if self._find_role(node) == "active"]
+
     def leader(self) -> Node:
         return self.wait(
             lambda: next((n for n in self.available if self._find_role(n) == "active"), None), "a node is active"

@@ -4,12 +4,13 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from drills.robustness.actions import Actions
-from drills.robustness.database.actions import DatabaseActions
+from drills.robustness.database.actions import DatabaseActions, PostgresActions
 from drills.robustness.database.faults import DatabaseFaults
 from drills.robustness.database.site import MariaDBSite, PostgresSite
 from drills.robustness.faults import Faults
 from drills.robustness.schedule import (
     DATABASE_KINDS,
+    POSTGRESQL_KINDS,
     RAFT_KINDS,
     Round,
     draw_short_database_schedule,
@@ -33,10 +34,10 @@ STORAGES = {
     "postgresql": Storage(
         PostgresSite,
         DatabaseFaults,
-        DatabaseActions,
-        DATABASE_KINDS,
+        PostgresActions,
+        POSTGRESQL_KINDS,
         draw_short_database_schedule,
-        ["haproxy", "postgres"],
+        ["haproxy", "postgres", "pgbouncer"],
     ),
     "mariadb": Storage(
         MariaDBSite,

@@ -9,6 +9,7 @@ from drills.robustness.schedule import (
     DISK_KINDS,
     IMPAIRMENTS,
     OUTAGES,
+    POSTGRESQL_KINDS,
     QUORUM_ACTIONS,
     QUORUM_FAULTS,
     RAFT_KINDS,
@@ -75,7 +76,7 @@ def test_upgrade_has_only_faults_that_the_earlier_release_tolerates():
             assert {step.kind for step in steps if step.verb == "inject"} <= set(RELEASE_FAULTS)
 
 
-@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule, partial(draw_schedule, kinds=DATABASE_KINDS)])
+@pytest.mark.parametrize("draw", [draw_schedule, draw_short_schedule, partial(draw_schedule, kinds=POSTGRESQL_KINDS)])
 def test_faults_overlap_and_heal_and_actions_have_the_nodes_that_they_need(draw):
     overlaps = set()
     for steps in (steps for seed in SEEDS for steps in draw(seed)):

@@ -9,13 +9,14 @@ from functools import partial
 from drills.history import Violation
 from drills.robustness import model
 from drills.robustness.actions import Actions
-from drills.robustness.database.site import DatabaseSite
+from drills.robustness.database.site import DatabaseSite, PostgresSite
 from support.harness.clusters.cluster import Cluster, Node
 
 LAG_SECONDS_MIN = 3.0
 LAG_SECONDS_MAX = 25.0  # the nodes restore 30 s
 RESTORED_PROBLEM = "database_entries_restored"
 DUMP_DATABASE = "restored"
+SWITCHOVER_SECONDS = 3.0  # without a primary, so that every node tries the replica
 
 
 class DatabaseActions(Actions):
@@ -90,3 +91,31 @@ class DatabaseActions(Actions):
     def _destroy_cluster(self) -> None:
         super()._destroy_cluster()
         self._site.database.reset()
+
+
+class PostgresActions(DatabaseActions):
+    _site: PostgresSite
+
+    def run_start_poolers(self, _node: Node) -> None:
+        self._site.database.start_poolers()
+
+    def run_pooled_switchover(self, node: Node) -> None:
+        """Switch over and back. Each time, a node starts while the former primary is a replica behind its pooler."""
+        site = self._site
+        database = site.database
+        for _ in range(2):
+            database.primary.stop()
+            time.sleep(SWITCHOVER_SECONDS)
+            database.promote_replica()
+            self._traffic.wait_until_served()
+            database.rebuild_replica()
+            self._restart_and_write(node)
+        database.stop_poolers()
+
+    def _restart_and_write(self, node: Node) -> None:
+        """Require that a restarted node acknowledges a write, and that one node is active. The model finds a fork."""
+        site = self._site
+        self._restart(node)
+        site.wait(partial(self._traffic.write_register, site.endpoints[node.name]), f"{node.name} acknowledges a write")
+        site.wait_until_serving()
+        site.wait(lambda: len(site.list_active()) == 1, "exactly one node is active")

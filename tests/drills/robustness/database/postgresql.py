@@ -11,6 +11,7 @@ import asyncpg
 from drills.robustness.database.servers import DATABASE, HOST_NAME, USER, ReplicatedDatabase, Wait
 from drills.robustness.fabric import Fabric
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, START_SECONDS_MAX, folder, run
+from support.servers.databases.pgbouncer import running_pgbouncer
 from support.servers.databases.postgres import Postgres, running_postgres
 from support.servers.debian import PROJECT, package
 
@@ -45,6 +46,7 @@ class ReplicatedPostgres(ReplicatedDatabase):
         self._ports = {server: fabric.add_server(server.port) for server in (self.primary, self.replica)}
         for server in self._ports:
             closing.callback(self._save_log, server)
+        self._poolers = closing.enter_context(ExitStack())
 
     def format_stanza(self, database: str = DATABASE) -> str:
         hosts = ",".join(f"{HOST_NAME}:{port}" for port in self._ports.values())
@@ -95,6 +97,27 @@ class ReplicatedPostgres(ReplicatedDatabase):
     def count_connections(self) -> Counter[str]:
         names = _query(self.primary, f"SELECT application_name FROM pg_stat_activity WHERE usename = '{USER}'")
         return Counter(name.removeprefix("strongroom ") for name in names)
+
+    def start_poolers(self) -> None:
+        """Put a PgBouncer in session mode in front of each server, and close the nodes' direct connections."""
+        for server, port in self._ports.items():
+            certificate_file, key_file = self._install_certificate(server)
+            pooler = self._poolers.enter_context(
+                running_pgbouncer(
+                    server,
+                    client_tls_sslmode="require",
+                    client_tls_cert_file=str(certificate_file),
+                    client_tls_key_file=str(key_file),
+                    server_tls_sslmode="require",
+                )
+            )
+            self._poolers.callback(self._save_log, pooler)
+            self._poolers.callback(self._fabric.redirect_server, port, server.port)
+            self._fabric.redirect_server(port, pooler.port)
+        _query(self.primary, f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{USER}'")
+
+    def stop_poolers(self) -> None:
+        self._poolers.close()
 
     def _list_replication_states(self) -> list[str]:
         return _query(self.primary, "SELECT sync_state FROM pg_stat_replication WHERE state = 'streaming'")
