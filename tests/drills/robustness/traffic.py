@@ -201,6 +201,7 @@ class Traffic:
         denied.revocation = denied.creation  # it never has access
         creators = (self._create_secret, self._encrypt, self._create_token, self._create_revoked_token)
         self.sentinels = [denied, *(site.wait(create, "a sentinel is created") for create in creators)]
+        site.wait(partial(self.write_register, site.front), "a register is written")  # the first fault may read it
 
     def _start_balanced_client(
         self, name: str, request: Callable[[Endpoint], object], endpoint: Endpoint, interval_seconds: float
