@@ -15,7 +15,13 @@ from typing import Final
 import msgspec
 
 from strongroom_cluster.command import encode_write
-from strongroom_cluster.errors import ProposalDiskFull, ProposalDiskHung, ProposalRejected, ProposalTimedOut
+from strongroom_cluster.errors import (
+    ProposalDiskFull,
+    ProposalDiskHung,
+    ProposalOutcomeUnknown,
+    ProposalRejected,
+    ProposalTimedOut,
+)
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.port import LeadershipState, OrderedLog
 from strongroom_cluster.stats import ObservationRing
@@ -55,6 +61,7 @@ class GroupCommit:
     """Implements the storage layer's `WriteLog` on any ordered log. `clock` returns seconds.
 
     `describe_disk_shortage` returns a message on how much space must be freed before writes are accepted again.
+    `fail_log` is called if a proposal raises an unexpected error, after which no write is accepted.
     """
 
     def __init__(
@@ -62,8 +69,11 @@ class GroupCommit:
         log: OrderedLog,
         clock: Callable[[], float] = time.monotonic,
         describe_disk_shortage: Callable[[], str] = str,
+        *,
+        fail_log: Callable[[BaseException], None] = lambda _error: None,
     ) -> None:
         self._log = log
+        self._fail_log = fail_log
         self._describe_disk_shortage = describe_disk_shortage
         self._clock = clock
         self._proposed_at = 0.0
@@ -201,7 +211,12 @@ class GroupCommit:
             self._limit = self._log.in_flight_limit
             self._proposed_at = self._clock()
             self.batch_sizes.observe(len(command.batch))
-            proposal = self._log.propose(encode_write([op for write in command.batch for op in write.operations]))
+            try:
+                proposal = self._log.propose(encode_write([op for write in command.batch for op in write.operations]))
+            except Exception as error:  # noqa: BLE001  -- the batch would wait forever, and later writes would read it
+                self._reject_batch(command.batch, ProposalOutcomeUnknown("the log failed"))
+                self._fail_log(error)
+                return
             self._in_flight[proposal] = command
             self._in_flight_bytes += command.size
             if proposal.done():
