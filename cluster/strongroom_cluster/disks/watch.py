@@ -159,8 +159,9 @@ class DiskThread:
     def _submit(self, job: _Job) -> None:
         if self._thread is None:
             arguments = (self._jobs, weakref.ref(self._watch), self._name)
-            self._thread = threading.Thread(target=_run_jobs, args=arguments, name=self._name, daemon=True)
-            self._thread.start()
+            thread = threading.Thread(target=_run_jobs, args=arguments, name=self._name, daemon=True)
+            thread.start()  # raises RuntimeError at the limit on tasks; the next operation then tries again
+            self._thread = thread
         self._jobs.put(job)
 
     def _run_work(self) -> None:

@@ -194,7 +194,11 @@ class IdentityGuard:
         peer, fingerprint, is_raft_link = key
         connections = {transport: owner[1] for transport, owner in self._connections.items() if owner[0] == peer}
         address = self._get_addresses().get(peer, "")
-        report = await self.query(peer, address, fingerprints=tuple({fingerprint, *connections.values()}))
+        try:
+            report = await self.query(peer, address, fingerprints=tuple({fingerprint, *connections.values()}))
+        except Exception:
+            self._reports.pop(key, None)  # a cached error would reject the member until it restarts
+            raise
         if report is not None and is_raft_link:  # with a database, a copy cannot take over the log
             with suppress(ValueError):
                 self._known_copies.remove(fingerprint)

@@ -176,8 +176,15 @@ class _ALPNDispatcher(asyncio.Protocol):
             self._release(create_link if is_admitted else None)
         else:
             self._listener.start_task(is_admitted).add_done_callback(
-                lambda task: self._release(create_link if not task.cancelled() and task.result() else None)
+                lambda task: self._finish_admission(task, create_link)
             )
+
+    def _finish_admission(self, admission: asyncio.Future[bool], create_link: LinkFactory) -> None:
+        is_admitted = False
+        try:
+            is_admitted = not admission.cancelled() and admission.result()
+        finally:  # the event loop logs an error
+            self._release(create_link if is_admitted else None)
 
     def _release(self, create_link: LinkFactory | None) -> None:
         """Pass a held connection to a new link, or abort it."""

@@ -33,6 +33,7 @@ from strongroom_cluster.raft.messages import (
 )
 from strongroom_cluster.raft.stats import PeerTraffic
 from strongroom_cluster.raft.timeouts import RaftTimings
+from strongroom_cluster.supervision import supervise_loop
 from strongroom_cluster.tls.certificates import RETIRED_CA_GRACE_SECONDS, CertificateInvalid, identify_peer, is_trusted
 from strongroom_cluster.tls.credentials import NodeCredentials, create_tls_context
 from strongroom_cluster.tls.dial import dial_peer
@@ -225,7 +226,8 @@ class MTLSTransport:
     def _dial_all(self, *, is_starting: bool) -> None:
         for name in self._addresses:
             if name not in self._dialers:
-                self._dialers[name] = asyncio.create_task(self._keep_connected(name, is_starting=is_starting))
+                keep_connected = partial(self._keep_connected, name, is_starting=is_starting)
+                self._dialers[name] = asyncio.create_task(supervise_loop(f"dial {name}", keep_connected))
 
     async def _keep_connected(self, peer: str, *, is_starting: bool) -> None:
         """Dial a peer whenever it is disconnected.

@@ -27,6 +27,7 @@ from strongroom_cluster.replicas.messages import (
 )
 from strongroom_cluster.replicas.replica import Replica
 from strongroom_cluster.replicas.results import read_result
+from strongroom_cluster.supervision import supervise_loop
 from strongroom_storage.errors import BarrierSealed, StorageError
 
 _log = structlog.get_logger("strongroom.replicas")
@@ -150,7 +151,7 @@ class ReplicaChecks:
         self.replica.backend.on_mismatch.append(listener)
         self.agent.start()
         self._require_check()
-        daily_task = asyncio.create_task(self._check_files_daily(), name="daily file check")
+        daily_task = asyncio.create_task(supervise_loop("daily file check", self._check_files_daily))
         try:
             while True:
                 await self._need_changed.wait()

@@ -98,7 +98,7 @@ class ReporterSupervisor:
         delay = get_aligned_delay(CHECK_INTERVAL_SECONDS)
         try:
             self._update_reporter()
-        except OSError as error:
+        except Exception as error:  # noqa: BLE001  -- a supervisor: the next check must be scheduled
             self._stop_reporter()
             delay = RESTART_DELAY_SECONDS
             _log.warning(

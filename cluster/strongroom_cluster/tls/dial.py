@@ -58,7 +58,7 @@ class _HostResolver:
     def _refresh(self) -> Exception | None:
         try:
             entries = socket.getaddrinfo(self._host, None, type=socket.SOCK_STREAM)
-        except (OSError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001  -- a lookup that never completes would block all later ones
             if isinstance(error, socket.gaierror) and error.errno != socket.EAI_AGAIN:  # the name was deleted
                 self._addresses = []
             return error

@@ -8,6 +8,7 @@ from typing import Final
 import structlog
 
 from strongroom_cluster.port import LeadershipState, OrderedLog
+from strongroom_cluster.supervision import supervise_loop
 from strongroom_storage.errors import BarrierSealed, CommitUnknown, LogBusy, LogFailed, NotActive
 
 _log = structlog.get_logger("core.ha")
@@ -20,7 +21,7 @@ class ActiveDuties:
     """Tracks leadership between `start` and `stop`.
 
     If `on_start` fails, `on_stop` is called and `on_start` is retried. `on_stop` may be called at any time, and more
-    than once.
+    than once, and is retried if it fails.
     """
 
     def __init__(
@@ -32,6 +33,7 @@ class ActiveDuties:
         self._state = LeadershipState.STANDBY
         self._changed = asyncio.Event()
         self._needs_restart = False
+        self._needs_stop = False  # from the call of `on_start` until `on_stop` has succeeded
         self._tracking_task: asyncio.Task[None] | None = None
         self._first_attempt: asyncio.Future[None] | None = None
         log.watch(self._on_state_change)
@@ -49,7 +51,7 @@ class ActiveDuties:
         loop = asyncio.get_running_loop()
         if self._state is LeadershipState.ACTIVE:
             self._first_attempt = loop.create_future()
-        self._tracking_task = loop.create_task(self._track_leadership(), name="leadership tracking")
+        self._tracking_task = loop.create_task(supervise_loop("leadership tracking", self._track_leadership))
         first_attempt = self._first_attempt
         if first_attempt is not None:
             try:
@@ -64,7 +66,7 @@ class ActiveDuties:
             return
         tracking_task.cancel()
         await asyncio.gather(tracking_task, return_exceptions=True)
-        self.is_running = False
+        self.is_running = self._needs_stop = False
         await self._on_stop()  # also stops partially started duties
 
     def restart(self) -> None:
@@ -82,7 +84,7 @@ class ActiveDuties:
         while True:
             self._changed.clear()
             retry_delay: float | None = None
-            if self._needs_restart:
+            if self._needs_restart or not self.is_running:
                 self._needs_restart = False
                 await self._stop_duties()
             if self._state is not LeadershipState.ACTIVE:
@@ -96,6 +98,7 @@ class ActiveDuties:
 
     async def _start_duties(self) -> bool:
         """Start the duties and return whether that succeeded."""
+        self._needs_stop = True
         try:
             await self._on_start()
             self.is_running = True
@@ -108,7 +111,7 @@ class ActiveDuties:
         else:
             self._report_first_attempt(None)
             return True
-        await self._on_stop()
+        await self._stop_duties()
         return False
 
     def _report_first_attempt(self, error: Exception | None) -> None:
@@ -122,6 +125,7 @@ class ActiveDuties:
             first_attempt.set_exception(error)
 
     async def _stop_duties(self) -> None:
-        if self.is_running:
+        if self._needs_stop:
             self.is_running = False
             await self._on_stop()
+            self._needs_stop = False

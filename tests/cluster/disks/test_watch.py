@@ -8,6 +8,7 @@ from contextvars import ContextVar
 import pytest
 from structlog.testing import capture_logs
 from support.harness.faults.hung_disk import blocking, reach_deadline, run_tick, wait_for_recovery
+from support.harness.faults.unexpected_errors import UnexpectedError, fail_once
 from support.harness.polling import wait_until
 
 from strongroom_cluster.disks import probe, watch
@@ -127,3 +128,14 @@ def test_node_stays_in_service_if_its_disk_works_or_it_has_no_peers(is_hung, has
     disk_watch = DiskWatch(lambda: has_peers)
     disk_watch.health.is_hung = is_hung
     assert not disk_watch.should_leave_service
+
+
+async def test_operation_runs_after_the_thread_of_an_earlier_one_could_not_start(monkeypatch):
+    thread = DiskThread(DiskWatch(), "probe")
+    errors = []
+    fail_once(monkeypatch, threading.Thread, "start")
+    with pytest.raises(UnexpectedError):
+        thread.start(int, lambda _seconds, error: errors.append(error))
+    thread.start(int, lambda _seconds, error: errors.append(error))
+    await wait_until(lambda: errors == [None])
+    thread.close()

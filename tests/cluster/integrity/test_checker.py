@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 import pytest
 from support.harness.faults.corruption import edit_marker, find_file, flip_after, overwrite, zero_leaf_pages
 from support.harness.faults.full_disk import FullDisk
+from support.harness.faults.unexpected_errors import UnexpectedError, fail_once
 from support.harness.polling import wait_until
 
 from strongroom_cluster import checkpoint as checkpoint_module
@@ -137,6 +138,26 @@ async def test_repair_that_the_disk_has_prevented_is_retried(node, monkeypatch) 
     obstacle.unlink()
     await wait_until(lambda: node.store.local_repair_count)
     await node.assert_intact()
+
+
+async def test_repair_is_retried_after_an_unexpected_error(node, monkeypatch) -> None:
+    monkeypatch.setattr(checker, "_RETRY_DELAY_SECONDS", 0.01)
+    flip_after(find_file(node.directory, "store"), b"k/before", 0)
+    fail_once(monkeypatch, checker, "verify_checkpoint")
+    node.store.backend.report_mismatch()
+    await wait_until(lambda: node.store.local_repair_count)
+    await node.assert_intact()
+
+
+async def test_last_resort_is_reviewed_again_after_an_unexpected_error(node, monkeypatch) -> None:
+    monkeypatch.setattr(checker, "_LAST_RESORT_POLL_SECONDS", 0.01)
+    quarantine = node.store.checker._quarantine
+    fail_once(monkeypatch, checker, "verify_checkpoint")
+    fail_once(monkeypatch, quarantine, "set_last_resort")
+    node.store.backend.report_mismatch()
+    with pytest.raises(UnexpectedError):
+        await node.store.checker.check()
+    await wait_until(lambda: not quarantine.is_active)
 
 
 @pytest.mark.parametrize("step", ["verify_checkpoint", "find_replay_obstacle", "verify_pages"])

@@ -6,6 +6,7 @@ import threading
 from functools import partial
 
 import pytest
+from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 
 from strongroom_cluster.forwarding.sender import ForwardSender
@@ -105,3 +106,11 @@ async def test_each_protocol_reaches_its_peer_during_a_dns_outage(dns, protocol)
         }
         await asyncio.gather(attempts[protocol](), return_exceptions=True)
     assert accepted.is_set()
+
+
+async def test_name_is_resolved_again_after_an_unexpected_error(dns, monkeypatch):
+    fail_once(monkeypatch, socket, "getaddrinfo")
+    dns.responses.release()
+    with pytest.raises(OSError, match="cannot resolve"):
+        await asyncio.wait_for(dial_name(), 20)
+    assert await dial_name() == "127.0.0.1"

@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 from cryptography import x509
 from structlog.testing import capture_logs
+from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
@@ -266,3 +267,9 @@ def test_only_a_certificate_from_a_clusters_ca_claims_a_node_id(monkeypatch):
     ca_certificate = ssl.PEM_cert_to_DER_cert(CA.certificate.decode())
     assert certificates.claims_node_id(issue(), "n0")
     assert not any(certificates.claims_node_id(der, "n0") for der in (web_certificate, ca_certificate, b"x"))
+
+
+async def test_unexpected_error_of_a_query_closes_only_one_connection_of_the_member(network, monkeypatch):
+    network.start_member()
+    fail_once(monkeypatch, network.server.guard, "query")
+    assert [await network.is_accepted(network.member.credentials, RAFT) for _ in range(2)] == [False, True]

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 from structlog.testing import capture_logs
+from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 from support.servers.server import free_port
 
@@ -673,3 +674,12 @@ def test_address_hint_is_dropped_when_the_stored_address_changes() -> None:
     node.address_hints = {"n1": "hint:1", "n2": "hint:2", "n3": "hint:3"}
     node.set_peers({"n1": "old:1", "n2": "new:2"})
     assert node.address_hints == {"n1": "hint:1"}
+
+
+async def test_peer_is_dialed_again_after_an_unexpected_error(server, monkeypatch) -> None:
+    recorder, node = EventRecorder(), create_transport("n2", n1=f"127.0.0.1:{server[0].port}")
+    errors = fail_once(monkeypatch, node, "_dial")
+    node.listen(recorder)
+    await until(recorder, lambda: "+n1" in recorder.events)
+    assert errors
+    await node.shut_down()

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
+from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 
 from strongroom_cluster.forwarding.link import PROTOCOLS as FORWARDING
@@ -119,6 +120,12 @@ async def test_killed_reporter_is_restarted_with_a_warning(pair):
         os.kill(first, signal.SIGKILL)
         await wait_until(lambda: reporter.pid not in {first, None})
     assert [entry["reason"] for entry in logs if "reporter" in entry["event"]] == ["the reporter exited with status -9"]
+
+
+async def test_reporter_is_started_after_an_unexpected_error(pair, monkeypatch):
+    errors = fail_once(monkeypatch, pair[0].connections.stall_reporter, "_start_reporter")
+    await connect(*pair)
+    assert errors
 
 
 async def test_connection_authenticated_by_a_retired_ca_stays_closed_until_the_sender_renews_its_certificate(pair):

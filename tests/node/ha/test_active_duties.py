@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 from structlog.testing import capture_logs
+from support.harness.faults.unexpected_errors import fail_once
+from support.harness.polling import wait_until
 
 from strongroom_cluster.port import LeadershipState
 from strongroom_node.ha import active_duties as module
@@ -141,3 +143,24 @@ async def test_stop_completes_during_a_concurrent_state_change(loop_iterations: 
         await asyncio.sleep(0)
     async with asyncio.timeout(60):
         await harness.active_duties.stop()
+
+
+@pytest.mark.parametrize("cause", ["standby", "restart", "failed start"])
+async def test_duties_are_stopped_and_started_again_after_their_stop_has_failed(monkeypatch, cause) -> None:
+    monkeypatch.setattr(module, "RETRY_SECONDS", 0)
+    harness = DutiesHarness()
+    errors = fail_once(monkeypatch, harness.active_duties, "_on_stop")
+    harness.failures = [NotActive("not yet")] if cause == "failed start" else []
+    await harness.active_duties.start()
+    harness.log.become(LeadershipState.ACTIVE)
+    await wait_until(lambda: harness.events)
+    if cause == "standby":
+        harness.log.become(LeadershipState.STANDBY)
+        await harness.until("begin", "end")
+        harness.log.become(LeadershipState.ACTIVE)
+    elif cause == "restart":
+        harness.active_duties.restart()
+    await harness.until("begin", "end", "begin")
+    assert errors
+    assert harness.active_duties.is_running
+    await harness.active_duties.stop()

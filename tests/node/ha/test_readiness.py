@@ -9,6 +9,7 @@ from support.harness.clusters.cluster import running_cluster
 from support.harness.edge import edge, message
 from support.harness.polling import wait_until
 
+from strongroom_cluster import supervision
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_node.cli.main import run
 from strongroom_node.cli.streams import Streams
@@ -181,3 +182,12 @@ def test_status_counts_the_reachable_voters_only_without_a_quorum(tmp_path, is_l
         cluster.wait(lambda: survivor.log.count("peer unreachable") >= 2, "the log names both voters")
         cluster.start(killed)
         cluster.wait(lambda: read_leader().keys() == vault_fields, "the counts disappear")
+
+
+async def test_probe_fails_while_reads_raise_an_unexpected_error(probe_and_log, monkeypatch):
+    probe, log = probe_and_log
+    monkeypatch.setattr(supervision, "RESTART_DELAY_SECONDS", 0.01)
+    with monkeypatch.context() as patch:
+        patch.setattr(log, "read_index", None)
+        await wait_until(lambda: probe.is_failing)
+    await wait_until(lambda: not probe.is_failing)

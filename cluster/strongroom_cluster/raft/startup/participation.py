@@ -27,6 +27,7 @@ from strongroom_cluster.raft.log import RaftLog
 from strongroom_cluster.raft.startup.leader_search import search_for_leader
 from strongroom_cluster.raft.timeouts import RaftTimings
 from strongroom_cluster.raft.transport import MTLSTransport
+from strongroom_cluster.supervision import supervise_loop
 from strongroom_cluster.tls.credentials import NodeCredentials
 from strongroom_storage.aligned_timers import sleep_aligned
 from strongroom_storage.errors import StorageError
@@ -133,6 +134,9 @@ class Participation:
 
     async def _watch(self, first_attempt: asyncio.Task[None]) -> None:
         await first_attempt
+        await supervise_loop("participation", self._check_periodically)
+
+    async def _check_periodically(self) -> None:
         while self._conflict is not ClusterConflict.QUORUM_NOT_LOST:
             await sleep_aligned(CHECK_INTERVAL_SECONDS)
             if self._log.has_leader:

@@ -11,6 +11,7 @@ from cluster.raft.disk.test_quorum_recovery import write_peers_files
 from cluster.raft.test_fence import kill, write_everywhere
 from cluster.raft.test_store import read
 from structlog.testing import capture_logs
+from support.harness.faults.unexpected_errors import fail_once
 from support.harness.polling import wait_until
 from support.servers.relay import Relay
 from support.servers.server import free_port
@@ -171,6 +172,16 @@ async def test_node_with_an_earlier_directory_joins_only_once_its_address_leads_
     async with relay:
         await wait_until(lambda: restored.log.has_leader and read(restored, 1))
         assert restored.participation.conflict is None
+
+
+async def test_copy_keeps_checking_after_an_unexpected_error(cluster, copies, monkeypatch):
+    leader = await start_production(cluster, 2)
+    copy_directory(cluster, copies, "n1")
+    copy = await copies.start("n1")
+    errors = fail_once(monkeypatch, copy.participation, "_query_identity")
+    await wait_until(lambda: errors)
+    count = count_duplicates(leader)
+    await wait_until(lambda: count_duplicates(leader) > count + 1)
 
 
 async def test_only_the_leaders_connection_makes_a_new_process_wait(cluster):
