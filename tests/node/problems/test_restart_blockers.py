@@ -53,6 +53,15 @@ async def test_node_is_unsafe_to_stop_while_it_could_not_return(tmp_path, monkey
         assert await read_safety(node) == (True, [])
 
 
+@pytest.mark.parametrize("tolerance", [-1, 0])
+async def test_status_shows_whether_the_others_can_serve_without_a_blocked_node(tmp_path, monkeypatch, tolerance):
+    monkeypatch.setattr(member, "compute_failure_tolerance", lambda *_, **__: tolerance)
+    async with running_raft_node(tmp_path) as node:
+        monkeypatch.setattr(node.core.cluster.coordination, "list_incidents", lambda: {Incident.LOGIN_REJECTED: ""})
+        (entry,) = (await node.request("read", "sys/ha-status")).data["nodes"]
+        assert (entry["safe_to_stop"], entry["others_can_serve"]) == (False, tolerance == 0)
+
+
 async def test_standbys_of_earlier_and_later_versions_have_blockers(tmp_path, monkeypatch):
     problem = nodes.RELOAD_FAILED.report()
     problems = [replace(problem, node="old", blocks_restart=False), replace(problem, node="new", code="later")]

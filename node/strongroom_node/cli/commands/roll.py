@@ -14,7 +14,7 @@ from strongroom_node.cli.launcher.program import find_program
 from strongroom_node.cli.roll.cluster import POLICY, ClusterClient, check_capabilities
 from strongroom_node.cli.roll.decision import Roll
 from strongroom_node.cli.roll.lock import lock_cluster
-from strongroom_node.cli.roll.members import Members, RollFailed, parse_members
+from strongroom_node.cli.roll.members import Members, RollFailed, explain_blockers, parse_members
 from strongroom_node.cli.roll.plan import PLACEHOLDER, build_commands
 from strongroom_node.cli.roll.runner import RollRunner
 
@@ -75,8 +75,9 @@ def _plan_and_run(context: Context, timeout_seconds: float) -> int:
     client = context.create_client().with_settings(wrap_ttl="")
     status = context.run_request("Error listing the nodes", lambda: client.call("GET", "sys/ha-status")).data()
     seal = context.run_request("Error reading the seal status", lambda: client.call("GET", "sys/seal-status")).data()
-    members = parse_members(status)
-    skipped = [name for value in context.flags.get_list("skip") for name in value.replace(",", " ").split()]
+    ignored_blockers = _split_names(context, "ignore-blocker")
+    members = parse_members(status, ignored_blockers)
+    skipped = _split_names(context, "skip")
     commands = build_commands(members, context.arguments, skipped, is_raft=seal.get("storage_type") == "raft")
     for command in commands.values():
         find_program(command, context.environment)
@@ -86,15 +87,21 @@ def _plan_and_run(context: Context, timeout_seconds: float) -> int:
     if is_shamir:
         context.streams.print_line(f"Each node restarts sealed, and needs {seal['t']} of the {seal['n']} key shares.")
     if not context.flags.get_bool("yes"):
+        if advice := explain_blockers(members[name] for name in commands):
+            context.streams.print_line(advice)
         context.streams.print_line("Nothing was changed. To restart the nodes, add -yes before the program.")
         return PENDING
     context.streams.flush()
     home = context.environment.get("HOME", "")
     with lock_cluster(str(seal.get("cluster_id")), home, warn=context.streams.print_stderr):
-        cluster = ClusterClient(client, members)
+        cluster = ClusterClient(client, members, ignored_blockers)
         cluster.discover_balanced_nodes(members)
         runner = RollRunner(context, cluster, commands, timeout_seconds, is_shamir=is_shamir)
         return _restart_nodes(context, runner, skipped)
+
+
+def _split_names(context: Context, flag: str) -> list[str]:
+    return [name for value in context.flags.get_list(flag) for name in value.replace(",", " ").split()]
 
 
 def _restart_nodes(context: Context, runner: RollRunner, skipped: Sequence[str]) -> int:
@@ -138,6 +145,12 @@ ROLL: Final = Command(
     HELP,
     _run_roll,
     flags=(
+        Flag(
+            "ignore-blocker",
+            "Codes of restart blockers whose repair takes effect only at a start, such as database_login_rejected"
+            " after you have configured a new password. Separated by commas. May be repeated.",
+            kind="strings",
+        ),
         Flag(
             "lock",
             "Lock the cluster against another roll. Disable this only if the cluster cannot write.",

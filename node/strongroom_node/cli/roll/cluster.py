@@ -4,7 +4,7 @@ import json
 import re
 import secrets
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple
@@ -68,7 +68,7 @@ def check_capabilities(client: SyncClient) -> None:
 class ClusterClient:
     """Uses the configured address, and after a failure those of the nodes that are reachable from here."""
 
-    def __init__(self, client: SyncClient, members: Members) -> None:
+    def __init__(self, client: SyncClient, members: Members, ignored_blockers: Collection[str] = ()) -> None:
         client = limit_to_one_attempt(client, REQUEST_TIMEOUT_SECONDS)
         addresses = {name: find_own_address(member, members) for name, member in members.items()}
         reachable = find_reachable_standbys(client, "", addresses)
@@ -78,6 +78,7 @@ class ClusterClient:
         self._clients = [client, *self._node_clients.values()]
         self.address = redact_address(client.settings.address)
         self._configured_client = client
+        self._ignored_blockers = ignored_blockers
         self._balanced_nodes: set[str] = set()
         self._lock_id = secrets.token_hex(16)
         self._may_hold_lock = False
@@ -85,7 +86,7 @@ class ClusterClient:
     def read_members(self) -> Members:
         """Read the members from the active node. Raises ClientError or RollFailed."""
         try:
-            return parse_members(_call(self._clients[0], "GET", "sys/ha-status").data())
+            return parse_members(_call(self._clients[0], "GET", "sys/ha-status").data(), self._ignored_blockers)
         except ClientError:
             self._clients.append(self._clients.pop(0))
             raise

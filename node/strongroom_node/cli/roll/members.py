@@ -1,6 +1,6 @@
 """The members that `sys/ha-status` lists, and whether their status is current. This module does no I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -52,10 +52,11 @@ Members = Mapping[str, Member]
 """The members by node ID."""
 
 
-def parse_members(status: Body) -> Members:
+def parse_members(status: Body, ignored_blockers: Collection[str] = ()) -> Members:
     """Parse `sys/ha-status`. Raises RollFailed if the active node is too old.
 
     With a database storage, a node that lost its directory returns under a new ID. Its former record is omitted.
+    `ignored_blockers` are the codes of restart blockers that the operator has repaired for the next start.
     """
     nodes = status.get("nodes") or ()
     if any("safe_to_stop" not in node for node in nodes):
@@ -63,13 +64,37 @@ def parse_members(status: Body) -> Members:
             "The active node does not report which nodes are safe to stop, which needs Strongroom 0.6.0 or later."
             " Restart the nodes manually."
         )
-    members = [_parse_member(node) for node in nodes]
+    members = [_parse_member(_omit_blockers(node, ignored_blockers)) for node in nodes]
     running = {(member.hostname, member.api_address) for member in members if member.is_reachable}
     return {
         member.node_id: member
         for member in members
         if member.is_reachable or (member.hostname, member.api_address) not in running
     }
+
+
+def _omit_blockers(node: Body, codes: Collection[str]) -> Body:
+    """Return a node's entry without these restart blockers. The other nodes must still be able to serve."""
+    blockers = set(node.get("restart_blockers") or ())
+    if blockers.isdisjoint(codes):
+        return node
+    if "others_can_serve" not in node:
+        raise RollFailed(
+            "-ignore-blocker needs an active node of a later release than 0.8.0. Restart the nodes manually."
+        )
+    remaining = blockers.difference(codes)
+    return {**node, "restart_blockers": remaining, "safe_to_stop": node["others_can_serve"] and not remaining}
+
+
+def explain_blockers(members: Iterable[Member]) -> str:
+    """Return the advice for the restart blockers of these nodes, or "" if they have none."""
+    codes = ",".join(sorted({code for member in members for code in member.restart_blockers}))
+    if not codes:
+        return ""
+    return (
+        "A node with a restart blocker may not return. If your repair takes effect only at a start, such as a new"
+        f" database password, add -ignore-blocker={codes}."
+    )
 
 
 def _parse_member(node: Body) -> Member:

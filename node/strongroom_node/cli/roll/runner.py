@@ -12,7 +12,7 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.progress import ProgressLine, format_seconds
 from strongroom_node.cli.roll.cluster import LOCK_PATH, ClusterClient
 from strongroom_node.cli.roll.decision import EXIT_CONNECTION_LOST, Action, Restart, Roll, Step, find_restarted_member
-from strongroom_node.cli.roll.members import Member, Members, RollFailed
+from strongroom_node.cli.roll.members import Member, Members, RollFailed, explain_blockers
 from strongroom_node.cli.roll.plan import find_own_address
 
 POLL_INTERVAL_SECONDS: Final = 1.0
@@ -43,6 +43,7 @@ class RollRunner:
         self._members: Members = {}
         self._sealed_nodes: set[str] = set()
         self._has_warned_of_lock = False
+        self._blocker_advice = ""
         self._progress = ProgressLine(context.streams.stderr)
 
     def run(self) -> None:
@@ -116,10 +117,17 @@ class RollRunner:
             member = self._members[step.node_id]
             self._print(f"{step.node_id} has restarted: {member.state}, version {member.version}")
         else:
+            self._print_blocker_advice()
             self._progress.show_elapsed_time(f"Waiting for {step.reason}")
             if restart:
                 self._probe_node(restart)
             time.sleep(POLL_INTERVAL_SECONDS)
+
+    def _print_blocker_advice(self) -> None:
+        advice = explain_blockers(member for name, member in self._members.items() if name in self.roll.pending)
+        if advice and advice != self._blocker_advice:
+            self._blocker_advice = advice
+            self._print(advice)
 
     def _probe_node(self, restart: Restart) -> None:
         """Collect what `sys/ha-status` does not show: whether the node is sealed, its uptime, and its addresses."""

@@ -53,6 +53,7 @@ async def read_ha_status(engine: "SystemEngine", request: Request) -> Response:
         blockers = list_restart_blockers(engine.core, cluster)
         for node in nodes:
             node["restart_blockers"] = sorted(blockers.get(node["node_id"], ()))
+            node["others_can_serve"] = node["safe_to_stop"]
             node["safe_to_stop"] &= not node["restart_blockers"]
     data: dict[str, Any] = {"nodes": nodes, "storage_format": describe_storage_format(engine.core.store.barrier)}
     if request.get("leader_changes"):

@@ -9,9 +9,11 @@ import pytest
 from support.harness.clusters.balanced_clients import Clients
 from support.harness.clusters.balancers import running_haproxy
 from support.harness.clusters.cluster import SHAMIR, STATIC_SEAL
-from support.harness.clusters.database_cluster import running_storage
+from support.harness.clusters.database_cluster import format_stanza, running_storage
 from support.harness.clusters.kv_cluster import KVCluster, running_kv_cluster
 from support.harness.polling import wait_for
+from support.servers.databases.administration import create_account
+from support.servers.databases.postgres import running_postgres
 from support.servers.released import PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment, exits_within, stop
 
@@ -189,6 +191,42 @@ def test_database_nodes_may_lose_their_directories_and_ids(tmp_path):
                 cluster.wipe(node)
                 cluster.start(node)
             operator.assert_exit(0, "Success!")
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_new_database_password_is_applied_only_if_its_blocker_is_ignored(tmp_path, count):
+    flag = "-ignore-blocker=database_login_rejected"
+    with running_postgres() as server:
+        account = create_account(server)
+        storage = format_stanza(account.url)
+        with running_kv_cluster(tmp_path, count, STATIC_SEAL, storage=storage, tls="required") as cluster:
+
+            def list_blockers():
+                entries = cluster.root(cluster.leader(), "GET", "sys/ha-status").body["nodes"]
+                return [code for entry in entries for code in entry["restart_blockers"]]
+
+            operator = Operator(cluster, cluster.leader().address)
+            account.set_password("second-password")
+            cluster.activate(cluster.standbys()[0])  # a new leader opens another session
+            cluster.eventually(list_blockers, "a login is rejected")
+            with operator.running(*REQUEST_RESTART):
+                operator.assert_exit(2, f"add {flag}.")
+            with operator.running("-yes", "-timeout=15s", *REQUEST_RESTART):
+                operator.assert_exit(1, f"add {flag}.")
+            cluster.storage = format_stanza(account.url)
+            with operator.running("-yes", flag, *REQUEST_RESTART):
+                for number in range(count):
+                    node = operator.take_request()
+                    cluster.stop(node)
+                    cluster.leader().put("roll", number=number)
+                    cluster.start(node)
+                operator.assert_exit(0, "Success!")
+            assert list_blockers() == []
+            account.cut_sessions()
+            for node in cluster:
+                cluster.eventually(
+                    lambda node=node: node.get("roll") == {"number": count - 1}, "a node has reconnected"
+                )
 
 
 def test_plan_and_failures_restart_no_further_node(tmp_path):

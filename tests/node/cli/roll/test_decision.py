@@ -16,6 +16,7 @@ class Simulation:
         self.nodes = {name: dict(fields) for name in "abc"}
         self.active = "a"
         self.silent = set()
+        self.ignored_blockers = ()
         self.echo_times = dict.fromkeys(self.nodes, 0)
         self.now = 0
         self.clock_offset = 1e9
@@ -34,7 +35,8 @@ class Simulation:
         """Return the first step that does not wait, or else the last one."""
         for _ in range(seconds):
             self.now += 1
-            step = self.roll.decide(parse_members({"nodes": list(map(self.describe, self.nodes))}), self.now)
+            members = parse_members({"nodes": list(map(self.describe, self.nodes))}, self.ignored_blockers)
+            step = self.roll.decide(members, self.now)
             if step.action is not Action.WAIT:
                 break
         return step
@@ -260,6 +262,58 @@ def test_restart_blocker_holds_all_running_nodes_unless_its_node_is_skipped(clus
     assert cluster.run().reason == "b to be safe to stop (a: active, seal_unreachable)"
     cluster.roll.pending.remove("a")
     cluster.restart("b")
+
+
+BLOCKERS = [
+    "database_login_rejected",
+    "seal_unreachable",
+    "reload_failed",
+    "storage_unwritable",
+    "audit_device_failing",
+]
+
+
+def create_blocked_cluster(code):
+    cluster = Simulation(safe_to_stop=False, others_can_serve=True, restart_blockers=[code])
+    cluster.ignored_blockers = [code]
+    return cluster
+
+
+@pytest.mark.parametrize("code", BLOCKERS)
+def test_ignored_blocker_holds_no_node(code):
+    cluster = create_blocked_cluster(code)
+    cluster.restart("b")
+    cluster.restart("c")
+    assert cluster.run() == Step(Action.STEP_DOWN, "a")
+
+
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("b", {"others_can_serve": False}),
+        ("b", {"restart_blockers": BLOCKERS[:2]}),
+        ("a", {"restart_blockers": BLOCKERS[1:2]}),
+    ],
+)
+def test_node_with_an_ignored_blocker_is_not_stopped_while_that_is_unsafe_for_another_reason(name, fields):
+    cluster = create_blocked_cluster(BLOCKERS[0])
+    cluster.nodes[name] |= fields
+    assert cluster.run().reason.startswith("b to be safe to stop")
+
+
+def test_no_further_node_is_stopped_if_the_repair_of_an_ignored_blocker_is_wrong():
+    cluster = create_blocked_cluster(BLOCKERS[0])
+    cluster.run_program("b")
+    cluster.silent.add("b")
+    with pytest.raises(RollFailed, match="Timed out waiting for b to start"):
+        cluster.run(2 * TIMEOUT_SECONDS)
+
+
+def test_blocker_is_not_ignored_if_the_active_node_does_not_report_whether_the_others_can_serve():
+    cluster = create_blocked_cluster(BLOCKERS[0])
+    del cluster.nodes["b"]["others_can_serve"]
+    with pytest.raises(RollFailed, match="needs an active node of a later release"):
+        cluster.run()
 
 
 def test_restarted_node_must_respond_at_its_former_addresses(cluster):
