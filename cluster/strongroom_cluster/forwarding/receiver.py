@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import structlog
 
-from strongroom_cluster.abandonment import abandon_task
+from strongroom_cluster.forwarding.abandonment import abandon_task
 from strongroom_cluster.forwarding.frames import (
     VERSION,
     AbandonFrame,

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
+from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS
 from strongroom_cluster.forwarding.frames import (
     ABANDON_FORMAT,
     VERSION,

@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
-from strongroom_cluster.abandonment import abandon_task
 from strongroom_cluster.forwarding import frames, link, receiver, sender
+from strongroom_cluster.forwarding.abandonment import abandon_task
 from strongroom_cluster.forwarding.frames import RequestFrame, ResponseFrame, WelcomeFrame, encode
 from strongroom_cluster.forwarding.link import PROTOCOLS
 from strongroom_cluster.forwarding.outcome import (

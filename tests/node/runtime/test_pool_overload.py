@@ -14,7 +14,7 @@ from support.harness.faults.busy_pools import create_tracker, occupy_threads, st
 from support.harness.node import running_node
 
 from strongroom_client.retry import OUTCOME_HEADER
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
+from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
 from strongroom_cluster.forwarding.link import LOCAL_PEER
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.forwarding.receiver import ForwardReceiver

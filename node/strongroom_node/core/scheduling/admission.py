@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from typing import Final, TypeVar
 
-from strongroom_cluster.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
+from strongroom_cluster.forwarding.abandonment import ABANDON_CALLBACKS, HALF_CLOSE_SECONDS, abandon_task
 from strongroom_node.sdk.concurrency._fair_queue import FairQueue
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Request

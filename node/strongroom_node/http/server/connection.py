@@ -7,7 +7,7 @@ the start of each request is known without parsing a header or a chunk.
 import asyncio
 from typing import Any, Final, Protocol
 
-from strongroom_cluster.abandonment import HALF_CLOSE_SECONDS
+from strongroom_cluster.forwarding.abandonment import HALF_CLOSE_SECONDS
 from strongroom_node.http.errors import BodyBudgetExhausted, HTTPLayerError
 from strongroom_node.http.server.budgets import FULL_STALL_SECONDS_MAX, INPUT_BYTES_FREE
 from strongroom_node.http.server.client_certificates import get_peer_certificates, is_required_certificate_expired

@@ -12,7 +12,7 @@ from typing import Any, Final
 import structlog
 from aiohttp import web
 
-from strongroom_cluster.abandonment import abandon_task
+from strongroom_cluster.forwarding.abandonment import abandon_task
 from strongroom_node.http.server.acceptor import Acceptor, DispatchConnection
 from strongroom_node.http.server.connection import HTTPConnection
 from strongroom_node.http.server.context import ListenerContext
