@@ -21,6 +21,7 @@ from drills.robustness.storages import STORAGES
 from support.harness.faults.tiny_disk import Unmountable
 from support.pytest_plugins.skips import is_skip_allowed
 from support.servers.debian import fetch
+from support.servers.hosts.name_server import MISSING_PRIVILEGE, can_run_name_server
 
 
 def run_seed(seed: int, schedule: Sequence[Round], options: argparse.Namespace) -> bool:
@@ -53,14 +54,17 @@ def run_seed(seed: int, schedule: Sequence[Round], options: argparse.Namespace) 
 
 def find_obstacles(kinds: Sequence[str]) -> dict[str, str]:
     """Return the kinds that this user or machine cannot run, with the reasons."""
+    obstacles = {}
+    if "change-addresses" in kinds and not can_run_name_server():
+        obstacles["change-addresses"] = MISSING_PRIVILEGE
     disk_kinds = [kind for kind in kinds if kind in DISK_KINDS]
     with tempfile.TemporaryDirectory() as folder:
         try:
             if disk_kinds:
                 Ext4Disk(Path(folder, "disk"), 16).close()
         except Unmountable as error:
-            return dict.fromkeys(disk_kinds, str(error))
-    return {}
+            obstacles |= dict.fromkeys(disk_kinds, str(error))
+    return obstacles
 
 
 def create_parser() -> argparse.ArgumentParser:

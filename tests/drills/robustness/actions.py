@@ -7,6 +7,7 @@ import signal
 import subprocess
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from drills.history import Violation
@@ -115,6 +116,17 @@ class Actions:
 
     def run_replace_node(self, node: Node) -> None:
         self._replace_disks([node])
+
+    def run_change_addresses(self, _node: Node) -> None:
+        """Restart each node in turn at a new IP address. The load balancer learns it only from DNS."""
+        site = self._site
+        for node in site:
+            site.stop(node)
+            site.change_address(node)
+            site.start(node)
+            site.wait_until_serving()
+            site.wait(partial(site.balancer.has_address, node), f"the load balancer has the new address of {node.name}")
+            self._traffic.wait_until_served()
 
     def run_save_snapshot(self, _node: Node) -> None:
         started_at = time.monotonic()

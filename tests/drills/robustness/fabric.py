@@ -21,6 +21,7 @@ class Link(ShapedRelay):
 
     def __init__(self, target_port: int, source: str = HOST) -> None:
         super().__init__(target_port)
+        self.target_host = HOST
         self._source = source
         self._tasks_by_writer: dict[asyncio.StreamWriter, asyncio.Task] = {}
 
@@ -38,7 +39,7 @@ class Link(ShapedRelay):
             asyncio.get_running_loop().call_later(KEEPALIVE_TIMEOUT_SECONDS, task.cancel)
 
     async def _connect_to_target(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        return await asyncio.open_connection(HOST, self.target_port, local_addr=(self._source, 0))
+        return await asyncio.open_connection(self.target_host, self.target_port, local_addr=(self._source, 0))
 
 
 class Fabric:
@@ -48,6 +49,7 @@ class Fabric:
         self._links = {(source.name, target.name): Link(target.cluster_port) for source in nodes for target in nodes}
         self.names_by_source: dict[str, str] = {}
         """The name of each node, by the IP address from which it connects."""
+        self._relays: dict[str, LoopbackServer] = {}  # by node
         self._isolated: set[str] = set()
         self._closed_pairs: list[set[str]] = []
         self._servers = AsyncExitStack()
@@ -76,6 +78,14 @@ class Fabric:
         for (_, target), link in self._links.items():
             if target == f"server-{relay_port}":
                 link.target_port = port
+
+    def move_node(self, node: Node) -> None:
+        """Let the peers reach a node only at its current `host`."""
+        for (_, target), link in self._links.items():
+            if target == node.name:
+                link.target_host = node.host
+        self._run(self._relays[node.name].close())
+        self._run(self._open_relay(node))
 
     def set_isolated(self, node: Node, *, is_isolated: bool) -> None:
         """Hold or release all traffic between a node and its peers and servers. Clients still reach the node."""
@@ -120,7 +130,11 @@ class Fabric:
             node.environment["DRILL_SOURCE"] = host = f"127.0.0.{number}"
             self.names_by_source[host] = node.name
             node.relay_port = free_port()
-            await self._servers.enter_async_context(LoopbackServer(partial(self._route, node.name), node.relay_port))
+            await self._open_relay(node)
+
+    async def _open_relay(self, node: Node) -> None:
+        relay = LoopbackServer(partial(self._route, node.name), node.relay_port, node.host)
+        self._relays[node.name] = await self._servers.enter_async_context(relay)
 
     async def _route(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         source = self.names_by_source.get(writer.get_extra_info("peername")[0], target)

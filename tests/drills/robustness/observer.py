@@ -18,7 +18,7 @@ class Observer:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        port, context = site.front.tls
+        port, context = site.front.target.tls
         ca_pem = "".join(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
         settings = Settings(f"https://localhost:{port}", ca_cert_pem=ca_pem, timeout_seconds=REQUEST_TIMEOUT_SECONDS)
         self._client = SyncClient(settings, site.token)

@@ -102,6 +102,7 @@ class Runner:
 
     def check_final_state(self) -> None:
         site = self._site
+        site.wait_until_balanced()
         self._check_facts(zip(itertools.cycle(site), self._record.facts))
         self._check_registers()
         self._check_replicas()

@@ -44,6 +44,7 @@ ACTIONS = (
     *QUORUM_ACTIONS,
     *POSTGRESQL_ACTIONS,
     "replace-node",
+    "change-addresses",
     "change-seal",
     "peers-json",
     "recover",

@@ -28,6 +28,7 @@ from drills.stage import Drill
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, NoResponse, Reply
 from support.harness.faults.corruption import PARTS, edit_marker, overwrite
+from support.servers.hosts.name_server import allocate_loopback_address, running_name_server
 from support.servers.released import STORAGE_FORMATS
 from support.servers.server import BINARY
 
@@ -96,10 +97,12 @@ class Site(Cluster):
         self.fabric = Fabric(self.machines)
         closing.callback(self.fabric.close)
         closing.callback(self.close, is_graceful=False)
-        self.endpoints = {node.name: Endpoint(node.name, folder, 0, 0, tls=node.tls) for node in self}
+        self.endpoints = {node.name: Endpoint.create(node.name, node) for node in self}
         self.spare = self.nodes.pop("n3")
-        self.balancer = LoadBalancer(self, closing)
-        self.front = Endpoint("balancer", folder, 0, 0, tls=(self.balancer.port, self["n0"].tls[1]))
+        name_server = closing.enter_context(running_name_server(folder)) if "change-addresses" in kinds else None
+        self.balancer = LoadBalancer(self, closing, name_server)
+        balancer = Node("balancer", folder, 0, 0, tls=(self.balancer.port, self["n0"].tls[1]))
+        self.front = Endpoint.create(balancer.name, balancer)
 
     @property
     def available(self) -> list[Node]:
@@ -165,6 +168,14 @@ class Site(Cluster):
         file = node.folder / CLOCK_FILE
         (offset,) = struct.unpack("=q", file.read_bytes())
         overwrite(file, 0, struct.pack("=q", offset + seconds))
+
+    def change_address(self, node: Node) -> None:
+        """Give a stopped node's host a new IP address, in its configuration and in DNS."""
+        host = allocate_loopback_address()
+        node.extra = node.extra.replace(f'"{node.host}:', f'"{host}:')  # the TLS listener
+        node.host = host
+        self.fabric.move_node(node)
+        self.balancer.publish_address(node)
 
     def start_together(self, nodes: Collection[Node]) -> None:
         with ThreadPoolExecutor() as threads:
@@ -258,6 +269,9 @@ class Site(Cluster):
         for node in self.available:
             self.wait(lambda node=node: self._is_serving(node), f"{node.name} serves")
         self.wait(self._has_all_members, "all members vote")
+
+    def wait_until_balanced(self) -> None:
+        self.wait(lambda: len(self.balancer.count_connections()) == len(self.nodes), "the load balancer uses all nodes")
 
     def _has_all_members(self) -> bool:
         return self.voters() == set(self.nodes)

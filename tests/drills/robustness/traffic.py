@@ -68,7 +68,7 @@ class Traffic:
         ):
             self._start_balanced_client(name, request, site.front, interval_seconds)
             for number, _ in enumerate(site):
-                endpoint = KeepAliveEndpoint.create(f"keep-alive {name} {number}", site.front)
+                endpoint = KeepAliveEndpoint.create(f"keep-alive {name} {number}", site.front.target)
                 self._kept.append(endpoint)
                 self._start_balanced_client(endpoint.name, request, endpoint, interval_seconds)
         for node in site.machines:
@@ -107,7 +107,7 @@ class Traffic:
                 endpoint.connect(REQUEST_TIMEOUT_SECONDS)  # to each node in turn, unless one has only just returned
             return site.balancer.count_connections() == [2] * 3
 
-        site.wait(lambda: len(site.balancer.count_connections()) == 3, "the load balancer uses all nodes")
+        site.wait_until_balanced()
         with self.paused():
             site.wait(reconnect_evenly, "each node has two connections")
 
