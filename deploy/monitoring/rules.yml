@@ -177,12 +177,17 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
+      - alert: StrongroomDatabaseSplit
+        expr: vault_problems{code=~"database_split"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "the nodes use two database servers", runbook: runbooks/StrongroomDatabaseSplit.md}
       - alert: StrongroomDatabaseFailing
         expr: vault_problems{code=~"database_full|database_log_incomplete|database_login_rejected"} > 0
         labels: {severity: critical}
         annotations: {summary: "the database fails on {{ $labels.instance }}: {{ $labels.code }}", runbook: runbooks/StrongroomDatabaseFailing.md}
       - alert: StrongroomDatabaseRepaired
-        expr: vault_problems{code=~"database_log_repaired|database_entries_restored"} > 0
+        expr: vault_problems{code=~"database_log_repaired|database_writes_unconfirmed|database_entries_restored"} > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has repaired the database: {{ $labels.code }}", runbook: runbooks/StrongroomDatabaseRepaired.md}
       - alert: StrongroomAuditRefuses

@@ -449,6 +449,15 @@ tests:
             exp_annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_split", severity="critical"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomDatabaseSplit
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "database_split", severity: critical}
+            exp_annotations: {summary: "the nodes use two database servers", runbook: runbooks/StrongroomDatabaseSplit.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_full", severity="critical"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m

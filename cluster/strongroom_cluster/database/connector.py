@@ -6,11 +6,12 @@ The *local copy* is this node's store. The entries applied to it must be a prefi
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 import structlog
 
-from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, describe_divergence
+from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, describe_divergence, select_best_server
 from strongroom_cluster.database.port import (
     DatabaseDialect,
     DatabaseDiverged,
@@ -32,6 +33,8 @@ BACKOFF_SECONDS_MAX: Final = 5.0
 _BACKOFF_FACTOR: Final = 1.5
 # These failures cost the server a whole login each. Others are retried at once, so that a failover is short.
 _BACKOFF_SECONDS_MAX_BY_INCIDENT: Final = {Incident.LOGIN_REJECTED: BACKOFF_SECONDS_MAX, Incident.BLOCKED: 1.0}
+
+_RECENT_FAILURE_SECONDS: Final = 1.0  # a search skips such a server, whose next login may take another timeout
 
 DUPLICATE_NODE_WAIT_SECONDS: Final = 15.0
 """How long to wait for another session with this node's ID to close. It exceeds `IDLE_TIMEOUT_SECONDS`."""
@@ -77,17 +80,14 @@ class DatabaseConnector:
 
         Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        session = await self.open_unverified()
-        try:
-            await self.read_matching_extent(session)
-        except BaseException:
-            session.terminate()
-            raise
-        return session
+        return await self._open(self._log_in_and_match)
 
     async def open_unverified(self) -> DatabaseSession:
         """Open a session that can commit, whatever its log holds. Raises DatabaseUnreachable or DatabaseRejected."""
-        session = await self._connect(self._log_in_and_register)
+        return await self._open(self._log_in_and_register)
+
+    async def _open(self, log_in: Callable[[int], Awaitable[DatabaseSession]]) -> DatabaseSession:
+        session = await self._connect(log_in)
         self.incidents.clear(Incident.LOGIN_REJECTED)
         for risk in session.durability_risks:
             if risk not in self._logged_risks:
@@ -105,9 +105,35 @@ class DatabaseConnector:
         self.history_id = extent.history_id
         return extent
 
-    def prefer_next_server(self) -> None:
-        """Try another server first for the next session."""
-        self._preferred_server = (self._preferred_server + 1) % self._dialect.server_count
+    async def choose_server(self) -> None:
+        """Compare the logs of all servers that accept writes, and try the best one first from now on.
+
+        There are several if a former primary has returned.
+        """
+        if self._dialect.server_count == 1:
+            return
+        position = self._get_position()
+        results = await asyncio.gather(
+            *(self._inspect_server(server, position.index) for server in range(self._dialect.server_count))
+        )
+        if extents := {server: extent for server, extent in enumerate(results) if extent is not None}:
+            self._preferred_server = select_best_server(position, extents)
+
+    async def _inspect_server(self, server: int, index: int) -> LogExtent | None:
+        failed = self._failed_logins.get(server)
+        if failed and time.monotonic() < failed.retry_at + _RECENT_FAILURE_SECONDS:
+            return None
+        with suppress(DatabaseUnreachable, DatabaseRejected):
+            session = await self._log_in_and_register(server)
+            try:
+                return await session.read_extent(index)
+            finally:
+                session.terminate()
+        return None
+
+    def list_login_failures(self) -> list[str]:
+        """Return the error of each server whose latest login failed."""
+        return [str(failed.error) for _, failed in sorted(self._failed_logins.items())]
 
     async def _connect(self, log_in: Callable[[int], Awaitable[DatabaseSession]]) -> DatabaseSession:
         """Open a session with the first server for which `log_in` succeeds."""
@@ -121,7 +147,8 @@ class DatabaseConnector:
             except (DatabaseUnreachable, DatabaseRejected) as error:
                 failures.append(error)
             else:
-                self._preferred_server = server
+                if number:  # otherwise keep a choice that `choose_server` has made meanwhile
+                    self._preferred_server = server
                 return session
         self._preferred_server = (start + 1) % count
         error_types = (
@@ -141,6 +168,15 @@ class DatabaseConnector:
         session = await self._log_in_with_backoff(server)
         try:
             await session.register(LATEST_FORMAT)
+        except BaseException:
+            session.terminate()
+            raise
+        return session
+
+    async def _log_in_and_match(self, server: int) -> DatabaseSession:
+        session = await self._log_in_and_register(server)
+        try:
+            await self.read_matching_extent(session)
         except BaseException:
             session.terminate()
             raise
@@ -234,6 +270,7 @@ class DatabaseConnector:
         Raises DatabaseRejected, which names both nodes, or DatabaseUnreachable.
         """
         loop = asyncio.get_running_loop()
+        await self.choose_server()
         deadline = loop.time() + DUPLICATE_NODE_WAIT_SECONDS
         session = await self.open_unverified()
         try:

@@ -37,6 +37,7 @@ class LeaderRow:
     format: int = OLDEST_FORMAT  # the latest format that all nodes can read
     renewed_at: float = 0.0  # in Unix seconds, by the database's clock
     table_id: int = 0  # the same on a replica, but not in a restored log table; 0 if the database has no such ID
+    survives_failover: bool = False  # whether every commit waits for all replicas that could be promoted
 
     @property
     def has_leader(self) -> bool:

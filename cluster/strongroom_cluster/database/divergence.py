@@ -3,10 +3,11 @@
 Two logs with the same term at an index are identical up to that index, because each term has one writer.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from strongroom_cluster.database.decision import LeaderRow
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import IdentityReport, LogPosition
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,10 +56,27 @@ def describe_divergence(position: LocalCopyPosition, extent: LogExtent) -> str:
 def describe_remedies(directory: str) -> str:
     """Name both ways on from a divergence. `directory` has the copy that differs from the database."""
     return (
-        f"To keep the database, stop the nodes that do not serve, move {directory} aside, and start them again. To"
-        " keep the node's copy instead, stop all nodes, and load that directory into new tables with"
+        "First stop any former primary, and check that every node reaches the current one. To keep the database, then"
+        f" stop the nodes that do not serve, move {directory} aside, and start them again. To keep the node's copy"
+        " instead, stop all nodes, and load that directory into new tables with"
         ' "strongroom operator migrate". The runbook StrongroomDatabaseDiverged has the steps'
     )
+
+
+def select_best_server(position: LocalCopyPosition, extents: Mapping[int, LogExtent]) -> int:
+    """Return the server with the latest log, among several that accept writes. Of equal ones, all nodes take the first.
+
+    A later term outranks this node's entries only if a leader is using it. The node then stops, and starts no fork.
+    """
+
+    def rank(server: int) -> tuple[bool, bool, int, int]:
+        extent = extents[server]
+        is_same_log = position.history_id in {"", extent.history_id}
+        is_eligible = server in matching or not matching or extent.has_established_leader
+        return is_same_log, is_eligible, extent.row.term, extent.row.last_index
+
+    matching = {server for server, extent in extents.items() if not describe_divergence(position, extent)}
+    return max(sorted(extents), key=rank)
 
 
 def may_be_restored(row: LeaderRow, previous_row: LeaderRow) -> bool:
@@ -85,3 +103,14 @@ def is_peer_leading_elsewhere(peer: LogPosition, extent: LogExtent) -> bool:
     row = extent.row
     is_known_here = peer.leading_term < row.term or (peer.leading_term == row.term and row.is_connected)
     return bool(peer.leading_term) and peer.history_id == extent.history_id and not is_known_here
+
+
+def select_position(report: IdentityReport, *, is_recorded: bool) -> LogPosition | None:
+    """Return a peer's position, or None if it belongs to another cluster.
+
+    A peer withholds its position from a node that uses another database. If that database records this node's address
+    (`is_recorded`), it is no staging copy but a former primary, on which this node must not become a second leader.
+    """
+    if report.position is None and report.database is not None and report.database.leading_term and is_recorded:
+        return LogPosition(report.database.history_id, 0, 0, leading_term=report.database.leading_term)
+    return report.position

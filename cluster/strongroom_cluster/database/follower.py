@@ -1,7 +1,6 @@
 """Fetch new entries and read indexes, with one database query at a time that all waiting readers share."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf
@@ -10,15 +9,13 @@ from typing import Final
 from strongroom_cluster.database.connector import DatabaseConnector
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.local_copy import LocalCopy
-from strongroom_cluster.database.port import DatabaseDiverged, DatabaseRejected, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
-from strongroom_cluster.database.verifier import Check, LogVerifier
+from strongroom_cluster.database.verifier import LogVerifier
+from strongroom_cluster.database.verifier_state import Check
 
 POLL_INTERVAL_SECONDS: Final = 0.1
 """How often a standby polls when no read is waiting."""
-
-DIVERGED_SESSION_SECONDS: Final = 5.0
-"""How long to stay on a server whose log has diverged. Another host, or a proxy's next target, may have the entries."""
 
 MEMBER_QUERY_TIMEOUT_SECONDS: Final = 0.8
 """Below the time for which a peer waits for its connection to be accepted."""
@@ -46,7 +43,6 @@ class DatabaseFollower:
         self._load_snapshot = load_snapshot
         self.session: DatabaseSession | None = None
         """The session that the latest leader row came from."""
-        self._diverged_since = inf
         self._member_queries: set[asyncio.Task[bool | None]] = set()
         self._readers: list[asyncio.Future[int | None]] = []
         self._fetch_requested = asyncio.Event()
@@ -111,19 +107,29 @@ class DatabaseFollower:
 
     async def _get_verified_session(self) -> DatabaseSession:
         await self._database.not_isolated.wait()  # blocks while a failover drill simulates a partition
+        while True:
+            session = self.session
+            if self._verifier.is_search_due:
+                session = await self._move_to_best_server()
+            elif session is None or not session.is_open:
+                session = await self.open_session()
+            if await self._verifier.verify_if_due(session):
+                return session
+
+    async def _move_to_best_server(self) -> DatabaseSession:
+        """Reconnect even with a single host, which may be a proxy. If all logins fail, keep the open session."""
         session = self.session
-        if session is None or not session.is_open:
-            session = await self.open_session()
+        await self._database.choose_server()
         try:
-            await self._verifier.verify_if_due(session)
-        except DatabaseDiverged:
-            self._diverged_since = min(self._diverged_since, time.monotonic())
-            if time.monotonic() > self._diverged_since + DIVERGED_SESSION_SECONDS:
-                session.terminate()
-                self._database.prefer_next_server()
-            raise
-        self._diverged_since = inf
-        return session
+            best_session = await self.open_session()
+        except (DatabaseUnreachable, DatabaseRejected):
+            if session is None or not session.is_open:
+                raise
+            best_session = session
+        if session is not None and session is not best_session:
+            session.terminate()
+        await self._verifier.complete_search(best_session)
+        return best_session
 
     async def open_session(self) -> DatabaseSession:
         """Continue on a new session, without closing the last one. Raises DatabaseUnreachable or DatabaseRejected."""
@@ -134,7 +140,6 @@ class DatabaseFollower:
             session.terminate()
             raise
         self.session = session
-        self._diverged_since = inf
         self._verifier.schedule(Check.OWN_COPY)
         return session
 

@@ -10,7 +10,6 @@ from strongroom_cluster.database.connector import RETRY_DELAY_SECONDS, DatabaseC
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.port import (
     BATCH_BYTES_MAX,
-    TERM_STEP_MAX,
     DatabaseRejected,
     DatabaseSession,
     DatabaseUnreachable,
@@ -18,6 +17,7 @@ from strongroom_cluster.database.port import (
     StoredSnapshot,
 )
 from strongroom_cluster.database.verifier import LogVerifier
+from strongroom_cluster.database.verifier_state import compute_failover_step, find_silent_leader, select_base_term
 from strongroom_cluster.errors import ProposalTimedOut
 from strongroom_cluster.health.incidents import Incident
 
@@ -25,9 +25,6 @@ _log = structlog.get_logger("strongroom.database")
 
 RECONNECT_TIMEOUT_SECONDS: Final = 5.0
 """How long to try to reconnect to the database before the outcome of an append counts as unknown."""
-
-_FAILOVER_TERM_STEP: Final = 100 * TERM_STEP_MAX
-"""Exceeds the terms that a silent node may have started on the former primary, so that its fork counts as older."""
 
 _FENCED_REASON: Final = "another node has taken over, or the database has lost entries"
 
@@ -48,6 +45,7 @@ class LeaderLease:
         self._node_id = node_id
         self._address = address
         self._session: DatabaseSession | None = None
+        self._server_id = ""  # of the server on which the term started
         self._is_appending = False
 
     @property
@@ -74,14 +72,15 @@ class LeaderLease:
 
         Raises DatabaseUnreachable or DatabaseRejected.
         """
-        term = leader_row.term
-        is_after_failover = term == self._verifier.failover_term
-        if is_after_failover or term < self._verifier.highest_term:  # the database may have lost terms
-            term = max(term, self._verifier.highest_term) + (_FAILOVER_TERM_STEP if is_after_failover else 1)
-            if not await session.repair_leader_row(leader_row, term, leader_row.format):
-                return False
+        term = select_base_term(self._verifier.state, leader_row)
+        if term != leader_row.term and not await session.repair_leader_row(leader_row, term, leader_row.format):
+            return False
+        if silent_leader := find_silent_leader(self._verifier.state, leader_row, self._node_id):
+            _log.warning("the former active node did not respond; its last writes may be lost", node_id=silent_leader)
+            self._database.incidents.record(Incident.LEADER_SILENT, f'node "{silent_leader}"')
         self.term = self.first_term = await session.take_leadership(term, self._address)
         self._session = session if self.term else None
+        self._server_id = session.server_id
         return bool(self.term)
 
     async def append(self, first_index: int, entries: Sequence[bytes]) -> int:
@@ -207,9 +206,12 @@ class LeaderLease:
         session = await self._database.open_unverified()
         try:
             row = (await self._verifier.compare(session)).row
-            is_holder = row.holder == self._node_id and self.term >= self._verifier.highest_term
-            if is_holder and (term := await session.advance_term(self.term)):
+            state = self._verifier.state
+            is_holder = row.holder == self._node_id and self.term >= state.highest_term
+            step_min = 0 if session.server_id == self._server_id else compute_failover_step(state)
+            if is_holder and (term := await session.advance_term(self.term, step_min)):
                 self.term = term
+                self._server_id = session.server_id
                 return session, term
             self._lose_leadership(_FENCED_REASON)
             return session, (await session.read_leader_row(verify_primary=False)).term

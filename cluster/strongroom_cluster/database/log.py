@@ -29,12 +29,13 @@ from strongroom_cluster.database.port import (
     DatabaseUnreachable,
     StoredSnapshot,
 )
-from strongroom_cluster.database.verifier import Check, LogVerifier
+from strongroom_cluster.database.verifier import LogVerifier
+from strongroom_cluster.database.verifier_state import Check
 from strongroom_cluster.errors import ProposalQuarantined, ProposalRejected, ProposalTimedOut
 from strongroom_cluster.health.conditions import Condition, ConditionMonitor
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.membership import Members
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import DatabaseUse, LogPosition
 from strongroom_cluster.network.pipelining import ONE_IN_FLIGHT
 from strongroom_cluster.notifications import NotifyingLog
 from strongroom_cluster.port import LeadershipState
@@ -56,6 +57,7 @@ STARTUP_REPAIR_SECONDS: Final = 3.0
 """How long a starting node that is ahead of the database waits for a running one to append the missing entries."""
 
 _SEPARATION_RETRY_SECONDS: Final = 30.0  # long, because reads wait for each login
+_PEER_QUERY_RETRY_SECONDS: Final = 0.25  # each attempt costs the active node a TLS handshake
 _APPLY_TIMEOUT_SECONDS: Final = 1.0
 _OUTAGE_REASONS_MAX: Final = 16  # warnings per outage, in case each error message differs
 _Readers = list["asyncio.Future[int | None]"]
@@ -92,7 +94,7 @@ class DatabaseLog(NotifyingLog):
         self.conditions = ConditionMonitor()
         self.conditions.add_detector(Condition.DISK_FULL, lambda: self.is_blocked_by_full_disk)
         self.conditions.add_detector(Condition.QUARANTINED, lambda: copy.quarantine.is_active)
-        self.conditions.add_detector(Condition.DATABASE_DIVERGED, lambda: bool(verifier.divergence))
+        self.conditions.add_detector(Condition.DATABASE_DIVERGED, lambda: bool(verifier.state.reason))
         self.outage_cause: Incident | None = None
         """Why this node could last not read or take over, until it sees a leader again."""
         self.leader: str | None = None
@@ -262,12 +264,16 @@ class DatabaseLog(NotifyingLog):
 
     def record_peer_position(self, peer: str, position: LogPosition) -> None:
         """Record a member's position."""
-        if self.verifier.record_position(peer, position):
-            self.verifier.schedule(Check.OWN_COPY)
+        self.verifier.record_position(peer, position)
 
     def report_position(self) -> LogPosition:
         """Return this node's position, on which a peer may then rely."""
         return self.verifier.report_position(self._leader_lease.open_term)
+
+    def report_database_use(self) -> DatabaseUse:
+        """Return which server this node follows, and whether it leads there."""
+        history_id = self._copy.position.history_id
+        return DatabaseUse(history_id, self.verifier.current_server_id, self._leader_lease.open_term)
 
     # Lifecycle
 
@@ -348,7 +354,8 @@ class DatabaseLog(NotifyingLog):
                 self.outage_cause = Incident.UNREACHABLE if isinstance(error, ProposalTimedOut) else error.incident
                 self._log_outage(str(error))
                 resolve_readers(readers, None)
-                await asyncio.sleep(RETRY_DELAY_SECONDS)
+                is_elsewhere = self.outage_cause is Incident.OTHER_SERVER
+                await asyncio.sleep(_PEER_QUERY_RETRY_SECONDS if is_elsewhere else RETRY_DELAY_SECONDS)
             except StoreFull as error:
                 if not self.is_blocked_by_full_disk:
                     _log.warning(

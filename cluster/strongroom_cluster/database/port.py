@@ -171,8 +171,11 @@ class DatabaseSession(Protocol):
         Return the new term, or 0 if none was started. Like `advance_term`, it waits for an append in flight.
         """
 
-    async def advance_term(self, term: int) -> int:
-        """Continue this node's leadership in a new term that belongs to this session. Return that term, or 0."""
+    async def advance_term(self, term: int, step_min: int) -> int:
+        """Continue this node's leadership in a term that belongs to this session, and exceeds `term + step_min`.
+
+        Return that term, or 0.
+        """
 
     async def renew(self, term: int, applied_index: int) -> bool:
         """Renew the lease. Return False if the term is over, or the log ends before `applied_index`."""

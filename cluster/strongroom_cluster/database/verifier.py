@@ -1,19 +1,18 @@
 """Verify that the database has every entry that a node has applied, and append lost entries again.
 
 A failover changes the server, and a restore replaces the tables or shortens the log. After either, this node uses the
-log only once it has compared it with its own copy and with its peers.
+log only once it has compared it with its own copy and with its peers. `verifier_state.py` has the decisions, and
 docs/design/storage.md#a-database-that-goes-back has the safety argument.
 """
 
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from enum import IntEnum
-from typing import Final, NamedTuple
 
 import structlog
 
+from strongroom_cluster.database import verifier_state as transitions
 from strongroom_cluster.database.connector import DatabaseConnector
-from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow
+from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.divergence import (
     LogExtent,
     describe_divergence,
@@ -21,30 +20,27 @@ from strongroom_cluster.database.divergence import (
     is_peer_ahead,
     is_peer_leading_elsewhere,
     is_superseded,
-    may_be_restored,
 )
 from strongroom_cluster.database.local_copy import LocalCopy
-from strongroom_cluster.database.port import DatabaseDiverged, DatabaseSession, DatabaseUnreachable
+from strongroom_cluster.database.port import DatabaseDiverged, DatabaseSession, DatabaseUnreachable, LogEntry
+from strongroom_cluster.database.verifier_state import AwaitedPosition, Check, Phase, VerifierState
 from strongroom_cluster.health.incidents import Incident
 from strongroom_cluster.network.identity import LogPosition
 
 _log = structlog.get_logger("strongroom.database")
 
-PEER_REPAIR_SECONDS: Final = 10.0
-"""How long a peer may take to reconnect and append its entries, before this node reports a divergence."""
+
+class _PeerAhead(DatabaseDiverged):
+    def __init__(self, peer: str, awaited: AwaitedPosition) -> None:
+        self.peer = peer
+        self.awaited = awaited
+        self.reason = f'node "{peer}" has applied entry {awaited.position.index}, which the database lacks'
+        super().__init__(f"{self.reason}; waiting for that node to append it again")
 
 
-class Check(IntEnum):
-    """What the log must be compared with before its next use. Each includes those above it."""
-
-    NONE = 0
-    OWN_COPY = 1
-    PEERS = 2
-
-
-class _AwaitedPosition(NamedTuple):
-    position: LogPosition
-    since: float  # when the peer first reported that it is ahead, in monotonic seconds
+class _PeerActiveElsewhere(DatabaseUnreachable):
+    def __init__(self, peer: str) -> None:
+        super().__init__(f'node "{peer}" is still active, on a connection to another server', Incident.OTHER_SERVER)
 
 
 async def _query_no_peers() -> Mapping[str, LogPosition | None]:
@@ -52,17 +48,15 @@ async def _query_no_peers() -> Mapping[str, LogPosition | None]:
 
 
 class LogVerifier:
-    """Decides whether this node may use the log. `directory` names the local copy in messages."""
+    """Decides whether this node may use the log. `directory` names the local copy in messages.
+
+    Peers and the leader's task change `state` too, so each transition starts from its value after the last `await`.
+    """
 
     def __init__(self, database: DatabaseConnector, copy: LocalCopy, directory: str) -> None:
         self.query_peers: Callable[[], Awaitable[Mapping[str, LogPosition | None]]] = _query_no_peers
         """Exchanges positions with the reachable peers. A node of another cluster, or of 0.7.0, reports None."""
-        self.divergence = ""
-        """Why an operator must choose between the database and a node's copy, or ""."""
-        self.highest_term = 0
-        """The highest term that this node or a peer has seen."""
-        self.failover_term: int | None = None
-        """The leader row's term when this node last found another server, on which no leader had appended yet."""
+        self.state = VerifierState()
         self.report_count = 0
         """How often this node has told a peer its position."""
         self.unverified_index = -1
@@ -70,68 +64,68 @@ class LogVerifier:
         self._database = database
         self._copy = copy
         self._directory = directory
-        self._due_check = Check.PEERS
-        self._last_row: LeaderRow | None = None  # the latest row of a log that had all of this node's entries
-        self._server_id = ""  # of the server that sent that row
-        self._accepted_at = 0.0
-        self._awaited: dict[str, _AwaitedPosition] = {}  # by peer
-        self._queried_at = 0.0
-        self._is_superseded = False
+
+    @property
+    def is_search_due(self) -> bool:
+        """Return whether every host must be tried before the next check."""
+        return time.monotonic() >= self.state.search_at
+
+    @property
+    def current_server_id(self) -> str:
+        """Return the ID of the server that this node has just read a verified log from, or ""."""
+        verified = self.state.verified
+        return "" if verified is None or transitions.was_paused(self.state, time.monotonic()) else verified.server_id
+
+    async def complete_search(self, session: DatabaseSession) -> None:
+        """Record that no host is better than that of a session."""
+        if self.state.phase is Phase.PEER_AHEAD:
+            await self._exchange_positions()  # the awaited peer may turn out to belong to another cluster
+        self.state = transitions.complete_search(self.state, session.server_id, time.monotonic())
 
     def schedule(self, check: Check) -> None:
         """Accept no further row until `verify_if_due` has made a check."""
-        self._due_check = max(self._due_check, check)
+        self.state = transitions.schedule(self.state, check)
 
     def accept(self, row: LeaderRow, applied_index: int) -> bool:
         """Return whether a row continues the verified log. `applied_index` is from before the query."""
-        last_row = self._last_row
-        if last_row is None or row.last_index < applied_index or may_be_restored(row, last_row):
-            self.schedule(Check.PEERS)
-        elif row.term != last_row.term:
-            self.schedule(Check.OWN_COPY if row.term > last_row.term else Check.PEERS)
-        if self._due_check:
+        self.state = transitions.observe_row(self.state, row, applied_index, time.monotonic())
+        if self.state.due_check:
             return False
         self._database.record_format(row.format)
-        self._last_row = row
-        self._accepted_at = time.monotonic()
-        self._copy.retained.expire(self._accepted_at)
+        self._copy.retained.record_row(row)
         return True
 
-    async def verify_if_due(self, session: DatabaseSession) -> None:
-        """Verify and repair the log behind the follower's session.
+    async def verify_if_due(self, session: DatabaseSession) -> bool:
+        """Verify and repair the log behind the follower's session. Return False if a search must come first.
 
         Raises DatabaseDiverged, DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
-        check = self._due_check
-        if not check and not self._was_paused():
-            return
-        self._due_check = Check.NONE  # a check that is scheduled meanwhile stays due
+        check = self.state.due_check
+        if not check and not transitions.was_paused(self.state, time.monotonic()):
+            return True
+        self.state = self.state._replace(due_check=Check.NONE)  # a check that is scheduled meanwhile stays due
+        extent = None
         try:
-            await self._restore_own_entries(session)
-            if self.divergence and time.monotonic() > self._queried_at + PEER_REPAIR_SECONDS:
-                await self._exchange_positions()  # the awaited peer may turn out to belong to another cluster
-            extent = await self.compare(session, check)
-            if extent.row.format < self._database.format:  # otherwise an older release could join, and misread records
-                await session.repair_leader_row(extent.row, extent.row.term, self._database.format)
-            self._copy.record_history_id(extent.history_id)
-        except BaseException:
-            self.schedule(max(check, Check.OWN_COPY))
-            raise
-        if self._last_row is not None and session.server_id != self._server_id and not extent.has_established_leader:
-            self.failover_term = extent.row.term
-        self._last_row = extent.row
-        self._server_id = session.server_id
-        self._accepted_at = time.monotonic()
-        self.divergence = ""
+            if await self._verify_own_entries(session):
+                extent = await self._verify_peer_entries(session, check)
+        finally:
+            if extent is None:
+                self.schedule(max(check, Check.OWN_COPY))
+        if extent is not None:
+            self.state = transitions.pass_check(self.state, extent, session.server_id, time.monotonic())
+            self._copy.retained.record_row(extent.row)
+        return extent is not None
 
-    def _was_paused(self) -> bool:
-        """Return whether this node may have missed both a write and the restore that removed it."""
-        return time.monotonic() > self._accepted_at + LEASE_SECONDS
+    def _raise_verdict(self, session: DatabaseSession, directory: str) -> None:
+        """Raise DatabaseDiverged with advice, if the check has failed on the best server."""
+        if session.server_id == self.state.best_server_id:
+            other_hosts = "".join(f"; {failure}" for failure in self._database.list_login_failures())
+            raise DatabaseDiverged(f"{self.state.reason}{other_hosts}. {describe_remedies(directory)}")
 
     # This node's entries
 
-    async def _restore_own_entries(self, session: DatabaseSession) -> None:
-        """Append the entries that the log has lost. Raises DatabaseDiverged if that is not safe."""
+    async def _verify_own_entries(self, session: DatabaseSession) -> bool:
+        """Append the entries that the log has lost. Return False if that is not safe, and a search must follow."""
         restored_count = 0
         while True:
             position = self._copy.position
@@ -139,16 +133,10 @@ class LogVerifier:
             if not (reason := describe_divergence(position, extent)):
                 break
             self.schedule(Check.PEERS)
-            entries, can_follow_peer = [], False
-            if self._last_row is not None and extent.history_id == position.history_id:
-                entries = self._copy.retained.select_missing(extent, self._last_row, session.batch_bytes_max)
-                can_follow_peer = self._copy.retained.can_follow_peer(extent.row, self._last_row)
-            if not (entries or can_follow_peer) or await session.is_log_table_recreated():
-                self._copy.discard_retained_entries()  # a half-restored database may later look like a lagging replica
-                entries = []
-            if not entries:
-                await self._record_divergence(reason, extent)
-                raise DatabaseDiverged(f"{reason}. {describe_remedies(self._directory)}")
+            if not (entries := await self._select_repair(session, extent)):
+                await self._record_divergence(session, reason, extent)
+                self._raise_verdict(session, self._directory)
+                return False
             first, term, _ = entries[0]
             is_term_open = await session.repair_leader_row(extent.row, term, self._database.format)
             if is_term_open and await session.append(term, first, [entry.data for entry in entries]):
@@ -157,78 +145,90 @@ class LogVerifier:
                 self._database.incidents.record(Incident.ENTRIES_RESTORED, f"{restored_count}, up to index {last}")
                 _log.warning("entries that the database had lost appended again", first_index=first, last_index=last)
         self.unverified_index = position.index if position.index and extent.term is None else -1
-        self._is_superseded = False
+        self.state = transitions.match_own_copy(self.state)
         self._copy.record_comparison(is_ahead=False)
+        return True
 
-    async def _record_divergence(self, reason: str, extent: LogExtent) -> None:
+    async def _select_repair(self, session: DatabaseSession, extent: LogExtent) -> list[LogEntry]:
+        """Return the next entries to append again, or none if the log is not that of a lagging replica."""
+        if session.server_id in self.state.unrepairable_server_ids:
+            return []
+        retained = self._copy.retained
+        is_same_log = extent.history_id == self._copy.position.history_id
+        entries = retained.select_missing(extent, session.batch_bytes_max) if is_same_log else []
+        is_repairable = bool(entries) or (is_same_log and retained.can_follow_peer(extent.row))
+        if is_repairable and not await session.is_log_table_recreated():
+            return entries
+        self.state = transitions.rule_out_repair(self.state, session.server_id)
+        return []
+
+    async def _record_divergence(self, session: DatabaseSession, reason: str, extent: LogExtent) -> None:
         position = self._copy.position
-        self._is_superseded |= is_superseded(position.term, extent)
         if extent.history_id == position.history_id:
             self._copy.record_comparison(is_ahead=True)
-        was_diverged = bool(self.divergence)
-        self.divergence = reason
-        if not was_diverged:
+        is_new = not self.state.phase.needs_operator
+        verdict = Phase.SUPERSEDED if is_superseded(position.term, extent) else Phase.DIVERGED
+        self.state = transitions.fail_check(self.state, verdict, reason, session.server_id)
+        if is_new and verdict is Phase.DIVERGED:
             await self.query_peers()  # a standby that lacks the same entries may have noticed nothing
 
     # The peers' entries
 
+    async def _verify_peer_entries(self, session: DatabaseSession, check: Check) -> LogExtent | None:
+        """Return the log's extent if no peer is ahead, or None if a search must follow."""
+        try:
+            extent = await self.compare(session, check)
+        except _PeerActiveElsewhere:
+            self.state = transitions.wait_for_peer(self.state, time.monotonic())
+            raise
+        except _PeerAhead as error:
+            now = time.monotonic()
+            if not transitions.is_overdue(error.awaited, now):
+                self.state = transitions.wait_for_peer(self.state, now)
+                raise
+            self.state = transitions.fail_check(
+                self.state, Phase.PEER_AHEAD, error.reason, session.server_id, error.peer
+            )
+            self._raise_verdict(session, "that node's local copy")
+            return None
+        if extent.row.format < self._database.format:  # otherwise an older release could join, and misread records
+            await session.repair_leader_row(extent.row, extent.row.term, self._database.format)
+        self._copy.record_history_id(extent.history_id)
+        return extent
+
     async def compare(self, session: DatabaseSession, check: Check = Check.OWN_COPY) -> LogExtent:
         """Return the log's extent if no node is known to be ahead. Raises like `verify_if_due`, but repairs nothing."""
         extent = await self._compare_with_known_positions(session)
-        is_restored = may_be_restored(extent.row, self._last_row or extent.row)  # a recent dump names a live leader
-        may_have_gone_back = check is Check.PEERS or session.server_id != self._server_id or self._was_paused()
-        if is_restored or (may_have_gone_back and not extent.has_established_leader):
-            peers = await self._exchange_positions()
+        if transitions.must_query_peers(self.state, check, extent, session.server_id, time.monotonic()):
+            responses = await self._exchange_positions()
             extent = await self._compare_with_known_positions(session)
-            for peer, position in peers.items():
+            for peer, position in responses.items():
                 if position is not None and is_peer_leading_elsewhere(position, extent):
-                    raise DatabaseUnreachable(f'node "{peer}" is still active, on a connection to another server')
+                    raise _PeerActiveElsewhere(peer)
+        return extent
+
+    async def _compare_with_known_positions(self, session: DatabaseSession) -> LogExtent:
+        known_before_query = self.state.awaited
+        extent = await self._database.read_matching_extent(session)
+        self.state = transitions.observe_extent(self.state, extent, known_before_query)
+        for peer, awaited in known_before_query.items():
+            if is_peer_ahead(awaited.position, extent):
+                raise _PeerAhead(peer, awaited)
         return extent
 
     async def _exchange_positions(self) -> Mapping[str, LogPosition | None]:
-        peers = await self.query_peers()
-        self._queried_at = time.monotonic()
-        for peer, position in peers.items():
-            if position is not None:
-                self.record_position(peer, position)
-            elif self.divergence:
-                self._awaited.pop(peer, None)
-        return peers
+        responses = await self.query_peers()
+        self.state = transitions.record_responses(self.state, self._copy.position, responses, time.monotonic())
+        return responses
 
-    async def _compare_with_known_positions(self, session: DatabaseSession) -> LogExtent:
-        """Keep waiting for a peer's entries even after that peer has stopped, because it has them on its disk."""
-        known_before_query = dict(self._awaited)
-        extent = await self._database.read_matching_extent(session)
-        self.highest_term = max(self.highest_term, extent.row.term, extent.last_term)
-        for peer, awaited in known_before_query.items():
-            if is_peer_ahead(awaited.position, extent):
-                reason = f'node "{peer}" has applied entry {awaited.position.index}, which the database lacks'
-                if time.monotonic() < awaited.since + PEER_REPAIR_SECONDS:
-                    raise DatabaseDiverged(f"{reason}; waiting for that node to append it again")
-                self.divergence = reason
-                remedies = describe_remedies("that node's local copy")
-                raise DatabaseDiverged(f"{reason}. First check that the node can reach the database. {remedies}")
-            if self._awaited.get(peer) is awaited:
-                del self._awaited[peer]
-        return extent
-
-    def record_position(self, peer: str, position: LogPosition) -> bool:
-        """Record a peer's position, and return whether the log must be compared with it."""
-        own = self._copy.position
-        if position.history_id != own.history_id:
-            return False
-        self.highest_term = max(self.highest_term, position.highest_term)
-        awaited = self._awaited.get(peer)
-        known = own if awaited is None else awaited.position
-        is_later = (position.term, position.index) > (known.term, known.index)
-        if is_later:
-            self._awaited[peer] = _AwaitedPosition(position, time.monotonic() if awaited is None else awaited.since)
-        return is_later
+    def record_position(self, peer: str, position: LogPosition) -> None:
+        """Record the position in a peer's query. If it is ahead, the log must be compared with it."""
+        awaited = self.state.awaited
+        self.state = transitions.record_position(self.state, self._copy.position, peer, position, time.monotonic())
+        if self.state.awaited != awaited:
+            self.schedule(Check.OWN_COPY)
 
     def report_position(self, leading_term: int) -> LogPosition:
         """Return this node's position for a peer."""
         self.report_count += 1
-        own = self._copy.position
-        if self._is_superseded:  # this node alone is out of service, and must not stop the others
-            return LogPosition(own.history_id, 0, 0, self.highest_term)
-        return LogPosition(own.history_id, own.index, own.term, self.highest_term, leading_term)
+        return transitions.report_position(self.state, self._copy.position, leading_term)

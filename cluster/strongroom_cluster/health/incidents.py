@@ -15,12 +15,18 @@ class Incident(StrEnum):
     DISK_FULL = "the database has no space left"
     BLOCKED = "the database does not complete statements, as when its synchronous standby is down"
     DIVERGED = "the database lacks entries that a node has applied"
+    OTHER_SERVER = "another node is active on another database server"
+    LEADER_SILENT = "the former active node did not respond after a failover"
     ENTRIES_RESTORED = "lost entries were appended again"
     LOG_INCOMPLETE = "rows of the log are missing"
     LOG_REPAIRED = "a snapshot has replaced an incomplete log"
 
 
-_LIFETIME_SECONDS: Final = {Incident.ENTRIES_RESTORED: 3600.0, Incident.LOG_REPAIRED: 86_400.0}
+_LIFETIME_SECONDS: Final = {
+    Incident.ENTRIES_RESTORED: 3600.0,
+    Incident.LEADER_SILENT: 3600.0,
+    Incident.LOG_REPAIRED: 86_400.0,
+}
 _DEFAULT_LIFETIME_SECONDS: Final = 120.0  # twice the slowest retry, which is compaction's
 
 

@@ -177,7 +177,20 @@ class MySQLSession:
         self._connection.require_writable(read_only)
         is_connected = bool(holder) and lock_owner is not None
         age_seconds = lease_age / _MICROSECONDS_PER_SECOND
-        return LeaderRow(term, holder, address, age_seconds, is_connected, last_index, storage_format, renewed_at), rest
+        survives_failover = self._connection.profile.is_synchronous and not self.durability_risks
+        leader_row = LeaderRow(
+            term,
+            holder,
+            address,
+            age_seconds,
+            is_connected,
+            last_index,
+            storage_format,
+            renewed_at,
+            0,
+            survives_failover,
+        )
+        return leader_row, rest
 
     async def fetch_entries(self, after: int) -> tuple[LeaderRow, Sequence[LogEntry]]:
         """Read the leader row, and in a second statement the entries if there are new ones."""
@@ -246,13 +259,13 @@ class MySQLSession:
             f" OR ABS({_LEASE_AGE}) > {int(LEASE_SECONDS * _MICROSECONDS_PER_SECOND)})",
         )
 
-    async def advance_term(self, term: int) -> int:
+    async def advance_term(self, term: int, step_min: int) -> int:
         """Continue this node's leadership in a new term."""
-        return await self._start_term(term)
+        return await self._start_term(term, step_min=step_min)
 
-    async def _start_term(self, term: int, assignments: str = "", condition: str = "") -> int:
+    async def _start_term(self, term: int, assignments: str = "", condition: str = "", step_min: int = 0) -> int:
         """Start a new term. Its lock is taken first, so that no node sees the term and thinks its leader is gone."""
-        next_term = await self._lock_next_term(term)
+        next_term = await self._lock_next_term(term + step_min)
         if await self._update_leader_row(
             term, f"term = {next_term}, renewed = UTC_TIMESTAMP(6){assignments}", condition
         ):

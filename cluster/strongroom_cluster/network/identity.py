@@ -58,6 +58,14 @@ class LogPosition(msgspec.Struct, frozen=True):
     leading_term: int = 0  # in which the node may still acknowledge a write, or 0
 
 
+class DatabaseUse(msgspec.Struct, frozen=True):
+    """The database that a node uses. Unlike a position, any node with the cluster's CA gets this."""
+
+    history_id: str
+    server_id: str  # empty unless the node has just read a verified log there
+    leading_term: int
+
+
 class IdentityQuery(msgspec.Struct, frozen=True):
     """A query for which of these certificates the receiver owns. `last_index` requests a verdict on the sender.
 
@@ -87,6 +95,7 @@ class IdentityReport(msgspec.Struct, frozen=True):
     verdict: Verdict = Verdict.UNCONTESTED
     view: ClusterView | None = None  # None for a release without this protocol
     position: LogPosition | None = None
+    database: DatabaseUse | None = None
 
 
 class PeerState(msgspec.Struct, frozen=True):

@@ -21,6 +21,7 @@ from strongroom_cluster.network.identity import (
     PROTOCOL,
     REASONS,
     ClusterView,
+    DatabaseUse,
     IdentityQuery,
     IdentityReport,
     LogPosition,
@@ -69,6 +70,9 @@ class SharedLog(Protocol):
 
     def report_position(self) -> LogPosition:
         """Return this node's position, on which a peer may then rely."""
+
+    def report_database_use(self) -> DatabaseUse:
+        """Return which server this node follows, and whether it leads there."""
 
 
 class IdentityGuard:
@@ -329,7 +333,8 @@ class IdentityGuard:
         fingerprints = frozenset(self._own_fingerprints.intersection(query.fingerprints))
         is_dialing = self._get_peer_state(peer).is_dialed
         position = await self._exchange_positions(peer, fingerprint, query.position)
-        return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view(), position)
+        database = None if self._shared_log is None else self._shared_log.report_database_use()
+        return IdentityReport(is_own_query, fingerprints, is_dialing, verdict, self._get_view(), position, database)
 
     async def _exchange_positions(
         self, peer: str, fingerprint: str, position: LogPosition | None

@@ -194,7 +194,9 @@ _TEMPLATES: Final = Statements(
     ),
     renew=f"{_RENEW} AND {_LAST_INDEX} >= $2 RETURNING term",
     release="UPDATE {lead} SET holder = '', address = '', backend = 0 WHERE term = $1 RETURNING term",
-    advance_term=f"UPDATE {{lead}} SET term = {_NEXT_TERM}, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term",
+    advance_term=(
+        f"UPDATE {{lead}} SET term = {_NEXT_TERM} + $2, {_ASSIGN_TO_THIS_SESSION} WHERE term = $1 RETURNING term"
+    ),
     find_entry=(
         "SELECT (SELECT term FROM {log} WHERE index = $1) AS term,"
         " EXISTS (SELECT FROM {states} WHERE index >= $1) AS is_covered_by_snapshot"

@@ -157,6 +157,7 @@ class PostgresqlSession:
             row["format"],
             row["renewed_at"],
             row["table_id"],
+            bool(row["standbys"]) and not self.durability_risks,
         )
 
     async def _read(self, query: str, verifying_query: str, *arguments: object) -> list[Any]:
@@ -203,9 +204,9 @@ class PostgresqlSession:
         rows = await self._query(self._sql.take_leadership, term, self._node_id, address, LEASE_SECONDS)
         return int(rows[0]["term"]) if rows else 0
 
-    async def advance_term(self, term: int) -> int:
+    async def advance_term(self, term: int, step_min: int) -> int:
         """Continue this node's leadership in a new term."""
-        rows = await self._query(self._sql.advance_term, term)
+        rows = await self._query(self._sql.advance_term, term, step_min)
         return int(rows[0]["term"]) if rows else 0
 
     async def renew(self, term: int, applied_index: int) -> bool:

@@ -13,10 +13,12 @@ from strongroom_cluster.database.divergence import (
     describe_divergence,
     is_peer_ahead,
     is_peer_leading_elsewhere,
+    select_best_server,
+    select_position,
 )
 from strongroom_cluster.database.port import LogEntry
 from strongroom_cluster.database.retained import RETAINED_BYTES_MAX, RetainedEntries
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import DatabaseUse, IdentityReport, LogPosition
 
 ROW = LeaderRow(7, "a", "a:1", 0.5, is_connected=False, last_index=9, renewed_at=1000.0, table_id=1)
 entries = st.lists(st.integers(1, 3), min_size=1, max_size=8).map(sorted)  # the term of each entry
@@ -89,17 +91,61 @@ def test_peer_leads_elsewhere_unless_this_server_has_its_session_or_a_later_term
     assert is_peer_leading_elsewhere(peer, build_extent(**fields)) == expected
 
 
+LED = {"is_connected": True, "term": 9, "last_term": 9}
+
+
+@pytest.mark.parametrize(
+    ("applied_index", "first", "second", "best"),
+    [
+        pytest.param(9, {}, {}, 0, id="equal"),
+        pytest.param(0, {"last_index": 20}, {"term": 8}, 1, id="empty node"),
+        pytest.param(9, {"last_index": 8}, {}, 1, id="former primary lacks entries"),
+        pytest.param(9, {}, LED | {"entry_term": 9}, 1, id="cluster has left this node's branch"),
+        pytest.param(9, {}, {"term": 9, "entry_term": 9}, 0, id="nobody leads the later branch"),
+        pytest.param(9, {"last_index": 2}, {"last_index": 8}, 1, id="both lag"),
+        pytest.param(9, LED | {"history_id": "g"}, {"last_index": 8}, 1, id="another cluster"),
+    ],
+)
+def test_best_server_has_the_latest_log_that_is_in_use_or_has_this_nodes_entries(applied_index, first, second, best):
+    extents = {1: build_extent(**{"entry_term": 7} | second), 0: build_extent(**{"entry_term": 7} | first)}
+    assert select_best_server(LocalCopyPosition(applied_index, 7, "h" if applied_index else ""), extents) == best
+
+
+@pytest.mark.parametrize(
+    ("report", "is_recorded", "expected"),
+    [
+        (IdentityReport(database=DatabaseUse("h", "s", 9)), True, LogPosition("h", 0, 0, leading_term=9)),
+        (IdentityReport(database=DatabaseUse("h", "s", 9)), False, None),
+        (IdentityReport(database=DatabaseUse("h", "s", 0)), True, None),
+        (IdentityReport(), True, None),
+        (
+            IdentityReport(position=LogPosition("h", 3, 7), database=DatabaseUse("h", "s", 9)),
+            True,
+            LogPosition("h", 3, 7),
+        ),
+    ],
+)
+def test_leader_on_another_database_counts_only_for_a_node_at_a_recorded_address(report, is_recorded, expected):
+    assert select_position(report, is_recorded=is_recorded) == expected
+
+
 @pytest.fixture
 def retained():
-    """Return the entries 9 to 11 of term 7 and 12 of term 8, each applied at the time of its index."""
+    """Return the entries 9 to 11 of term 7 and 12 of term 8, applied one second apart, until `ROW`."""
     retained = RetainedEntries(8, 6)
     for index, term in ((9, 7), (10, 7), (11, 7), (12, 8)):
-        retained.add(LogEntry(index, term, b"data"), now=index)
+        retained.record_row(replace(ROW, renewed_at=ROW.renewed_at - 12 + index))
+        retained.add(LogEntry(index, term, b"data"))
     return retained
 
 
+def renew(retained, first_second, last_second):
+    for second in range(first_second, last_second + 1):
+        retained.record_row(replace(ROW, renewed_at=float(second)))
+
+
 def select_indexes(retained, bytes_max=100, **fields):
-    return [entry.log_index for entry in retained.select_missing(build_extent(**fields), ROW, bytes_max)]
+    return [entry.log_index for entry in retained.select_missing(build_extent(**fields), bytes_max)]
 
 
 @pytest.mark.parametrize(
@@ -122,17 +168,32 @@ def test_entries_are_appended_again_only_to_a_recent_prefix_in_the_same_tables(r
     assert select_indexes(retained, **fields) == indexes
 
 
-def test_entries_expire_after_thirty_seconds(retained):
-    retained.expire(40.0)
-    assert select_indexes(retained) == [10, 11]
-    retained.expire(40.1)
-    assert select_indexes(retained) == []
-    assert select_indexes(retained, last_index=10) == [11]
+def test_entries_expire_thirty_seconds_and_one_lease_after_their_renewal(retained):
+    renew(retained, 1001, 1031)
+    assert select_indexes(retained, renewed_at=1031.0) == [10, 11]
+    renew(retained, 1032, 1032)
+    assert select_indexes(retained, renewed_at=1031.0) == []
+    assert select_indexes(retained, renewed_at=1031.0, last_index=10) == [11]
+
+
+@pytest.mark.parametrize("outage_seconds", [32, 3600])
+def test_outage_counts_neither_for_the_age_of_entries_nor_for_the_lag_of_a_replica(retained, outage_seconds):
+    resumed_at = 1000 + outage_seconds
+    renew(retained, resumed_at, resumed_at + 20)
+    assert select_indexes(retained, renewed_at=993.0) == [10, 11]
+    assert select_indexes(retained, renewed_at=992.9) == []
+    renew(retained, resumed_at + 21, resumed_at + 40)
+    assert (retained.size_bytes, list(retained._outages)) == (0, [])
+
+
+def test_state_from_a_period_that_this_node_has_missed_is_as_old_as_its_renewal(retained):
+    renew(retained, 2000, 2000)
+    assert select_indexes(retained, renewed_at=1969.0) == []
 
 
 @pytest.mark.parametrize("size", [RETAINED_BYTES_MAX // 3, RETAINED_BYTES_MAX])
 def test_retained_entries_stay_within_their_byte_limit(retained, size):
     for index in range(13, 17):
-        retained.add(LogEntry(index, 8, bytes(size)), now=13)
+        retained.add(LogEntry(index, 8, bytes(size)))
         assert retained.size_bytes <= RETAINED_BYTES_MAX
     assert select_indexes(retained) == []

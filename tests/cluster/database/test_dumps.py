@@ -9,7 +9,7 @@ from support.harness.polling import wait_until
 from support.servers.databases.administration import create_account
 from support.servers.server import free_port
 
-from strongroom_cluster.database import compaction, log, verifier
+from strongroom_cluster.database import compaction, log, verifier_state
 from strongroom_cluster.database.port import DatabaseRejected, StoredSnapshot
 from strongroom_cluster.database.transfer import open_local_copy_state
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
@@ -25,7 +25,7 @@ ALL_ENTRIES = "SELECT index, term FROM {log} ORDER BY index"
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch):
     monkeypatch.setattr(log, "STARTUP_REPAIR_SECONDS", 0)
-    monkeypatch.setattr(verifier, "PEER_REPAIR_SECONDS", 0)
+    monkeypatch.setattr(verifier_state, "PEER_REPAIR_SECONDS", 0)
     monkeypatch.setattr(compaction, "_POLL_INTERVAL_SECONDS", 0.02)
 
 

@@ -72,6 +72,18 @@ async def test_entries_that_a_promoted_replica_lacks_are_appended_again_unchange
     assert not nodes.failures
 
 
+async def test_session_continues_the_leadership_beyond_a_step(harness):
+    session = await harness.build_dialect().connect(0, "a")
+    try:
+        await session.create_tables(LATEST_FORMAT)
+        await session.register(LATEST_FORMAT)
+        term = await session.take_leadership(0, "a:1")
+        assert 0 < await session.advance_term(term, 1 << 40) - term - (1 << 40) <= TERM_STEP_MAX
+        assert (await session.read_leader_row(verify_primary=False)).has_leader
+    finally:
+        session.terminate()
+
+
 async def test_node_adds_no_connections_while_the_synchronous_replica_is_down(site):
     store = await site.nodes.start("a")
     await site.nodes.leader()

@@ -9,8 +9,9 @@ from support.harness.polling import wait_until
 from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.leadership import LeaderLease
 from strongroom_cluster.database.port import TERM_STEP_MAX, DatabaseUnreachable, EntryStatus
+from strongroom_cluster.database.verifier_state import FAILOVER_TERM_STEP, Failover, VerifierState
 from strongroom_cluster.errors import ProposalTimedOut
-from strongroom_cluster.health.incidents import IncidentLog
+from strongroom_cluster.health.incidents import Incident, IncidentLog
 
 TERM = 7
 
@@ -19,8 +20,9 @@ class FakeDatabase:
     """A connector, its session and a verifier. With an `entry`, an append gets no response and the log then has that."""
 
     is_open = True
-    failover_term = None
-    highest_term = applied_index = 0
+    server_id = "first"
+    state = VerifierState()
+    applied_index = 0
 
     def __init__(self, entry=None):
         self.not_isolated = asyncio.Event()
@@ -43,13 +45,17 @@ class FakeDatabase:
         pass
 
     async def take_leadership(self, term, _address):
-        return await self.advance_term(term)
+        return await self.advance_term(term, 0)
 
-    async def advance_term(self, term):
+    async def advance_term(self, term, step_min):
         if term != self.term:
             return 0
-        self.term += 1
+        self.term += step_min + 1
         return self.term
+
+    async def repair_leader_row(self, _row, term, _format):
+        self.term = term
+        return True
 
     async def renew(self, term, _index):
         return term == self.term
@@ -95,7 +101,9 @@ async def test_append_after_a_leader_change_fails_and_the_old_leader_steps_down(
     assert (lease.term, lease.first_term) == (0, 0)
 
 
-@pytest.mark.parametrize("change", [{"term": TERM - 1}, {"holder": ""}, {"highest_term": TERM + 1}])
+@pytest.mark.parametrize(
+    "change", [{"term": TERM - 1}, {"holder": ""}, {"state": VerifierState(highest_term=TERM + 1)}]
+)
 async def test_outcome_of_an_interrupted_append_is_unknown_if_no_later_term_fences_it(change):
     database = FakeDatabase(EntryStatus(None, False))
     lease = await acquire_lease(database)
@@ -129,12 +137,38 @@ async def test_standby_whose_disk_hangs_takes_over_only_if_it_has_no_peers(harne
 
 @pytest.mark.parametrize(("failover_term", "exceeds_lost_terms"), [(TERM - 1, True), (TERM - 2, False), (None, False)])
 async def test_first_term_after_a_failover_exceeds_those_of_a_silent_node(failover_term, exceeds_lost_terms):
-    async def repair_leader_row(_row, term, _format):
-        database.term = term
-        return True
-
     database = FakeDatabase()
-    database.failover_term, database.repair_leader_row = failover_term, repair_leader_row
+    database.state = VerifierState(failover=failover_term and Failover(failover_term, ""))
     lease = LeaderLease(database, database, "a", "a:1")
     assert await lease.acquire(database, await database.read_leader_row())
     assert (lease.term > 10 * TERM_STEP_MAX) == exceeds_lost_terms
+
+
+@pytest.mark.parametrize(
+    ("server_id", "responders", "steps"), [("first", "bc", 0), ("second", "", 1), ("second", "b", 2)]
+)
+async def test_leader_that_continues_on_another_server_exceeds_the_terms_of_fewer_nodes(server_id, responders, steps):
+    database = FakeDatabase(EntryStatus(TERM, False))
+    lease = await acquire_lease(database)
+    database.server_id = server_id
+    database.state = VerifierState(responders=frozenset(responders))
+    for _ in range(2):  # only the first reconnection changes the server
+        await lease.append(1, [b"x"])
+        assert (lease.term // FAILOVER_TERM_STEP, lease.first_term) == (steps, TERM)
+
+
+@pytest.mark.parametrize(
+    ("failover", "responders", "is_reported"),
+    [
+        (Failover(TERM - 1, "b"), "c", True),
+        (Failover(TERM - 1, "b"), "b", False),
+        (Failover(TERM - 1, "a"), "", False),
+        (Failover(TERM - 1, ""), "", False),
+        (Failover(TERM - 2, "b"), "", False),
+    ],
+)
+async def test_first_leader_after_a_failover_reports_a_silent_former_leader(failover, responders, is_reported):
+    database = FakeDatabase()
+    database.state = VerifierState(failover=failover, responders=frozenset(responders))
+    await acquire_lease(database)
+    assert database.incidents.list_current() == ({Incident.LEADER_SILENT: 'node "b"'} if is_reported else {})

@@ -15,6 +15,7 @@ class FakeDatabase:
     """A connector, a verifier and a session, which returns `row` and one of `pages` for each fetch."""
 
     is_open = True
+    is_search_due = False
     unverified_index = -1
     report_count = 0
 
@@ -32,7 +33,7 @@ class FakeDatabase:
         pass
 
     async def verify_if_due(self, _session):
-        pass
+        return True
 
     def schedule(self, _check):
         pass

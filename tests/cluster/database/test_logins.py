@@ -8,7 +8,7 @@ from support.harness.polling import wait_until
 from support.servers.databases.administration import PASSWORD
 from support.servers.relay import Relay
 
-from strongroom_cluster.database import connector, log, verifier
+from strongroom_cluster.database import connector, log, verifier_state
 from strongroom_cluster.database.port import ABANDONED_SECONDS, DatabaseRejected, DatabaseUnreachable
 from strongroom_cluster.errors import ProposalDiskFull
 from strongroom_cluster.health.incidents import Incident
@@ -128,7 +128,7 @@ async def test_reads_get_their_own_session_once_logins_succeed_again(harness, ac
 
 
 async def test_dropped_connections_to_the_same_server_wait_for_no_peer(harness, account, monkeypatch):
-    monkeypatch.setattr(verifier, "LEASE_SECONDS", 3600)
+    monkeypatch.setattr(verifier_state, "LEASE_SECONDS", 3600)
     leader = await harness.start("a")
     await (await harness.leader()).log.read_index()
     term = leader.log.active_term

@@ -1,18 +1,19 @@
 """When a node compares the log with its copy and its peers, and whose position it trusts. No server runs."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from sim.rollbacks.database import ModelDatabase, ModelDialect
+from sim.rollbacks.database import ModelDatabase, ModelDialect, ModelSession
 from support.servers.server import free_port
 
-from strongroom_cluster.database import verifier as verifier_module
+from strongroom_cluster.database import verifier_state
 from strongroom_cluster.database.local_copy import NOOP_ENTRY
 from strongroom_cluster.database.port import DatabaseDiverged, DatabaseUnreachable, LogEntry
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.database.transfer import open_local_copy_state
+from strongroom_cluster.database.verifier_state import Phase
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.network import peer_connections
@@ -34,15 +35,15 @@ def returning(value):
 @pytest.fixture
 async def node(tmp_path, monkeypatch):
     """Yield a standby that has applied `LOG`, and polls only on request."""
-    monkeypatch.setattr(verifier_module, "LEASE_SECONDS", 3600)
-    monkeypatch.setattr(verifier_module, "PEER_REPAIR_SECONDS", 3600)
+    monkeypatch.setattr(verifier_state, "LEASE_SECONDS", 3600)
+    monkeypatch.setattr(verifier_state, "PEER_REPAIR_SECONDS", 3600)
     database = ModelDatabase(rng=None)
     database.delay = returning(None)
     database.commit(log=LOG, term=7, renewed_at=100.0)
     stores = []
 
-    def create_store(name):
-        settings = DatabaseSettings(name, "127.0.0.1", 0, "", ModelDialect(database))
+    def create_store(name, *other_servers):
+        settings = DatabaseSettings(name, "127.0.0.1", 0, "", ModelDialect(database, *other_servers))
         handler = returning(ForwardedResponse({}, b""))
         stores.append(open_database_store(tmp_path / str(len(stores)), settings, handle_forwarded=handler))
         return stores[-1]
@@ -61,14 +62,14 @@ async def test_node_waits_for_a_peer_that_is_ahead_only_after_an_occasion_for_a_
     await node.poll()
     with monkeypatch.context() as patch:
         if occasion == "pause":
-            patch.setattr(verifier_module, "LEASE_SECONDS", -1)
+            patch.setattr(verifier_state, "LEASE_SECONDS", -1)
         else:
             node.database.commit(**occasion)
         with pytest.raises(DatabaseDiverged, match="waiting for that node"):
             await node.poll()
-    assert not node.verifier.divergence
+    assert not node.verifier.state.reason
     node.verifier.query_peers = returning({})
-    monkeypatch.setattr(verifier_module, "PEER_REPAIR_SECONDS", -1)
+    monkeypatch.setattr(verifier_state, "PEER_REPAIR_SECONDS", -1)
     with pytest.raises(DatabaseDiverged, match=r'node "b" has applied entry 3.*To keep the database'):
         await node.poll()
 
@@ -80,7 +81,7 @@ async def test_node_waits_for_a_leader_on_another_server_but_ignores_another_log
         await node.poll()
     node.verifier.query_peers = returning({"b": LogPosition("another", 9, 9, 9, 9)})
     await node.poll()
-    assert node.verifier.highest_term == 7
+    assert node.verifier.state.highest_term == 7
 
 
 @pytest.mark.parametrize(
@@ -88,10 +89,10 @@ async def test_node_waits_for_a_leader_on_another_server_but_ignores_another_log
     [({"log": (LOG[0], LogEntry(2, 8, NOOP_ENTRY)), "term": 8}, False), ({"log": LOG[:1]}, True)],
     ids=["fork", "restore"],
 )
-async def test_forked_or_restored_log_is_left_unchanged(node, changes, is_recreated):
+async def test_forked_or_restored_log_is_left_unchanged(node, monkeypatch, changes, is_recreated):
     tables = replace(node.database.tables, **changes)
     node.database.commit(**changes)
-    node.database.sessions[0].is_log_table_recreated = returning(is_recreated)
+    monkeypatch.setattr(ModelSession, "is_log_table_recreated", returning(is_recreated))
     with pytest.raises(DatabaseDiverged):
         await node.poll()
     assert node.database.tables == tables
@@ -111,7 +112,7 @@ async def test_restarted_node_appends_its_entries_after_those_of_a_peer_but_not_
     with suppress(DatabaseDiverged):
         await node.poll()
     assert node.database.tables.log == (LOG if restore else whole_log)
-    assert bool(node.verifier.divergence) == bool(restore)
+    assert bool(node.verifier.state.reason) == bool(restore)
 
 
 @pytest.mark.parametrize(
@@ -159,3 +160,50 @@ async def test_unusable_local_copy_is_not_exported_and_stays_in_place(node, faul
     with pytest.raises(StorageError), open_local_copy_state(directory):
         pass
     assert file.exists()
+
+
+@pytest.mark.parametrize("is_same_server", [False, True])
+async def test_entries_outlast_an_outdated_server_and_are_appended_only_to_another(node, is_same_server):
+    node.database.commit(log=(), renewed_at=60.0)
+    with pytest.raises(DatabaseDiverged, match="First stop any former primary"):
+        await node.poll()
+    node.database.commit(log=LOG[:1], renewed_at=99.0)
+    if not is_same_server:
+        node.database.stop()
+        node.database.start()
+        node.store.log._follower.session.terminate()
+    with suppress(DatabaseDiverged):
+        await node.poll()
+    assert node.database.tables.log == (LOG[:1] if is_same_server else LOG)
+
+
+@pytest.mark.parametrize("is_other_writable", [False, True])
+async def test_running_node_tries_every_host_before_it_gives_advice(node, is_other_writable):
+    other = ModelDatabase(rng=None, name="second")
+    other.delay = node.database.delay
+    other.commits = list(node.database.commits)
+    other.is_writable = False
+    store = node.create("b", other)
+    await store.log._follower.apply_new_entries()
+    store.log._database._failed_logins.clear()
+    other.is_writable = is_other_writable
+    node.database.commit(log=(), renewed_at=60.0)
+    with nullcontext() if is_other_writable else pytest.raises(DatabaseDiverged, match="second: connection refused"):
+        await store.log._follower.apply_new_entries()
+    assert store.log.verifier.state.phase is (Phase.FOLLOWING if is_other_writable else Phase.DIVERGED)
+
+
+async def test_node_keeps_its_session_for_a_verdict_if_it_cannot_log_in_again(node):
+    node.database.is_writable = False
+    node.database.commit(log=(), renewed_at=60.0)
+    with pytest.raises(DatabaseDiverged):
+        await node.poll()
+
+
+async def test_other_sessions_skip_a_server_that_lacks_the_nodes_entries(node):
+    former = ModelDatabase(rng=None, name="second")
+    former.delay = node.database.delay
+    store = node.create("b", former)
+    await store.log._follower.apply_new_entries()
+    store.log._database._preferred_server = 1
+    assert (await store.log._database.open()).database is node.database

@@ -1,4 +1,4 @@
-"""A database in memory that keeps the contract of `database/port.py`, and can return to any of its earlier states."""
+"""Database servers in memory that keep the contract of `database/port.py`, and can take over an earlier state."""
 
 import asyncio
 import functools
@@ -37,11 +37,15 @@ class Tables:
 
 
 class ModelDatabase:
-    def __init__(self, rng):
+    """One server. A replica rejects logins, like a stopped server."""
+
+    def __init__(self, rng, name="first"):
         self.rng = rng
+        self.name = name
         self.commits = [(0.0, Tables())]
         self.sessions = []
-        self.server_id = 1
+        self.start_count = 0
+        self.is_writable = True
 
     @property
     def tables(self):
@@ -50,9 +54,16 @@ class ModelDatabase:
     def commit(self, **changes):
         self.commits.append((time.monotonic(), replace(self.tables, **changes)))
 
-    def promote_replica(self, lag_seconds):
-        self.server_id += 1
-        self.commits = [commit for commit in self.commits if commit[0] <= time.monotonic() - lag_seconds]
+    def list_replicated_commits(self, lag_seconds):
+        return [commit for commit in self.commits if commit[0] <= time.monotonic() - lag_seconds]
+
+    def stop(self):
+        self.is_writable = False
+        self.cut_sessions()
+
+    def start(self):
+        self.is_writable = True
+        self.start_count += 1
 
     def cut_sessions(self, node_id=None):
         """End sessions on the server. A response that is on its way still arrives."""
@@ -67,18 +78,24 @@ class ModelDatabase:
 
 class ModelDialect:
     name = "model"
-    server_count = 1
 
-    def __init__(self, database):
-        self._database = database
+    def __init__(self, *servers):
+        self._servers = servers
+        self.server_count = len(servers)
         self.unreachable_until = 0.0
+        self.unreachable_servers = set()
 
-    async def connect(self, _server, node_id):
-        await self._database.delay()
-        if time.monotonic() < self.unreachable_until:
-            raise DatabaseUnreachable("connection refused")
-        session = ModelSession(self._database, node_id)
-        self._database.sessions.append(session)
+    async def connect(self, server, node_id):
+        database = self._servers[server]
+        await database.delay()
+        if (
+            time.monotonic() < self.unreachable_until
+            or database in self.unreachable_servers
+            or not database.is_writable
+        ):
+            raise DatabaseUnreachable(f"{database.name}: connection refused")
+        session = ModelSession(database, node_id)
+        database.sessions.append(session)
         return session
 
     async def close(self):
@@ -118,7 +135,7 @@ class ModelSession:
     def __init__(self, database, node_id):
         self.database = database
         self.node_id = node_id
-        self.server_id = str(database.server_id)
+        self.server_id = f"{database.name} {database.start_count}"
         self.lock = asyncio.Lock()
         self.is_open = self.exists = True
 
@@ -131,8 +148,8 @@ class ModelSession:
         row = LeaderRow(tables.term, tables.holder, "", age_seconds, is_connected, tables.last_index, LATEST_FORMAT)
         return replace(row, renewed_at=tables.renewed_at, table_id=tables.table_id)
 
-    def _start_term(self, tables, holder):
-        term = tables.term + 1 + self.database.rng.randrange(TERM_STEP_MAX)
+    def _start_term(self, tables, holder, step_min=0):
+        term = tables.term + step_min + 1 + self.database.rng.randrange(TERM_STEP_MAX)
         self.database.commit(term=term, holder=holder, owner=self, renewed_at=time.monotonic())
         return term
 
@@ -164,8 +181,8 @@ class ModelSession:
         return self._start_term(tables, self.node_id) if is_free else 0
 
     @statement
-    def advance_term(self, tables, term):
-        return self._start_term(tables, tables.holder) if tables.term == term else 0
+    def advance_term(self, tables, term, step_min):
+        return self._start_term(tables, tables.holder, step_min) if tables.term == term else 0
 
     @statement
     def renew(self, tables, term, applied_index):

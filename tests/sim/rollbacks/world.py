@@ -1,21 +1,24 @@
-"""Three real database logs under writes and reads, on a database that goes back.
+"""Three real database logs under writes and reads, on two database hosts that go back, stop and return.
 
-A schedule first has faults that must lose nothing, and then one of three endings that no node may repair.
+A schedule first has faults that must lose nothing, and then an ending that no node may repair. Throughout, each
+verifier's state must keep its invariants.
 """
 
 import asyncio
 import random
+import shutil
 import time
 from collections import Counter
 from contextlib import suppress
 from functools import partial
+from math import inf
 
 from sim.rollbacks.database import ModelDatabase, ModelDialect
 
 from strongroom_cluster.command import encode_write
 from strongroom_cluster.database.retained import ROLLBACK_SECONDS_MAX
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
-from strongroom_cluster.database.verifier import PEER_REPAIR_SECONDS
+from strongroom_cluster.database.verifier_state import PEER_REPAIR_SECONDS, Check, Phase
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.health.incidents import Incident
 
@@ -30,7 +33,9 @@ class RollbackWorld:
         self._rng = random.Random(seed)
         self._folder = folder
         self._is_traced = is_traced
-        self._database = ModelDatabase(self._rng)
+        self._servers = [ModelDatabase(self._rng, name) for name in ("first", "second")]
+        self._database, self._spare = self._rng.sample(self._servers, 2)  # the primary, and the other host
+        self._spare.stop()
         self._stores = {}
         self._failures = []
         self._partitioned = set()  # from the other nodes
@@ -46,13 +51,23 @@ class RollbackWorld:
         try:
             async with asyncio.TaskGroup() as tasks:
                 clients = [tasks.create_task(run(name)) for name in NODES for run in (self._write, self._read)]
-                await asyncio.sleep(ROLLBACK_SECONDS_MAX)
+                await asyncio.sleep(ROLLBACK_SECONDS_MAX + 5)
                 for _ in range(ROUNDS):
                     for _ in range(self._rng.randint(1, 3)):
                         await self._draw(self._fail_over, self._fail_over, self._cut_sessions, self._step_down)
                         await asyncio.sleep(self._rng.choice([0.05, 0.3, 2]) * self._rng.random())
                     await self._wait_until_served(NODES)
-                await self._draw(self._restore_dump, self._promote_old_replica, self._fork)
+                    if self._rng.random() < 0.5:
+                        await self._draw(self._promote_wrong_replica, self._fail_over_twice, self._start_former_primary)
+                        await self._wait_until_served(NODES)
+                await self._draw(
+                    self._restore_dump,
+                    self._restore_by_the_manual,
+                    self._promote_old_replica,
+                    self._fork,
+                    self._miss_a_switchover,
+                    self._start_node_on_former_primary,
+                )
                 for client in clients:
                     client.cancel()
         except ExceptionGroup as group:
@@ -72,15 +87,22 @@ class RollbackWorld:
             print(f"{time.monotonic():.3f} {name}")
         await fault()
 
-    async def _start(self, name):
-        settings = DatabaseSettings(name, "", 0, "", ModelDialect(self._database))
-        store = self._stores[name] = open_database_store(
-            self._folder / name, settings, on_failure=self._failures.append
-        )
-        store.log.verifier.query_peers = partial(self._query_peers, name)
+    async def _start(self, name, unreachable_servers=()):
+        """Start a node, and unseal it. Only then does it reach its peers."""
+        settings = DatabaseSettings(name, "", 0, "", ModelDialect(*self._servers))
+        settings.dialect.unreachable_servers.update(unreachable_servers)
+        store = open_database_store(self._folder / name, settings, on_failure=self._failures.append)
         store.log.watch_leader(lambda leader: leader == name and self._check_term(store))
         await store.start()
+        self._stores[name] = store
+        store.log.verifier.query_peers = partial(self._query_peers, name)
+        store.log.verifier.schedule(Check.PEERS)
         store.log.start_campaigning()
+
+    async def _stop(self, name, *, keeps_copy):
+        await self._stores.pop(name).close()
+        if not keeps_copy:
+            shutil.rmtree(self._folder / name)
 
     def _check_term(self, store):
         if term := store.log.active_term:
@@ -88,13 +110,25 @@ class RollbackWorld:
                 self._failures.append(f"term {term} follows {self._highest_term}")
             self._highest_term = term
 
+    def _check_state(self, state):
+        is_following = state.phase is Phase.FOLLOWING
+        assert bool(state.reason) == state.phase.needs_operator, state
+        assert bool(state.awaited_peer) == (state.phase is Phase.PEER_AHEAD), state
+        assert (state.search_at == inf) == is_following, state
+        assert not is_following or (state.verified and not state.best_server_id), state
+        assert state.best_server_id or not state.phase.needs_operator, state
+        self.counts[f"phase {state.phase.name.lower()}"] += 1
+
     async def _query_peers(self, name):
-        position = self._stores[name].log.report_position()
+        stores = dict(self._stores)
+        if name not in stores:
+            return {}
+        position = stores[name].log.report_position()
 
         async def query(peer):
             await self._database.delay()
-            self._stores[peer].log.record_peer_position(name, position)
-            response = self._stores[peer].log.report_position()
+            stores[peer].log.record_peer_position(name, position)
+            response = stores[peer].log.report_position()
             await self._database.delay()
             return peer, response
 
@@ -104,9 +138,13 @@ class RollbackWorld:
     # Clients
 
     async def _write(self, name):
-        log = self._stores[name].log
         while True:
             await asyncio.sleep(self._rng.choice([0.01, 0.1, 1]) * self._rng.random())
+            if name not in self._stores:
+                continue
+            store = self._stores[name]
+            log = store.log
+            self._check_state(log.verifier.state)
             if not log.is_active:
                 continue
             key = b"key-%d" % len(self._proposed)
@@ -118,7 +156,7 @@ class RollbackWorld:
             except ProposalOutcomeUnknown:
                 self.counts["unknown outcomes"] += 1
             else:
-                self._check_copy(name, {key})
+                self._check_copy(store, {key})
                 self.counts["writes"] += 1
 
     async def _read(self, name):
@@ -128,18 +166,21 @@ class RollbackWorld:
 
     async def _try_read(self, name):
         required = set(self._visible)
+        if (store := self._stores.get(name)) is None:
+            return False
         with suppress(ProposalRejected):
-            await self._stores[name].log.read_index()
-            self._check_copy(name, required)
+            await store.log.read_index()
+            self._check_copy(store, required)
             self.counts["reads"] += 1
             return True
         return False
 
-    def _list_keys(self, name):
-        return set(filter(self._stores[name].backend.get, self._proposed))
+    def _list_keys(self, store):
+        return set(filter(store.backend.get, self._proposed))
 
-    def _check_copy(self, name, required):
-        keys = self._list_keys(name)
+    def _check_copy(self, store, required):
+        name = store.settings.node_id
+        keys = self._list_keys(store)
         assert keys.isdisjoint(self._rejected), f"{name} has the rejected writes {keys & self._rejected}"
         assert required <= keys or self._has_forked, f"{name} serves without {sorted(required - keys)[:3]}"
         self._visible |= keys
@@ -148,7 +189,7 @@ class RollbackWorld:
         deadline = time.monotonic() + SETTLE_SECONDS_MAX
         write_count = self.counts["writes"]
         while self.counts["writes"] < write_count + 3 or not all([await self._try_read(name) for name in names]):
-            assert time.monotonic() < deadline, [store.log.verifier.divergence for store in self._stores.values()]
+            assert time.monotonic() < deadline, [store.log.verifier.state for store in self._stores.values()]
             await asyncio.sleep(0.1)
         for store in self._stores.values():
             self.counts["repairs"] += Incident.ENTRIES_RESTORED in store.incidents.list_current()
@@ -158,7 +199,18 @@ class RollbackWorld:
 
     def _disconnect(self, name, seconds):
         self._stores[name].settings.dialect.unreachable_until = time.monotonic() + seconds
-        self._database.cut_sessions(name)
+        for server in self._servers:
+            server.cut_sessions(name)
+
+    def _promote(self, commits):
+        """Stop the primary, which keeps its state, and promote the other host with these commits."""
+        self._database.stop()
+        self._database, self._spare = self._spare, self._database
+        self._database.commits = list(commits)
+        self._database.start()
+
+    def _promote_replica(self, lag_seconds):
+        self._promote(self._database.list_replicated_commits(lag_seconds))
 
     async def _cut_sessions(self):
         self._disconnect(self._rng.choice(NODES), self._rng.choice([0, 0.2, 4]))
@@ -180,11 +232,97 @@ class RollbackWorld:
             )
         ):
             lag_seconds /= 2
-        self._database.promote_replica(lag_seconds)
+        self._promote_replica(lag_seconds)
         for name in NODES:
             self._disconnect(name, self._rng.choice([0, 0.1, 1, 7]) * self._rng.random())
 
+    async def _promote_wrong_replica(self):
+        """Promote a replica that is far behind, and a few seconds later the right one."""
+        await asyncio.sleep(5)
+        commits = self._database.list_replicated_commits(2 * self._rng.random())
+        self._promote(commits[:10])
+        await asyncio.sleep(self._rng.choice([1, 3, 15]))
+        self._promote(commits)
+
+    async def _fail_over_twice(self):
+        """Take long to promote a replica, which soon fails too. The next one lacks the same writes."""
+        await asyncio.sleep(5)
+        commits = self._database.list_replicated_commits(3 * self._rng.random())
+        self._database.stop()
+        await asyncio.sleep(ROLLBACK_SECONDS_MAX + 2)
+        self._promote(commits)
+        await asyncio.sleep(self._rng.choice([0.1, 1, 5]))
+        self._promote(commits)
+
+    async def _start_former_primary(self):
+        """Restart a node, with or without its copy, while the former primary accepts writes again."""
+        await self._fail_over()
+        await self._wait_until_served(NODES)
+        self._spare.start()
+        name = self._rng.choice(NODES)
+        await self._stop(name, keeps_copy=self._rng.random() < 0.5)
+        await self._start(name)
+        await self._wait_until_served(NODES)
+        self._spare.stop()
+        await asyncio.sleep(10)  # until the node retains what the next replica lacks
+
     # Endings
+
+    async def _restore_by_the_manual(self):
+        """Stop the nodes, restore a recent dump, and move the copies aside. No later write may return."""
+        dump = self._database.tables
+        kept = {key for key in self._proposed if any(key in entry.data for entry in dump.log)}
+        await self._wait_until_served(NODES)
+        for name in NODES:
+            await self._stop(name, keeps_copy=False)
+        self._database.commit(**vars(dump) | {"table_id": self._rng.choice([1, 2])})
+        self._rejected |= set(self._proposed) - kept
+        self._visible.clear()
+        self._highest_term = 0
+        for name in NODES:
+            await self._start(name)
+        await self._wait_until_served(NODES)
+        assert self._database.tables.log[: len(dump.log)] == dump.log
+
+    async def _start_node_on_former_primary(self):
+        """Start an empty node that reaches only the former primary. It must neither serve nor lead there."""
+        await self._fail_over()
+        await self._wait_until_served(NODES)
+        self._spare.start()
+        stale_log = self._spare.tables.log
+        name, *others = self._rng.sample(NODES, len(NODES))
+        await self._stop(name, keeps_copy=False)
+        await self._wait_until_served(others)
+        await self._start(name, unreachable_servers=[self._database])
+        await asyncio.sleep(PEER_REPAIR_SECONDS + 5)
+        assert not await self._try_read(name), "the node on the former primary serves"
+        assert self._spare.tables.log == stale_log, "the former primary has a second leader"
+        self._stores[name].settings.dialect.unreachable_servers.clear()
+        is_forked = self._database.tables.log[: len(stale_log)] != stale_log
+        await self._wait_until_served(others if is_forked else NODES)
+
+    async def _miss_a_switchover(self):
+        """Let an isolated standby lead on the former primary, while the leader continues without an election."""
+        lost = next(name for name, store in self._stores.items() if not store.log.is_active)
+        others = [name for name in NODES if name != lost]
+        self._partitioned.add(lost)
+        self._has_forked = True
+        self._promote_replica(0)
+        self._stores[lost].settings.dialect.unreachable_servers.add(self._database)
+        for name in others:
+            self._stores[name].settings.dialect.unreachable_servers.add(self._spare)
+        self._spare.is_writable = True
+        self._spare.start_count += self._rng.choice([0, 1])  # a restart looks like a failover to that standby too
+        await self._wait_until_served(NODES)
+        await asyncio.sleep(5)
+        assert self._stores[lost].log.is_active
+        self._spare.stop()
+        self._partitioned.clear()
+        await asyncio.sleep(10)
+        self._database.stop()
+        self._database.start()
+        await self._wait_until_served(others)
+        assert not await self._try_read(lost), "the forked node serves"
 
     async def _restore_dump(self):
         """Restore recent tables under the open sessions, while one standby has not read beyond them."""
@@ -199,21 +337,20 @@ class RollbackWorld:
 
     async def _promote_old_replica(self):
         await asyncio.sleep(ROLLBACK_SECONDS_MAX + 10)
-        self._database.promote_replica(ROLLBACK_SECONDS_MAX + 5)
-        self._database.cut_sessions()
+        self._promote_replica(ROLLBACK_SECONDS_MAX + 5)
         await self._require_standstill()
 
     async def _require_standstill(self):
         log = self._database.tables.log
         await asyncio.sleep(PEER_REPAIR_SECONDS + 10)
         assert self._database.tables.log == log, "the restored log was changed"
-        assert all(store.log.verifier.divergence for store in self._stores.values()), "a node reports no divergence"
+        assert all(store.log.verifier.state.reason for store in self._stores.values()), "a node reports no divergence"
 
     async def _fork(self):
         """Lose writes that only an unreachable node has. It must keep them, and must not stop the others."""
         lost, *others = self._rng.sample(NODES, len(NODES))
         for name in others:
-            self._disconnect(name, float("inf"))
+            self._disconnect(name, inf)
         await asyncio.sleep(1)
         lagging_since = time.monotonic()
         await self._wait_until_served(lost)
@@ -222,18 +359,17 @@ class RollbackWorld:
             self._disconnect(lost, 0)
             await self._wait_until_served(lost)
         self._has_forked = True
-        self._database.promote_replica(time.monotonic() - lagging_since)
-        self._disconnect(lost, float("inf"))
+        self._promote_replica(time.monotonic() - lagging_since)
+        self._disconnect(lost, inf)
         await asyncio.sleep(1)
-        keys = self._list_keys(lost)
+        keys = self._list_keys(self._stores[lost])
         for name in others:
             self._disconnect(name, 0)
         await self._wait_until_served(others)
         self._partitioned.clear()
-        self._disconnect(lost, self._rng.choice([0, float("inf")]))
+        self._disconnect(lost, self._rng.choice([0, inf]))
         await asyncio.sleep(10)
-        self._database.promote_replica(0)
-        self._database.cut_sessions()
+        self._promote_replica(0)
         await self._wait_until_served(others)
         assert not await self._try_read(lost), "the forked node serves"
-        assert self._list_keys(lost) == keys, "the forked copy was changed"
+        assert self._list_keys(self._stores[lost]) == keys, "the forked copy was changed"

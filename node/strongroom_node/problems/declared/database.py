@@ -8,9 +8,18 @@ DATABASE_DIVERGED: Final = ProblemType(
     "database_diverged",
     "critical",
     "The database lacks writes that a node has applied, so this node serves no requests",
-    "To keep the database, stop the nodes that do not serve, and move their local copies aside. To keep a node's copy,"
-    ' stop all nodes, and load it into new tables with "strongroom operator migrate".',
+    "First stop any former primary, and check that every node reaches the current one. To keep the database, then stop"
+    " the nodes that do not serve, move the local copies that have those writes aside, and start the nodes again. To"
+    ' keep such a copy, stop all nodes, and load it into new tables with "strongroom operator migrate".',
     Alert("StrongroomDatabaseDiverged", "the database lacks writes that a node has applied", duration="30s"),
+)
+
+DATABASE_SPLIT: Final = ProblemType(
+    "database_split",
+    "critical",
+    "This node uses another database server than the active node, so two servers accept writes",
+    "Stop the server that is not the primary, or make it read-only. Its nodes then find the primary.",
+    Alert("StrongroomDatabaseSplit", "the nodes use two database servers", duration="30s"),
 )
 
 DATABASE_FULL: Final = ProblemType(
@@ -45,6 +54,16 @@ DATABASE_LOG_REPAIRED: Final = ProblemType(
     "Rows of the database's log were missing, and this node has replaced them with a snapshot",
     "Back up the database now. Its dumps from between a restore under running nodes and this repair are unusable.",
     Alert("StrongroomDatabaseRepaired", "{{ $labels.instance }} has repaired the database: {{ $labels.code }}"),
+)
+
+DATABASE_WRITES_UNCONFIRMED: Final = ProblemType(
+    "database_writes_unconfirmed",
+    "warning",
+    "The former active node did not respond after a failover or restart of the database, so its last writes may be"
+    " missing",
+    "Keep that node's directory, and start it. If it has writes that the database lacks, it exits and says so. If its"
+    " directory is lost, check its last seconds in the audit log. Synchronous replication prevents such a loss.",
+    DATABASE_LOG_REPAIRED.alert,
 )
 
 DATABASE_ENTRIES_RESTORED: Final = ProblemType(

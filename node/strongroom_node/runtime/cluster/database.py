@@ -167,6 +167,15 @@ class DatabaseCoordination:
         """Return the kind of the last database error."""
         return str(self._log.outage_cause or "")
 
+    @property
+    def awaited_peer(self) -> str:
+        """Return the other node whose writes the database lacks."""
+        return self._log.verifier.state.awaited_peer
+
+    async def is_on_other_server(self, node_id: str) -> bool:
+        """Query a member for its database server."""
+        return await self._store.is_on_other_server(node_id)
+
     def list_incidents(self) -> Mapping[Incident, str]:
         """Return the current incidents."""
         return self._store.incidents.list_current()

@@ -172,6 +172,15 @@ class RaftCoordination:
         """Return "": there is no database."""
         return ""
 
+    @property
+    def awaited_peer(self) -> str:
+        """Return "": there is no database."""
+        return ""
+
+    async def is_on_other_server(self, node_id: str) -> bool:  # noqa: ARG002
+        """Return False."""
+        return False
+
     def list_incidents(self) -> Mapping[Incident, str]:
         """Return none."""
         return {}

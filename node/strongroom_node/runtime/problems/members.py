@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import compress
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -71,6 +72,8 @@ class MemberChecks:
         self._port_states: dict[str, tuple[str, str]] = {}
         """The states of each silent member's API port and cluster port."""
         self._probed_at = -math.inf
+        self._on_other_server: set[str] = set()
+        """The silent members that use another database server."""
 
     async def sample(self) -> None:
         """Connect to the ports of silent members. A sealed node sends no echo, and has closed only its cluster port."""
@@ -78,11 +81,17 @@ class MemberChecks:
             silent = [node_id for node_id, status in _find_statuses(self._member).items() if status is None]
             if not silent:
                 self._port_states = {}
+                self._on_other_server = set()
             elif (
                 self._port_states.keys() != set(silent) or time.monotonic() > self._probed_at + _PROBE_INTERVAL_SECONDS
             ):
                 self._probed_at = time.monotonic()
-                self._port_states = dict(zip(silent, await asyncio.gather(*map(self._probe, silent)), strict=True))
+                port_states, are_elsewhere = await asyncio.gather(
+                    asyncio.gather(*map(self._probe, silent)),
+                    asyncio.gather(*map(self._member.coordination.is_on_other_server, silent)),
+                )
+                self._port_states = dict(zip(silent, port_states, strict=True))
+                self._on_other_server = set(compress(silent, are_elsewhere))
         except StorageError:  # the check reports it
             return
 
@@ -106,7 +115,8 @@ class MemberChecks:
                 yield nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
                 continue
             if status is None:
-                yield self._report_silence(node_id)
+                is_elsewhere = node_id in self._on_other_server
+                yield database.DATABASE_SPLIT.report(node=node_id) if is_elsewhere else self._report_silence(node_id)
                 continue
             if node_id in voters and node_id not in responsive and not status.get_conditions():
                 yield nodes.NODE_LAGGING.report(node=node_id)

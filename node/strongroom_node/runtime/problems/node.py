@@ -37,6 +37,7 @@ TYPES_BY_CONDITION: Final = {
 _TYPES_BY_INCIDENT: Final = {
     Incident.DISK_FULL: database.DATABASE_FULL,
     Incident.LOGIN_REJECTED: database.DATABASE_LOGIN_REJECTED,
+    Incident.LEADER_SILENT: database.DATABASE_WRITES_UNCONFIRMED,
     Incident.ENTRIES_RESTORED: database.DATABASE_ENTRIES_RESTORED,
     Incident.LOG_INCOMPLETE: database.DATABASE_LOG_INCOMPLETE,
     Incident.LOG_REPAIRED: database.DATABASE_LOG_REPAIRED,
@@ -69,6 +70,7 @@ def check_conditions(core: Core) -> Iterator[Problem]:
         Condition.DISK_FULL: directory,
         Condition.DISK_HUNG: directory,
         Condition.DISK_LOW: directory,
+        Condition.DATABASE_DIVERGED: _locate_missing_writes(core),
     }
     yield from report_conditions(conditions, details)
     if core.clock_monitor.is_disputed:
@@ -81,6 +83,11 @@ def check_conditions(core: Core) -> Iterator[Problem]:
         yield nodes.STORE_CORRUPT.report(f"records that cannot be decrypted: {count}")
     elif isinstance(core.cluster, FileBackend) and not core.cluster.checker.last_result.is_intact:
         yield nodes.STORE_CORRUPT.report()
+
+
+def _locate_missing_writes(core: Core) -> str:
+    peer = core.cluster.coordination.awaited_peer if isinstance(core.cluster, ClusterMember) else ""
+    return f'the local copy of node "{peer}" has them' if peer else "its own local copy has them"
 
 
 def check_database(member: ClusterMember) -> Iterator[Problem]:
@@ -154,13 +161,17 @@ def check_seals(core: Core) -> Iterator[Problem]:
 
 
 def describe_public_problems(core: Core) -> dict[str, Any]:
-    """Return what `sys/health` and `sys/leader` reveal here and on the active node: no name, path or error."""
+    """Return what `sys/health` and `sys/leader` reveal here and on the active node: no path or error.
+
+    The only name is that of a node whose writes this one waits for, because no token can be checked meanwhile.
+    """
     return {"problems": [problem.describe() for problem in _list_public_problems(core)]}
 
 
 def _list_public_problems(core: Core) -> list[Problem]:
     conditions = core.store.conditions.read()
-    problems = report_conditions(conditions - {Condition.READS_FAILING}, {})
+    details = {Condition.DATABASE_DIVERGED.value: _locate_missing_writes(core)}
+    problems = report_conditions(conditions - {Condition.READS_FAILING}, details)
     if core.cluster.is_removed:
         return [nodes.NODE_REMOVED.report()]
     if not core.seal_manager.is_initialized:
