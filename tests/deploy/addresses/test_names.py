@@ -3,16 +3,14 @@
 The nodes are fakes that pass every health check. `test_moves.py` has real ones.
 """
 
-import csv
 import socketserver
 import ssl
 import threading
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
-from support.harness.clusters.balancers import BACKENDS, SERVER_NAMES, running_haproxy
+from support.harness.clusters.balancers import SERVER_NAMES, running_haproxy
 from support.harness.clusters.cluster import get_root_ca
-from support.harness.polling import wait_for
 from support.servers.hosts.name_server import FAILURES, SEARCH_DOMAIN, allocate_loopback_address, running_name_server
 
 pytestmark = pytest.mark.slow
@@ -72,40 +70,27 @@ def publish(name_server, addresses):
     return addresses
 
 
-def list_addresses(haproxy, backend):
-    """Return the address of each server that passes its check, and None for each other server."""
-    rows = csv.DictReader(haproxy.run_command(f"show stat {backend} 4 -1").splitlines())  # 4: only the servers
-    return [
-        row["addr"].removesuffix(":8200") if row["status"] == "UP" and row["check_code"] == "200" else None
-        for row in rows
-    ]
-
-
-def wait_for_addresses(haproxy, addresses):
-    wait_for(lambda: all(list_addresses(haproxy, backend) == addresses for backend in BACKENDS), haproxy.log.read_text)
-
-
 def test_haproxy_follows_new_and_swapped_addresses(name_server, start_node, start_haproxy):
     addresses = publish(name_server, [start_node() for _ in NAMES])
     haproxy = start_haproxy()
-    wait_for_addresses(haproxy, addresses)
+    haproxy.wait_for_addresses(addresses)
     first, second, third = publish(name_server, [start_node() for _ in NAMES])
-    wait_for_addresses(haproxy, [first, second, third])
+    haproxy.wait_for_addresses([first, second, third])
     for addresses in ([second, second, third], [second, first, third], [first, third, second]):
-        wait_for_addresses(haproxy, publish(name_server, addresses))
+        haproxy.wait_for_addresses(publish(name_server, addresses))
 
 
 @pytest.mark.parametrize("failure", FAILURES)
 def test_haproxy_keeps_its_nodes_while_dns_fails(name_server, start_node, start_haproxy, failure):
     addresses = publish(name_server, [start_node() for _ in NAMES])
     haproxy = start_haproxy(replacements={"resolvers dns\n": f"resolvers dns\n{SHORT_HOLDS}"})
-    wait_for_addresses(haproxy, addresses)
+    haproxy.wait_for_addresses(addresses)
     name_server.failure = failure
     name_server.wait_for_queries(NAMES[0], QUERIES_PER_LOOKUP + 2)
-    wait_for_addresses(haproxy, addresses)
+    haproxy.wait_for_addresses(addresses)
     assert "maintenance" not in haproxy.log.read_text()
     name_server.failure = ""
-    wait_for_addresses(haproxy, publish(name_server, [start_node() for _ in NAMES]))
+    haproxy.wait_for_addresses(publish(name_server, [start_node() for _ in NAMES]))
 
 
 @pytest.mark.parametrize("failure", ["timeout", "SERVFAIL", "NXDOMAIN"])
@@ -114,10 +99,10 @@ def test_haproxy_starts_while_dns_fails_and_finds_the_nodes_later(name_server, s
     name_server.failure = failure
     haproxy = start_haproxy(NAMES[0])
     name_server.wait_for_queries(NAMES[0], 2)
-    wait_for_addresses(haproxy, [None])
+    haproxy.wait_for_addresses([None])
     name_server.records[NAMES[0]] = [address]
     name_server.failure = ""
-    wait_for_addresses(haproxy, [address])
+    haproxy.wait_for_addresses([address])
 
 
 def test_haproxy_keeps_nodes_of_the_hosts_file_a_search_domain_and_an_address(name_server, start_node, start_haproxy):
@@ -127,7 +112,7 @@ def test_haproxy_keeps_nodes_of_the_hosts_file_a_search_domain_and_an_address(na
     holds = {"resolvers dns\n": f"resolvers dns\n{SHORT_HOLDS}"}
     haproxy = start_haproxy("one.example.com", "two", addresses[2], replacements=holds)
     name_server.wait_for_queries("two", QUERIES_PER_LOOKUP + 2)
-    wait_for_addresses(haproxy, addresses)
+    haproxy.wait_for_addresses(addresses)
     assert "maintenance" not in haproxy.log.read_text()
 
 
@@ -135,7 +120,7 @@ def test_haproxy_uses_the_hosts_file_if_resolv_conf_is_empty(name_server, start_
     addresses = [start_node() for _ in NAMES]
     name_server.write_hosts_file(dict(zip(NAMES, addresses, strict=True)))
     name_server.resolv_conf.write_text("")
-    wait_for_addresses(start_haproxy(), addresses)
+    start_haproxy().wait_for_addresses(addresses)
 
 
 def test_dns_overrides_the_hosts_file_except_for_a_server_with_an_address(name_server, start_node, start_haproxy):
@@ -143,7 +128,7 @@ def test_dns_overrides_the_hosts_file_except_for_a_server_with_an_address(name_s
     name_server.write_hosts_file({NAMES[0]: hosts_address})
     dns_address = start_node()
     name_server.records[NAMES[0]] = [dns_address]
-    wait_for_addresses(start_haproxy(NAMES[0], hosts_address), [dns_address, hosts_address])
+    start_haproxy(NAMES[0], hosts_address).wait_for_addresses([dns_address, hosts_address])
 
 
 def test_haproxy_prefers_ipv4_and_follows_a_name_that_has_only_ipv6(name_server, start_node, start_haproxy):
@@ -152,4 +137,4 @@ def test_haproxy_prefers_ipv4_and_follows_a_name_that_has_only_ipv6(name_server,
     mapped_address = f"::ffff:{start_node()}"  # loopback has only one IPv6 address of its own
     ipv4_address = start_node()
     name_server.records |= {NAMES[0]: [mapped_address, ipv4_address], NAMES[1]: [mapped_address]}
-    wait_for_addresses(haproxy, [ipv4_address, f"[{mapped_address}]", addresses[2]])
+    haproxy.wait_for_addresses([ipv4_address, f"[{mapped_address}]", addresses[2]])

@@ -1,5 +1,6 @@
 """HAProxy and nginx with the files of `deploy/balancers`. Only their addresses are replaced."""
 
+import csv
 import re
 import socket
 import subprocess
@@ -46,6 +47,17 @@ class HAProxy(Balancer):
         with socket.create_connection(("127.0.0.1", self.admin_port)) as connection, connection.makefile() as output:
             connection.sendall(f"{command}\n".encode())
             return output.read().strip()
+
+    def wait_for_addresses(self, addresses: Sequence[str | None]) -> None:
+        """Wait until the servers of both backends pass their checks at these IP addresses. None is a server that fails."""
+        wait_for(lambda: all(self._list_addresses(name) == list(addresses) for name in BACKENDS), self.log.read_text)
+
+    def _list_addresses(self, backend: str) -> list[str | None]:
+        rows = csv.DictReader(self.run_command(f"show stat {backend} 4 -1").splitlines())  # 4: only the servers
+        return [
+            row["addr"].rpartition(":")[0] if row["status"] == "UP" and row["check_code"] == "200" else None
+            for row in rows
+        ]
 
     def _change_servers(self, command: str, server_names: Sequence[str]) -> None:
         servers = [f"{backend}/{name}" for backend in reversed(BACKENDS) for name in server_names or self.server_names]
