@@ -1,35 +1,54 @@
-"""HAProxy follows the names of the nodes, and keeps a node whose name DNS does not resolve.
+"""HAProxy follows the names of the nodes, and keeps a node whose name DNS does not resolve. nginx needs a reload.
 
 The nodes are fakes that pass every health check. `test_moves.py` has real ones.
 """
 
+import http.client
+import os
+import signal
+import socket
 import socketserver
 import ssl
 import threading
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 
 import pytest
-from support.harness.clusters.balancers import SERVER_NAMES, running_haproxy
+from support.harness.clusters.balancers import SERVER_NAMES, running_haproxy, running_nginx
 from support.harness.clusters.cluster import get_root_ca
+from support.harness.polling import wait_for
+from support.servers.debian import PROJECT
 from support.servers.hosts.name_server import FAILURES, SEARCH_DOMAIN, allocate_loopback_address, running_name_server
 
 pytestmark = pytest.mark.slow
 
 NAMES = [f"{name}.example.com" for name in SERVER_NAMES]
 PROXY_HEADER_BYTES = 16  # of version 2, whose last two give the length of the rest
+TLS_HANDSHAKE = b"\x16"
 # By default, HAProxy removes a server at the first failed lookup that is 30 seconds after the last valid response.
 SHORT_HOLDS = "".join(f"    hold {status} 1ms\n" for status in ("nx", "refused", "timeout", "other"))
 QUERIES_PER_LOOKUP = 6  # by default, three attempts with A and AAAA
 
 
 class HealthyNode(socketserver.BaseRequestHandler):
+    """Skips the PROXY header, and responds with its own address, with or without TLS."""
+
     def handle(self):
         with suppress(OSError):
-            header = self.request.recv(PROXY_HEADER_BYTES)
-            self.request.recv(int.from_bytes(header[-2:]))
-            with self.server.context.wrap_socket(self.request, server_side=True) as connection:
+            self._skip_proxy_header()
+            is_tls = self.request.recv(1, socket.MSG_PEEK) == TLS_HANDSHAKE
+            context = self.server.context
+            with context.wrap_socket(self.request, server_side=True) if is_tls else self.request as connection:
                 connection.recv(4096)
-                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+                address = self.server.server_address[0]
+                connection.sendall(f"HTTP/1.1 200 OK\r\nContent-Length: {len(address)}\r\n\r\n{address}".encode())
+
+    def _skip_proxy_header(self):
+        with self.request.makefile("rb", buffering=0) as stream:
+            header = stream.read(PROXY_HEADER_BYTES)
+            if header.startswith(b"PROXY"):
+                stream.readline()
+            else:
+                stream.read(int.from_bytes(header[-2:]))
 
 
 @contextmanager
@@ -87,8 +106,8 @@ def test_haproxy_keeps_its_nodes_while_dns_fails(name_server, start_node, start_
     haproxy.wait_for_addresses(addresses)
     name_server.failure = failure
     name_server.wait_for_queries(NAMES[0], QUERIES_PER_LOOKUP + 2)
-    haproxy.wait_for_addresses(addresses)
     assert "maintenance" not in haproxy.log.read_text()
+    haproxy.wait_for_addresses(addresses)
     name_server.failure = ""
     haproxy.wait_for_addresses(publish(name_server, [start_node() for _ in NAMES]))
 
@@ -112,8 +131,8 @@ def test_haproxy_keeps_nodes_of_the_hosts_file_a_search_domain_and_an_address(na
     holds = {"resolvers dns\n": f"resolvers dns\n{SHORT_HOLDS}"}
     haproxy = start_haproxy("one.example.com", "two", addresses[2], replacements=holds)
     name_server.wait_for_queries("two", QUERIES_PER_LOOKUP + 2)
-    haproxy.wait_for_addresses(addresses)
     assert "maintenance" not in haproxy.log.read_text()
+    haproxy.wait_for_addresses(addresses)
 
 
 def test_haproxy_uses_the_hosts_file_if_resolv_conf_is_empty(name_server, start_node, start_haproxy):
@@ -138,3 +157,42 @@ def test_haproxy_prefers_ipv4_and_follows_a_name_that_has_only_ipv6(name_server,
     ipv4_address = start_node()
     name_server.records |= {NAMES[0]: [mapped_address, ipv4_address], NAMES[1]: [mapped_address]}
     haproxy.wait_for_addresses([ipv4_address, f"[{mapped_address}]", addresses[2]])
+
+
+def test_compose_haproxy_follows_its_containers_and_keeps_them_while_dns_fails(name_server, start_node, start_haproxy):
+    replacements = {"127.0.0.11:53\n": f"{name_server.address}:53\n{SHORT_HOLDS}"}
+    haproxy = start_haproxy(configuration=PROJECT / "deploy/compose/config/haproxy.cfg", replacements=replacements)
+    for failure in ("SERVFAIL", "timeout"):
+        addresses = [start_node() for _ in SERVER_NAMES]
+        name_server.records = {name: [address] for name, address in zip(SERVER_NAMES, addresses, strict=True)}
+        name_server.failure = ""
+        haproxy.wait_for_addresses(addresses)
+        name_server.failure = failure
+        name_server.wait_for_queries("one", QUERIES_PER_LOOKUP + 2)
+        assert "going DOWN for maintenance" not in haproxy.log.read_text()
+        haproxy.wait_for_addresses(addresses)
+
+
+def list_reached_nodes(nginx):
+    addresses = set()
+    for _ in range(2 * len(NAMES)):
+        with closing(http.client.HTTPConnection("127.0.0.1", nginx.port)) as connection:
+            connection.request("GET", "/")
+            addresses.add(connection.getresponse().read().decode())
+    return addresses
+
+
+def test_nginx_follows_names_at_a_reload_and_keeps_its_nodes_if_that_fails(tmp_path, name_server, start_node):
+    old_addresses = publish(name_server, [start_node() for _ in NAMES])
+    endpoints = [f"{name}:8200" for name in NAMES]
+    with running_nginx(tmp_path, endpoints, endpoints, prefix=name_server.prefix) as nginx:
+        assert list_reached_nodes(nginx) == set(old_addresses)
+        pid = int((tmp_path / "nginx.pid").read_text())
+        new_addresses = publish(name_server, [start_node() for _ in NAMES])
+        name_server.failure = "SERVFAIL"
+        os.kill(pid, signal.SIGHUP)
+        wait_for(lambda: "host not found in upstream" in nginx.log.read_text(), nginx.log.read_text)
+        assert list_reached_nodes(nginx) == set(old_addresses)
+        name_server.failure = ""
+        os.kill(pid, signal.SIGHUP)
+        wait_for(lambda: list_reached_nodes(nginx) == set(new_addresses), nginx.log.read_text)

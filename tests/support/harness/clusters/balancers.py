@@ -103,6 +103,7 @@ def running_nginx(
     second_endpoints: Sequence[str] = (),
     *,
     configuration: Path = NGINX_CONFIGURATION,
+    prefix: Sequence[str] = (),
 ) -> Iterator[Balancer]:
     """Run nginx. The endpoints are the `host:port` of each node's first listener, and of its listener for nginx."""
     balancer, nginx = Balancer(directory / "nginx.log"), package("nginx")
@@ -113,9 +114,9 @@ def running_nginx(
     }
     file = directory / "nginx.conf"
     file.write_text(_replace_all(configuration.read_text(), replacements))
-    prefix = nginx.path("/usr/share/nginx")  # the default of Debian's build
-    options = ["-p", prefix, "-e", "stderr", "-c", file, "-g", f"daemon off; pid {directory}/nginx.pid;"]
-    with _running(balancer, [nginx.program, *options], nginx.environment):
+    home = nginx.path("/usr/share/nginx")  # the default of Debian's build
+    options = ["-p", home, "-e", "stderr", "-c", file, "-g", f"daemon off; pid {directory}/nginx.pid;"]
+    with _running(balancer, [*prefix, nginx.program, *options], nginx.environment):
         yield balancer
 
 
