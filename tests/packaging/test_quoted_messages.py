@@ -19,6 +19,8 @@ PACKAGES = (
 )
 PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown mv nc sh docker kubectl helm promtool await async"
 FOREIGN_MESSAGES = {
+    "changed its IP": "HAProxy",
+    "host not found in upstream": "nginx",
     "Hostname mismatch": "OpenSSL",
     "SSL handshake failure": "HAProxy",
     "Access denied": "MySQL",
