@@ -38,7 +38,7 @@ DATABASE_ACTIONS = ("synchronous-failover", "lagging-failover", "dump")
 """No fault starts during an action, so the node that wrote the entries that a failover loses is still running."""
 QUORUM_ACTIONS = ("step-down", "rotate-keys", "rekey", "restore", "add-node", "stop-safe-node", *DATABASE_ACTIONS)
 """Actions that must succeed during the outage of one node. The others need or restart every node."""
-POSTGRESQL_ACTIONS = ("pooled-switchover",)
+POSTGRESQL_ACTIONS = ("returning-primary", "pooled-switchover")
 """These need a URL with both servers. A node on MySQL has one address, and makes no choice."""
 ACTIONS = (
     *QUORUM_ACTIONS,

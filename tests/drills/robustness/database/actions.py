@@ -30,6 +30,10 @@ class DatabaseActions(Actions):
         self._site.database.rebuild_replica()
 
     def run_lagging_failover(self, _node: Node) -> None:
+        self._fail_over_to_lagging_replica()
+        self._site.database.rebuild_replica()
+
+    def _fail_over_to_lagging_replica(self) -> None:
         """Crash the primary, and promote a replica that lacks acknowledged writes, including a revocation."""
         site = self._site
         record = self._record
@@ -56,7 +60,6 @@ class DatabaseActions(Actions):
             site.wait(partial(self._traffic.observe, site.endpoints[node.name], fact), f"{node.name} reads {fact.name}")
         model.check_facts(record)
         site.wait(partial(self._is_restoration_listed, time.monotonic()), f"the warning {RESTORED_PROBLEM} is listed")
-        site.database.rebuild_replica()
 
     def run_dump(self, _node: Node) -> None:
         """Dump the database under load, and test all earlier facts on an empty node that has only the dump."""
@@ -95,6 +98,17 @@ class DatabaseActions(Actions):
 
 class PostgresActions(DatabaseActions):
     _site: PostgresSite
+
+    def run_returning_primary(self, _node: Node) -> None:
+        """After a failover, start the former primary as it was: writable, and waiting for no standby."""
+        site = self._site
+        self._fail_over_to_lagging_replica()
+        site.database.replica.start()
+        site.database.list_replica_first()
+        site.storage = site.database.format_stanza()
+        for node in site:
+            self._restart_and_write(node)
+        site.database.rebuild_replica()
 
     def run_start_poolers(self, _node: Node) -> None:
         self._site.database.start_poolers()

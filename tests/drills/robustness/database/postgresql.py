@@ -98,6 +98,10 @@ class ReplicatedPostgres(ReplicatedDatabase):
         names = _query(self.primary, f"SELECT application_name FROM pg_stat_activity WHERE usename = '{USER}'")
         return Counter(name.removeprefix("strongroom ") for name in names)
 
+    def list_replica_first(self) -> None:
+        """Change the order of the servers in later stanzas."""
+        self._ports = {server: self._ports[server] for server in (self.replica, self.primary)}
+
     def start_poolers(self) -> None:
         """Put a PgBouncer in session mode in front of each server, and close the nodes' direct connections."""
         for server, port in self._ports.items():
