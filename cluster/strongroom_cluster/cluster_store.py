@@ -63,6 +63,11 @@ class ClusterStore(ABC):
         return self._files.store_directory.repair_count
 
     @property
+    def had_unclean_exit(self) -> bool:
+        """Return whether the previous process was killed, crashed or had a storage failure."""
+        return self._files.store_directory.had_unclean_exit
+
+    @property
     def directory(self) -> Path:
         """Return the storage directory."""
         return self._files.store_directory.path

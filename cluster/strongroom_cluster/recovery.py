@@ -53,6 +53,9 @@ class StateMarker:
         return self.is_clean or (self.boot == boot_id and bool(boot_id))
 
 
+_UNREADABLE_MARKER: Final = StateMarker("", is_clean=False)
+
+
 class StoreSource(Enum):
     """Where the live store comes from."""
 
@@ -110,6 +113,9 @@ class StoreDirectory:
         self.repair_count = 0
         """How many corrupt files this process has replaced without other nodes."""
         self._lock = self._acquire_lock()
+        marker = self._load_marker()
+        self.had_unclean_exit = marker is not None and not marker.is_clean
+        """Whether the previous process was killed, crashed or had a storage failure."""
 
     def _acquire_lock(self) -> int:
         descriptor = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -163,15 +169,9 @@ class StoreDirectory:
 
     def read_marker(self) -> StateMarker | None:
         """Read the last process's marker, or return None if there is none. Raises StoreCorrupt for a newer format."""
-        try:
-            stored = json.loads((self.path / "state").read_bytes())
-            marker = StateMarker(
-                str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]), bool(stored.get("has_digests"))
-            )
-        except FileNotFoundError:
-            return None
-        except (OSError, ValueError, KeyError, TypeError):
-            return StateMarker("", is_clean=False)
+        marker = self._load_marker()
+        if marker is None or marker is _UNREADABLE_MARKER:
+            return marker
         if marker.format > LATEST_FORMAT:
             raise StoreCorrupt(
                 f"{self.path} has format {marker.format}; this version supports {LATEST_FORMAT}: use a newer version"
@@ -179,6 +179,17 @@ class StoreDirectory:
         self.format = marker.format
         self.has_digests = marker.has_digests
         return marker
+
+    def _load_marker(self) -> StateMarker | None:
+        try:
+            stored = json.loads((self.path / "state").read_bytes())
+            return StateMarker(
+                str(stored["boot"]), bool(stored["is_clean"]), int(stored["format"]), bool(stored.get("has_digests"))
+            )
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError):
+            return _UNREADABLE_MARKER
 
     def write_state_marker(self, *, is_clean: bool) -> None:
         """Durably record whether the live store is synced and closed."""

@@ -75,6 +75,10 @@ groups:
         for: 1m
         labels: {severity: critical, origin: problems}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomDuplicateNode.md}
+      - alert: StrongroomNodeRestarting
+        expr: vault_problems{code=~"node_restarting"} > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} keeps restarting", runbook: runbooks/StrongroomNodeRestarting.md}
       - alert: StrongroomNodeDown
         expr: up{job="strongroom"} == 0
         for: 1m

@@ -449,6 +449,15 @@ tests:
             exp_annotations: {summary: "the database lacks writes that a node has applied", runbook: runbooks/StrongroomDatabaseDiverged.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_restarting", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomNodeRestarting
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "node_restarting", severity: warning}
+            exp_annotations: {summary: "one:8200 keeps restarting", runbook: runbooks/StrongroomNodeRestarting.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_split", severity="critical"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import socket
 import ssl
 from collections import deque
@@ -44,6 +45,12 @@ IN_FLIGHT_BYTES_MAX: Final = 64 << 20
 WAITING_REQUESTS_MAX: Final = 4096
 
 
+def _describe_dial_error(error: BaseException) -> str:
+    if isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and error.errno:
+        return os.strerror(error.errno)  # asyncio's own text lacks the cause
+    return str(error) or ("timeout" if isinstance(error, TimeoutError) else "the connection was closed")
+
+
 class ForwardSender:
     """Holds one connection (a *link*) to each node that it sends to. Use it on one event loop only."""
 
@@ -61,6 +68,8 @@ class ForwardSender:
         self.unreachable_peers: set[str] = set()
         """The peers to which no link can be opened. A peer that only responds slowly is not among them."""
         self._unreachable_hosts: set[str] = set()  # those of them whose host does not even refuse the connection
+        self.dial_errors: dict[str, str] = {}
+        """Why the latest dial of each peer failed."""
         self._is_closed = False
         if credentials is not None:
             self.apply_credentials(credentials)
@@ -184,6 +193,7 @@ class ForwardSender:
     def _record_dial(self, peer: str, error: BaseException | None) -> None:
         now = asyncio.get_running_loop().time()
         self._unreachable_hosts.discard(peer)
+        self.dial_errors[peer] = "" if error is None else _describe_dial_error(error)
         if error is None or any(link.peer == peer and link.is_usable for link in self._links.values()):
             self._failing_since.pop(peer, None)
             self.unreachable_peers.discard(peer)

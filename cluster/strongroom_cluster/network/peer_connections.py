@@ -184,6 +184,10 @@ class PeerConnections:
         """Return whether this node keeps failing to connect to the leader."""
         return self._outgoing is not None and leader in self._outgoing.unreachable_peers
 
+    def find_dial_error(self, peer: str) -> str:
+        """Return why this node's latest attempt to connect to a peer failed, or ""."""
+        return "" if self._outgoing is None else self._outgoing.dial_errors.get(peer, "")
+
     def is_partitioned(self, peers: Collection[str]) -> bool:
         """Return whether several peers' hosts are unreachable, and no peer is connected in either direction."""
         return (

@@ -9,6 +9,7 @@ from strongroom_node.ha.clock.node_clock import NodeClock
 from strongroom_node.quotas.bucket import RateLimitBuckets
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.response import ChunkedBody
+from strongroom_node.telemetry.last_error import LoggedError
 from strongroom_node.telemetry.metrics import Metrics
 
 
@@ -44,6 +45,7 @@ class HostServices:
     """Returns why a joining node would reject this node's certificate, or ""."""
     list_reload_errors: Callable[[], Iterable[str]] = tuple
     """Returns what the latest reload could not apply."""
+    get_last_error: Callable[[], LoggedError | None] = lambda: None
     is_log_blocked: Callable[[], bool] = bool
     get_log_levels: Callable[[], dict[str, str]] = dict
     set_log_level: Callable[[str, str], None] = _ignore_log_level

@@ -254,6 +254,7 @@ class ServerNode:
             list_certificates=lambda: iter_certificates(self.listeners),
             get_certificate_error=lambda: self._certificate_trust.error,
             list_reload_errors=lambda: [_RELOADED_PARTS[key] for key in self.reload_problems if key != "restart"],
+            get_last_error=lambda: self._log.last_error,
             is_log_blocked=lambda: self._log.output.is_blocked,
             get_log_levels=self._log.levels,
             set_log_level=self._set_log_level,

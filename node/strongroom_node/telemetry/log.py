@@ -14,6 +14,7 @@ from typing import Any, Final, TextIO
 import structlog
 
 from strongroom_node.process.journal import add_priority, is_journal
+from strongroom_node.telemetry.last_error import LoggedError, select_error
 from strongroom_node.telemetry.log_file import LogFile, resolve_log_path
 from strongroom_node.telemetry.log_format import FORMATS, LogMessage, format_exception
 
@@ -183,6 +184,8 @@ class ServerLog:
         self._get_tenant_id = get_tenant_id
         stream = sys.stderr if stream is None else stream
         self.output = LogOutput(stream)
+        self.last_error: LoggedError | None = None
+        """Excludes the messages of libraries, which are no constants."""
         self._reported_lines_lost = 0
         self._is_journal = is_journal(stream)
         self._now = now
@@ -331,7 +334,7 @@ class ServerLog:
                 return
             error = context.get("exception")
             fields = {} if error is None else {"trace": format_exception(error)}
-            self.write("error", "server", "unhandled failure in the event loop", fields)
+            self._write_own("error", "server", "unhandled failure in the event loop", fields)
 
         loop.set_exception_handler(handle)
 
@@ -339,8 +342,13 @@ class ServerLog:
         named_log: _NamedLog = logger
         if (namespace_id := self._get_tenant_id()) and not named_log.name.startswith(_NODE_LOGGERS):
             fields.setdefault("namespace", namespace_id)  # a mount's path alone does not identify the namespace
-        self.write(method, named_log.name, str(fields.pop(_EVENT_KEY, "")), fields)
+        self._write_own(method, named_log.name, str(fields.pop(_EVENT_KEY, "")), fields)
         raise structlog.DropEvent
+
+    def _write_own(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
+        if level == "error":
+            self.last_error = select_error(self.last_error, event, fields, time.monotonic())
+        self.write(level, name, event, fields)
 
 
 def _is_orphaned_handshake(context: dict[str, Any]) -> bool:

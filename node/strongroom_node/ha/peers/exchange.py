@@ -21,6 +21,7 @@ PROBE_ROUND_TRIPS: Final = 8
 PROBE_SECONDS_MAX: Final = 0.6
 """The limits of one sample. A loss of 15 % of the packets delays 28 % of single round trips, but 93 % of eight."""
 
+_LAST_ROUND_SECONDS: Final = 0.3  # a silent peer delays the shutdown by this
 _HEADER: Final = {KIND_FIELD: EXCHANGE_KIND}
 
 
@@ -35,6 +36,11 @@ class Participant:
     @property
     def has_healthy_majority(self) -> bool:
         """Return whether most voters stay in service without this node."""
+        return False
+
+    @property
+    def has_last_words(self) -> bool:
+        """Return whether a report would quote a problem or an error."""
         return False
 
     def describe_slowness(self, _node_id: str) -> str:
@@ -104,6 +110,13 @@ class PeerExchange:
             for node_id, send in self._peers.items():
                 group.create_task(self._sample_peer(node_id, send))
         await self._clocks.apply_readings(self._peers, has_quorum=has_quorum)
+
+    async def send_last_words(self) -> None:
+        """Start the last round at once if this node has something to report, because it may exit before the next."""
+        if self.participant.has_last_words:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LAST_ROUND_SECONDS):
+                    await asyncio.gather(*(self._sample_peer(*peer) for peer in self._peers.items()))
 
     def handle_query(self, node_id: str, payload: bytes) -> bytes:
         """Return the response to a peer's query."""

@@ -11,6 +11,20 @@ EXCHANGE_KIND: Final = "clock"
 """The name under which 0.7.0 responds. It sends empty queries, and ignores the content of ours."""
 
 
+class Quote(Struct, frozen=True):
+    """A problem or an error of the sender, and how long before the report it last applied."""
+
+    text: str
+    age_seconds: int
+
+
+class Restarts(Struct, frozen=True):
+    """How often the sender has recently seen the receiver restart, and the last error of its previous run."""
+
+    count: int
+    last_error: str = ""
+
+
 class PeerReport(Struct, frozen=True, omit_defaults=True):
     """A node's state, in a query and in its response. Times are Unix seconds. 0.7.0 has the first four fields."""
 
@@ -28,6 +42,12 @@ class PeerReport(Struct, frozen=True, omit_defaults=True):
     is_echo_accepted: bool = False
     has_suspect: bool = False
     """Whether it has itself seen a late response recently."""
+    last_problem: Quote | None = None
+    last_error: Quote | None = None
+    run_id: str = ""
+    """Random for each start of the server, and only in its first reports."""
+    receiver_restarts: Restarts | None = None
+    """Only if the receiver keeps restarting."""
 
 
 _decode = msgpack.Decoder(PeerReport).decode

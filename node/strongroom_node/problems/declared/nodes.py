@@ -103,6 +103,16 @@ CLUSTER_CONFLICT: Final = ProblemType(
     DUPLICATE_NODE.alert,
 )
 
+NODE_RESTARTING: Final = ProblemType(
+    "node_restarting",
+    "warning",
+    "The node has restarted {count} times within ten minutes, and its previous run {ending}",
+    'On its host, "journalctl -u strongroom" as root shows why each run ended. After an unclean end without an error,'
+    " check its memory limit and its liveness probe.",
+    Alert("StrongroomNodeRestarting", "{{ $labels.instance }} keeps restarting"),
+    threshold=3,
+)
+
 NODE_UNREACHABLE: Final = ProblemType(
     "node_unreachable",
     "warning",

@@ -1,5 +1,6 @@
 """A member's part in the peer exchange: its report, its votes on slowness, and its own condition `slow`."""
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from math import inf
 from typing import Final, Protocol
@@ -12,15 +13,21 @@ from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_cluster.health.slowness import Pace, SlowCondition, SlownessJudge, count_votes
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, StatusTracker
 from strongroom_node.ha.peers.exchange import INTERVAL_SECONDS, Participant
+from strongroom_node.ha.peers.last_words import RestartHistory, build_quote, select_cause
 from strongroom_node.ha.peers.pace import PaceMeter
-from strongroom_node.ha.peers.report import PeerReport
+from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
+from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.cluster.coordination import Coordination
+from strongroom_node.telemetry.last_error import LoggedError
+from strongroom_storage.crypto.entropy import random_bytes
 from strongroom_storage.errors import StorageError
 
 _log = structlog.get_logger("core.ha")
 
 VOTE_TTL_SECONDS: Final = 15.0
 """How long a vote counts, and how long a slow node may be silent. Its messages can take several seconds."""
+
+_RUN_ID_SECONDS: Final = 30.0  # enough for every reachable peer to get a report
 
 
 class Member(Protocol):
@@ -38,7 +45,7 @@ class Member(Protocol):
 
 
 class MemberParticipant(Participant):
-    """Feeds the member's view of its peers. Both functions return seconds."""
+    """Feeds the member's view of its peers. `measure_sync` and `monotonic` return seconds."""
 
     def __init__(
         self,
@@ -47,6 +54,8 @@ class MemberParticipant(Participant):
         *,
         measure_sync: Callable[[], float],
         monotonic: Callable[[], float],
+        list_problems: Callable[[], Sequence[Problem]] = tuple,
+        get_last_error: Callable[[], LoggedError | None] = lambda: None,
     ) -> None:
         self._member = member
         self._store = member.store
@@ -59,6 +68,12 @@ class MemberParticipant(Participant):
         self._judge = SlownessJudge()
         self._condition = SlowCondition()
         self._echo_sent_at = self._echo_accepted_at = -inf
+        self._list_problems = list_problems
+        self._get_last_error = get_last_error
+        self._last_problem = ("", -inf)  # its summary, and when it was last listed
+        self._run_id = random_bytes(8).hex()
+        self._run_id_until = inf
+        self._peer_restarts: defaultdict[str, RestartHistory] = defaultdict(RestartHistory)
         member.store.conditions.add_detector(Condition.SLOW, lambda: self._condition.is_present)
 
     def reset(self) -> None:
@@ -76,7 +91,7 @@ class MemberParticipant(Participant):
 
     def build_query(self, node_id: str, times: tuple[float, float | None]) -> PeerReport:
         """Return this node's report, with an echo if one is due."""
-        report = self._build_report(times)
+        report = self._build_report(node_id, times)
         now = self._monotonic()
         if node_id != self._store.log.leader or now - self._echo_sent_at < ECHO_INTERVAL_SECONDS - INTERVAL_SECONDS / 2:
             return report
@@ -86,20 +101,28 @@ class MemberParticipant(Participant):
     def handle_query(self, node_id: str, query: PeerReport | None, times: tuple[float, float | None]) -> PeerReport:
         """Record a peer's report and echo, and return this node's report."""
         if query is None:
-            return self._build_report(times)
-        self._statuses.record_report(node_id, query)
+            return self._build_report(node_id, times)
+        self._record_report(node_id, query)
         is_echo_accepted = bool(query.echo) and self._member.accept_echo(node_id, query.echo)
-        return replace(self._build_report(times), is_echo_accepted=is_echo_accepted)
+        return replace(self._build_report(node_id, times), is_echo_accepted=is_echo_accepted)
 
     def record_response(self, node_id: str, report: PeerReport) -> None:
         """Record a peer's report."""
-        self._statuses.record_report(node_id, report)
+        self._record_report(node_id, report)
         if report.is_echo_accepted:
             self._echo_accepted_at = self._monotonic()
 
-    def _build_report(self, times: tuple[float, float | None]) -> PeerReport:
+    def _record_report(self, node_id: str, report: PeerReport) -> None:
+        if report.run_id:
+            self._peer_restarts[node_id].record(report, self.find_last_report(node_id), self._monotonic())
+        self._statuses.record_report(node_id, report)
+
+    def _build_report(self, node_id: str, times: tuple[float, float | None]) -> PeerReport:
         conditions = self._store.conditions.read()
         log = self._store.log
+        now = self._monotonic()
+        self._run_id_until = min(self._run_id_until, now + _RUN_ID_SECONDS)
+        restarts = self._peer_restarts.get(node_id)
         return PeerReport(
             *times,
             # A non-voter cannot take over, so it must not take all voters out of service.
@@ -110,7 +133,39 @@ class MemberParticipant(Participant):
             pace=self._pace,
             slow_peers=self._list_votes(conditions),
             has_suspect=self._judge.has_suspect,
+            last_problem=self._quote_problem(now),
+            last_error=self._quote_error(now),
+            run_id=self._run_id if now < self._run_id_until else "",
+            receiver_restarts=None if restarts is None else restarts.describe(now),
         )
+
+    # --- last words
+
+    @property
+    def has_last_words(self) -> bool:
+        """Return whether a report would quote a problem or an error."""
+        now = self._monotonic()
+        return bool(self._quote_problem(now) or self._quote_error(now))
+
+    def _quote_problem(self, now: float) -> Quote | None:
+        """Remember the problem, because a stopping node clears its list."""
+        if (problems := self._list_problems()) and (summary := select_cause(problems)):
+            self._last_problem = (summary, now)
+        summary, listed_at = self._last_problem
+        return build_quote(summary, now - listed_at) if summary else None
+
+    def _quote_error(self, now: float) -> Quote | None:
+        error = self._get_last_error()
+        return None if error is None else build_quote(error.summary, now - error.logged_at)
+
+    def find_last_report(self, node_id: str) -> PeerReport | None:
+        """Return a peer's latest report, however old."""
+        return self._statuses.list_reports(inf).get(node_id)
+
+    def find_own_restarts(self) -> Restarts | None:
+        """Return this node's recent restarts, according to the peer that has seen the most."""
+        seen = [report.receiver_restarts for report in self._statuses.list_reports().values()]
+        return max(filter(None, seen), key=lambda restarts: restarts.count, default=None)
 
     # --- slowness
 

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
-from strongroom_cluster.tls.dial import dial_peer
+from strongroom_cluster.tls.dial import dial_peer, resolve_host
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import database, nodes
@@ -21,6 +21,7 @@ from strongroom_node.problems.monitor import CHECK_INTERVAL_SECONDS, SAMPLE_TIME
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.problems.node import report_conditions
+from strongroom_node.runtime.problems.silence import explain_silence
 from strongroom_storage.errors import StorageError
 
 SILENCE_SECONDS: Final = 3 * ECHO_INTERVAL_SECONDS
@@ -72,6 +73,8 @@ class MemberChecks:
         self._port_states: dict[str, tuple[str, str]] = {}
         """The states of each silent member's API port and cluster port."""
         self._probed_at = -math.inf
+        self._ips: dict[str, list[str]] = {}
+        """The addresses of each silent member's host."""
         self._on_other_server: set[str] = set()
         """The silent members that use another database server."""
 
@@ -86,14 +89,24 @@ class MemberChecks:
                 self._port_states.keys() != set(silent) or time.monotonic() > self._probed_at + _PROBE_INTERVAL_SECONDS
             ):
                 self._probed_at = time.monotonic()
-                port_states, are_elsewhere = await asyncio.gather(
+                port_states, ips, are_elsewhere = await asyncio.gather(
                     asyncio.gather(*map(self._probe, silent)),
+                    asyncio.gather(*map(self._resolve, silent)),
                     asyncio.gather(*map(self._member.coordination.is_on_other_server, silent)),
                 )
                 self._port_states = dict(zip(silent, port_states, strict=True))
+                self._ips = dict(zip(silent, ips, strict=True))
                 self._on_other_server = set(compress(silent, are_elsewhere))
         except StorageError:  # the check reports it
             return
+
+    async def _resolve(self, node_id: str) -> list[str]:
+        host = self._member.coordination.list_addresses().get(node_id, "").rpartition(":")[0]
+        try:
+            async with asyncio.timeout(SAMPLE_TIMEOUT_SECONDS):
+                return await resolve_host(host.strip("[]"))
+        except OSError:
+            return []
 
     async def _probe(self, node_id: str) -> tuple[str, str]:
         records = self._member.node_records.all()
@@ -115,8 +128,7 @@ class MemberChecks:
                 yield nodes.NODE_SLOW.report(member.participant.describe_slowness(node_id), node=node_id)
                 continue
             if status is None:
-                is_elsewhere = node_id in self._on_other_server
-                yield database.DATABASE_SPLIT.report(node=node_id) if is_elsewhere else self._report_silence(node_id)
+                yield self._explain_silence(node_id)
                 continue
             if node_id in voters and node_id not in responsive and not status.get_conditions():
                 yield nodes.NODE_LAGGING.report(node=node_id)
@@ -132,6 +144,20 @@ class MemberChecks:
             yield nodes.NO_FAILURE_TOLERANCE.report(
                 f"{len(find_connected_group(healthy))} of {len(voters)} voters healthy and connected"
             )
+
+    def _explain_silence(self, node_id: str) -> Problem:
+        if node_id in self._on_other_server:
+            return database.DATABASE_SPLIT.report(node=node_id)
+        problem = self._report_silence(node_id)
+        if problem.code not in {nodes.NODE_UNREACHABLE.code, nodes.NODE_SEALED.code}:
+            return problem
+        connections = self._member.store.peer_connections
+        return explain_silence(
+            problem,
+            self._member.participant.find_last_report(node_id),
+            connections.find_dial_error(node_id),
+            is_stalling=connections.rejection_log.has_stalled_handshakes(self._ips.get(node_id, ()), time.monotonic()),
+        )
 
     def _report_silence(self, node_id: str) -> Problem:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)

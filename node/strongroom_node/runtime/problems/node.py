@@ -97,6 +97,16 @@ def check_database(member: ClusterMember) -> Iterator[Problem]:
             yield _TYPES_BY_INCIDENT[incident].report(detail)
 
 
+def check_restarts(member: ClusterMember) -> Iterator[Problem]:
+    """Report that this node keeps restarting, which only its peers remember."""
+    if restarts := member.participant.find_own_restarts():
+        yield nodes.NODE_RESTARTING.report(
+            restarts.last_error,
+            count=restarts.count,
+            ending="did not end cleanly" if member.store.had_unclean_exit else "ended cleanly",
+        )
+
+
 def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], str]) -> Iterator[Problem]:
     """Report the devices that this node cannot write to, or does not have."""
     for delivery in core.audit_manager.deliveries:

@@ -54,6 +54,7 @@ def register_checks(core: Core) -> None:
         cluster.samplers.append(members.sample)
         cluster.checks["the members"] = members.check
         core.node_problems.checks["the database"] = partial(node.check_database, core.cluster)
+        core.node_problems.checks["the restarts"] = partial(node.check_restarts, core.cluster)
         cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)
         local_snapshots = backups.LocalSnapshotCheck(core, core.cluster.snapshot_services)
         core.node_problems.samplers.append(local_snapshots.sample)

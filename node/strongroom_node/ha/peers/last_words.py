@@ -1,0 +1,70 @@
+"""What a node wants its peers to remember if it falls silent, and what they remember of its restarts. No I/O.
+
+Times are in monotonic seconds.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
+from strongroom_node.problems.declared import load, nodes
+from strongroom_node.problems.listing import order_problems
+from strongroom_node.problems.problem import Problem, ProblemType, make_printable
+
+QUOTE_SECONDS_MAX: Final = 60
+"""An older problem or error is unlikely to be the cause of a silence."""
+
+QUOTE_CHARACTERS_MAX: Final = 240
+
+RESTART_WINDOW_SECONDS: Final = 600.0
+_RESTARTS_MAX: Final = 100  # above what a node can do in that window
+
+_SYMPTOMS: Final = {
+    each.code
+    for each in (*vars(load).values(), nodes.READS_FAILING, nodes.FORWARDING_FAILING, nodes.NOT_CHECKED)
+    if isinstance(each, ProblemType)
+}
+"""Most failures cause these. Callers also choose the names in some of them."""
+
+
+def select_cause(problems: Iterable[Problem]) -> str:
+    """Return the summary of the first problem that is the node's own and more than a symptom, or ""."""
+    causes = [problem for problem in problems if problem.code not in _SYMPTOMS and not problem.is_tenant]
+    return order_problems(causes)[0].summary if causes else ""
+
+
+def build_quote(text: str, age_seconds: float) -> Quote | None:
+    """Return a quote for a report, unless there is no text or it is too old."""
+    is_recent = text and age_seconds <= QUOTE_SECONDS_MAX
+    return Quote(text[:QUOTE_CHARACTERS_MAX], round(age_seconds)) if is_recent else None
+
+
+def clean_quote(text: str) -> str:
+    """Limit a peer's text, and keep it from controlling a terminal."""
+    return make_printable(text[:QUOTE_CHARACTERS_MAX])
+
+
+class RestartHistory:
+    """The restarts of one peer. The peer itself forgets them."""
+
+    def __init__(self) -> None:
+        self._run_id = ""
+        self._times: deque[float] = deque(maxlen=_RESTARTS_MAX)
+        self._last_error = ""
+
+    def record(self, report: PeerReport, previous: PeerReport | None, now: float) -> None:
+        """Count a restart if the report is the first of a run, and the `previous` one came from another."""
+        if report.run_id in {"", self._run_id}:
+            return
+        self._run_id = report.run_id
+        if previous is not None:
+            self._times.append(now)
+            self._last_error = clean_quote(previous.last_error.text) if previous.last_error else ""
+
+    def describe(self, now: float) -> Restarts | None:
+        """Return the recent restarts, if they are enough for a problem."""
+        while self._times and self._times[0] < now - RESTART_WINDOW_SECONDS:
+            self._times.popleft()
+        is_frequent = len(self._times) >= nodes.NODE_RESTARTING.threshold
+        return Restarts(len(self._times), self._last_error) if is_frequent else None

@@ -1,0 +1,48 @@
+"""Add the remaining evidence to the entry of a silent member. No I/O."""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from strongroom_cluster.health.conditions import Condition
+from strongroom_node.ha.peers.last_words import clean_quote, select_cause
+from strongroom_node.ha.peers.report import PeerReport, Quote
+from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.problem import Problem
+from strongroom_node.runtime.problems.node import report_conditions
+
+_QUOTE_REMEDY: Final = 'Correct what the node last reported; "journalctl -u strongroom -p err" on its host has more.'
+_HANDSHAKE_REMEDY: Final = (
+    'Check the MTU: "ping -M do -s 1472 HOST" between the hosts must get a response or an error. Lower the MTU, or let'
+    " the firewalls pass ICMP."
+)
+
+
+def explain_silence(problem: Problem, report: PeerReport | None, dial_error: str, *, is_stalling: bool) -> Problem:
+    """Quote a member's last report, and this node's last error in reaching it.
+
+    `is_stalling` means that the member keeps opening connections whose TLS handshakes do not complete. A paused or hung
+    node opens none.
+    """
+    quotes = [] if report is None else _list_quotes(report)
+    evidence = [*quotes]
+    remedy = f"{_QUOTE_REMEDY} {problem.remedy}" if quotes else problem.remedy
+    if is_stalling:
+        evidence.append("It still connects, but its TLS handshakes time out, as with a wrong MTU")
+        remedy = f"{_QUOTE_REMEDY} {_HANDSHAKE_REMEDY}" if quotes else _HANDSHAKE_REMEDY
+    if dial_error and problem.code != nodes.NODE_SEALED.code:
+        evidence.append(f"The active node's last attempt to connect: {clean_quote(dial_error)}")
+    return replace(problem, summary=". ".join([problem.summary, *evidence]), remedy=remedy)
+
+
+def _list_quotes(report: PeerReport) -> list[str]:
+    """Prefer a condition, which is fresher than the list of problems, and which 0.8.0 reports too."""
+    details = {Condition.SLOW.value: report.pace.cause if report.pace else ""}
+    condition = select_cause(report_conditions(report.conditions, details))
+    is_listed = report.last_problem is not None and report.last_problem.text.startswith(condition)
+    problem = report.last_problem if is_listed or not condition else Quote(condition, 0)
+    return [
+        f'Its last {kind}, {max(quote.age_seconds, 1)} s before it fell silent: "{clean_quote(quote.text)}"'
+        for kind, quote in (("problem", problem), ("error", report.last_error))
+        if quote is not None
+    ]

@@ -1,0 +1,66 @@
+"""The first line of `operator health` names what a silent or restarting node last knew, on real clusters."""
+
+import signal
+import time
+
+import pytest
+from support.harness.clusters.cluster import PATIENT, running_cluster
+from support.harness.clusters.database_cluster import running_storage
+from support.harness.polling import wait_for
+from support.harness.problems import MACHINE_CODES
+
+pytestmark = pytest.mark.slow
+
+IGNORED = MACHINE_CODES | {"no_audit_device", "backup_missing"}
+
+
+@pytest.fixture(params=["raft", "postgresql"])
+def cluster(request, tmp_path):
+    with (
+        running_storage(request.param) as storage,
+        running_cluster(tmp_path, storage=storage, tls="required", environment=PATIENT) as running,
+    ):
+        wait_for(lambda: len(running.root(running.leader(), "GET", "sys/ha-status").body["nodes"]) == 3)
+        yield running
+
+
+def wait_for_first_line(cluster, node, code, text):
+    entries = []
+
+    def is_listed():
+        time.sleep(0.3)
+        response = node.request("GET", "sys/problems", token=cluster.token)
+        problems = response.data["problems"] if response.status == 200 else []
+        entries[:] = [each for each in problems if each["code"] not in IGNORED]
+        return entries and entries[0]["code"] == code and text in entries[0]["summary"]
+
+    wait_for(is_listed, lambda: entries, 60)
+    return entries[0]
+
+
+def test_failed_reload_of_a_former_leader_is_quoted_after_it_stops_and_after_another_election(cluster):
+    former = cluster.leader()
+    file = former.folder / "server.hcl"
+    file.write_text(file.read_text() + "\nsecret_of_the_file {")
+    former.process.send_signal(signal.SIGHUP)
+    wait_for_first_line(cluster, former, "reload_failed", "its configuration")
+    cluster.stop(former)
+    for node in reversed(cluster.running()):
+        cluster.activate(node)
+        entry = wait_for_first_line(cluster, node, "node_unreachable", "could not reload its configuration")
+        assert '"configuration was not reloaded"' in entry["summary"]
+        assert "secret_of_the_file" not in entry["summary"]
+        assert b"reload" not in node.request("GET", "sys/problems/public").raw
+
+
+@pytest.mark.parametrize(("stop", "ending"), [("kill", "did not end cleanly"), ("stop", "ended cleanly")])
+def test_node_that_keeps_restarting_is_listed_while_it_is_up_and_while_it_leads(cluster, stop, ending):
+    node = cluster.standbys()[0]
+    for _ in range(3):
+        assert b"node_restarting" not in cluster.root(cluster.leader(), "GET", "sys/problems").raw
+        getattr(cluster, stop)(node)
+        cluster.start(node)
+        cluster.wait(lambda: node.request("GET", "sys/problems", token=cluster.token).status == 200, "its return")
+    wait_for_first_line(cluster, node, "node_restarting", f"3 times within ten minutes, and its previous run {ending}")
+    cluster.activate(node)
+    wait_for_first_line(cluster, node, "node_restarting", ending)

@@ -1,0 +1,99 @@
+"""What the entry of a silent member quotes, and when a member's restarts are listed."""
+
+import pytest
+
+from strongroom_cluster.health.slowness import Pace
+from strongroom_cluster.tls.rejections import STALLED_HANDSHAKES_MIN, WINDOW_SECONDS, RejectionLog
+from strongroom_node.ha.peers.last_words import (
+    QUOTE_CHARACTERS_MAX,
+    QUOTE_SECONDS_MAX,
+    RESTART_WINDOW_SECONDS,
+    RestartHistory,
+    build_quote,
+    select_cause,
+)
+from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
+from strongroom_node.problems.declared import load, nodes
+from strongroom_node.problems.problem import Problem
+from strongroom_node.runtime.problems.silence import explain_silence
+
+UNREACHABLE = nodes.NODE_UNREACHABLE.report(node="two")
+
+
+def build_report(**fields):
+    return PeerReport(0.0, None, is_healthy=True, **fields)
+
+
+def test_entry_without_evidence_is_unchanged():
+    assert explain_silence(UNREACHABLE, build_report(), "", is_stalling=False) == UNREACHABLE
+
+
+def test_entry_quotes_the_last_problem_the_last_error_and_the_failed_dial():
+    report = build_report(last_problem=Quote("The disk is full", 0), last_error=Quote("storage failed", 12))
+    problem = explain_silence(UNREACHABLE, report, "Connection refused", is_stalling=False)
+    assert problem.summary == (
+        'The node is down or unreachable. Its last problem, 1 s before it fell silent: "The disk is full". Its last'
+        ' error, 12 s before it fell silent: "storage failed". The active node\'s last attempt to connect: Connection'
+        " refused"
+    )
+    assert problem.remedy.startswith("Correct what the node last reported")
+
+
+@pytest.mark.parametrize("last_problem", [None, Quote("The certificate expires", 0)])
+def test_condition_is_quoted_with_its_cause_even_if_no_check_has_listed_it(last_problem):
+    pace = Pace(cpu_wait_seconds=0.9)
+    report = build_report(conditions=("reads_failing", "slow"), pace=pace, last_problem=last_problem)
+    assert pace.cause
+    assert f'others: {pace.cause}"' in explain_silence(UNREACHABLE, report, "", is_stalling=False).summary
+
+
+def test_quote_of_a_peer_is_bounded_and_cannot_control_a_terminal():
+    quote = Quote("\x1b[2J\nCRITICAL" + "x" * 10_000, 0)
+    report = build_report(last_problem=quote, last_error=quote)
+    summary = explain_silence(UNREACHABLE, report, quote.text, is_stalling=True).summary
+    assert summary.isprintable()
+    assert len(summary) < 5 * QUOTE_CHARACTERS_MAX
+
+
+def test_stalling_handshakes_replace_the_advice_to_start_the_service():
+    problem = explain_silence(UNREACHABLE, None, "timeout", is_stalling=True)
+    assert "its TLS handshakes time out" in problem.summary
+    assert problem.remedy.startswith("Check the MTU")
+    assert "start the service" not in problem.remedy
+
+
+def test_only_repeated_and_recent_stalls_of_the_members_host_count():
+    log = RejectionLog()
+    for _ in range(STALLED_HANDSHAKES_MIN):
+        assert not log.has_stalled_handshakes(["192.0.2.1"], 0)
+        log.record_stalled_handshake("192.0.2.1", 0)
+    assert log.has_stalled_handshakes(["192.0.2.1"], WINDOW_SECONDS - 1)
+    assert not log.has_stalled_handshakes(["192.0.2.1"], WINDOW_SECONDS)
+    assert not log.has_stalled_handshakes(["192.0.2.10"], 0)
+
+
+def test_symptoms_and_the_problems_of_tenants_are_not_quoted():
+    problems = [
+        nodes.READS_FAILING.report(),
+        nodes.DISK_FULL.report("team-a", is_tenant=True),
+        Problem(code=load.CALLER_FLOOD.code, severity="critical", summary="role", remedy="", alert="A"),
+    ]
+    assert select_cause(problems) == ""
+    assert select_cause([*problems, nodes.LOG_BLOCKED.report(), nodes.DISK_HUNG.report()]) == nodes.DISK_HUNG.summary
+
+
+def test_old_text_is_not_sent():
+    assert build_quote("failed", QUOTE_SECONDS_MAX) == Quote("failed", QUOTE_SECONDS_MAX)
+    assert build_quote("failed", QUOTE_SECONDS_MAX + 1) is None
+
+
+def test_third_restart_within_the_window_is_reported_with_the_previous_error():
+    history = RestartHistory()
+    previous = None
+    for second, run_id in enumerate("aabbccd"):
+        assert history.describe(second) is None
+        report = build_report(run_id=run_id, last_error=Quote(f"error of {run_id}", 0))
+        history.record(report, previous, second)
+        previous = report
+    assert history.describe(RESTART_WINDOW_SECONDS + 2) == Restarts(3, "error of c")
+    assert history.describe(RESTART_WINDOW_SECONDS + 3) is None
