@@ -367,7 +367,7 @@ class DatabaseLog(NotifyingLog):
                 await asyncio.sleep(DISK_FULL_RETRY_SECONDS)
             except Exception as error:  # noqa: BLE001  -- after any error, the local copy cannot be trusted
                 resolve_readers(readers, None)
-                self._fail_log(error)
+                self.fail(error)
                 return
 
     def _log_outage(self, reason: str) -> None:
@@ -476,7 +476,7 @@ class DatabaseLog(NotifyingLog):
             await compaction_task
         except Exception as error:  # noqa: BLE001  -- this node may still hold the lease, without renewing it
             compaction_task.cancel()
-            self._fail_log(error)
+            self.fail(error)
         finally:
             self._leader_task = None
 
@@ -486,7 +486,7 @@ class DatabaseLog(NotifyingLog):
         except StoreFull as error:
             _log.warning("leadership released: no disk space for the local copy", reason=str(error))
         except Exception as error:  # noqa: BLE001  -- the store and the log may differ now
-            self._fail_log(error)
+            self.fail(error)
 
     async def _release_leadership(self) -> None:
         self._compactor.stop()
@@ -508,9 +508,10 @@ class DatabaseLog(NotifyingLog):
         self._notifier.set_leader(leader)
 
     def _on_applied(self) -> None:
-        self._notifier.set_applied_index(self.applied_index, self._fail_log)
+        self._notifier.set_applied_index(self.applied_index, self.fail)
 
-    def _fail_log(self, error: BaseException) -> None:
+    def fail(self, error: BaseException) -> None:
+        """Stop the node after an error that leaves the local copy or the lease in an unknown state."""
         if self.state is not LeadershipState.FAILED:
             _log.error(
                 "storage log failed", error=type(error).__name__, reason=str(error), applied_index=self.applied_index

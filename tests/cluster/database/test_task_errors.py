@@ -15,6 +15,7 @@ from strongroom_cluster.database.port import DatabaseUnreachable
 from strongroom_cluster.mysql import node_lock
 from strongroom_cluster.postgresql.address import parse_connection_url
 from strongroom_cluster.postgresql.connection import connect
+from strongroom_storage.errors import StorageError
 
 pytestmark = pytest.mark.integration
 
@@ -43,6 +44,20 @@ async def test_unexpected_error_while_releasing_the_leadership_stops_the_node(ha
     await harness.leader()
     harness.wrap_operation(monkeypatch, "release", fail)
     await store.log.stop_campaigning()
+    assert harness.failures == [error]
+
+
+async def test_unexpected_error_of_a_proposal_stops_the_node(harness, monkeypatch):
+    error = RuntimeError("a bug")
+
+    def fail(_command):
+        raise error
+
+    await harness.start("a")
+    leader = await harness.leader()
+    monkeypatch.setattr(leader.log, "propose", fail)
+    with pytest.raises(StorageError):
+        await leader.group_commit.submit([(b"k", b"\x01v")])
     assert harness.failures == [error]
 
 
