@@ -132,6 +132,11 @@ groups:
         for: 6m
         labels: {severity: warning, origin: problems}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.code }}{{ with $labels.subject }} for {{ . }}{{ end }}{{ with $labels.node }} on the node {{ . }}{{ end }}", runbook: runbooks/StrongroomNoFailureTolerance.md}
+      - alert: StrongroomNodeNotBalanced
+        expr: vault_problems{code=~"node_not_balanced"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "the load balancer has stopped using the node {{ $labels.node }}", runbook: runbooks/StrongroomNodeNotBalanced.md}
       - alert: StrongroomElections
         expr: sum by (job) (increase(vault_raft_state_candidate[1h])) > 3
         labels: {severity: warning}

@@ -440,6 +440,15 @@ tests:
             exp_annotations: {summary: "the node two is unhealthy: node_lagging", runbook: runbooks/StrongroomNodeUnhealthy.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="node_not_balanced", node="two", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: StrongroomNodeNotBalanced
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "node_not_balanced", node: "two", severity: warning}
+            exp_annotations: {summary: "the load balancer has stopped using the node two", runbook: runbooks/StrongroomNodeNotBalanced.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="database_diverged", severity="critical"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 5m

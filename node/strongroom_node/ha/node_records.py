@@ -33,6 +33,8 @@ class NodeRecord(Struct, frozen=True, kw_only=True):
     """The fingerprint of the latest cluster CA that the node trusts."""
     issuing_ca: str = field(name="shows", default="")
     """The fingerprint of the cluster CA that signed the node's certificate."""
+    is_balanced: bool = False
+    """Whether the load balancer is expected to use the node; see `balancer.py`."""
 
     @property
     def cluster_endpoint(self) -> str:
@@ -128,12 +130,12 @@ class NodeRecordStore:
     async def store_record(self, node_id: str, reported_record: NodeRecord) -> None:
         """Store the record that a node reports, if it has changed. Call on the active node.
 
-        The stored `non_voter` flag is preserved, because an operator sets it.
+        The stored flags are preserved, because an operator or the active node sets them.
         """
         self._echo_times[node_id] = self._monotonic()
         with self._view.transaction() as tx:
             stored = tx.get_cached(node_id, _decode_record)
-            record = reported_record if stored is None else replace(reported_record, non_voter=stored.non_voter)
+            record = reported_record if stored is None else _copy_flags(stored, reported_record)
             if record == stored:
                 return
             tx.put(node_id, msgpack.encode(record))
@@ -142,7 +144,7 @@ class NodeRecordStore:
     def confirm_record(self, node_id: str, reported_record: NodeRecord) -> bool:
         """Count an echo that needs no write, and return whether this is one. The first in each term never is."""
         stored = self.find(node_id)
-        if node_id not in self._echo_times or stored != replace(reported_record, non_voter=stored.non_voter):
+        if node_id not in self._echo_times or stored != _copy_flags(stored, reported_record):
             return False
         self._echo_times[node_id] = self._monotonic()
         return True
@@ -152,6 +154,14 @@ class NodeRecordStore:
         with self._view.transaction() as tx:
             stored = tx.get_cached(node_id, _decode_record) or NodeRecord()
             tx.put(node_id, msgpack.encode(replace(stored, non_voter=non_voter)))
+        await tx.commit()
+
+    async def set_balanced(self, node_id: str, *, is_balanced: bool) -> None:
+        """Set whether the load balancer is expected to use a node, unless the node has no record."""
+        with self._view.transaction() as tx:
+            if (stored := tx.get_cached(node_id, _decode_record)) is None:
+                return
+            tx.put(node_id, msgpack.encode(replace(stored, is_balanced=is_balanced)))
         await tx.commit()
 
     async def delete_record(self, node_id: str) -> None:
@@ -170,6 +180,10 @@ class NodeRecordStore:
     def reset_echo_times(self) -> None:
         """Clear the echo times when this node becomes active."""
         self._echo_times.clear()
+
+
+def _copy_flags(stored: NodeRecord, reported_record: NodeRecord) -> NodeRecord:
+    return replace(reported_record, non_voter=stored.non_voter, is_balanced=stored.is_balanced)
 
 
 def _decode_record(packed: bytes) -> NodeRecord:

@@ -17,6 +17,7 @@ from msgspec.structs import asdict, replace
 
 from strongroom_cluster.health.conditions import HEALTHY, Condition, ConditionNames, NodeConditions
 from strongroom_cluster.health.handover import NodeReport
+from strongroom_node.ha.balancer import BalancerStatus
 from strongroom_node.ha.forwarder import KIND_FIELD
 from strongroom_node.ha.peers.report import PeerReport
 
@@ -58,6 +59,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     snapshot_downloaded_at: float | None = None
     latest_format: int | None = None
     instance_id: str | None = None  # random for each start of the server
+    balancer: BalancerStatus | None = None
 
     def get_latest_format(self) -> int:
         """Return the latest format of a node that reports its limit. Of those, only 0.6.0 does not report this too."""

@@ -62,6 +62,9 @@ class AcceptorOwner(Protocol):
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its handshake."""
 
+    def record_balancer_contact(self) -> None:
+        """Record a connection that the load balancer sends to all its nodes in turn."""
+
     def create_connection(self, peer: ClientAddress, certificates: tuple[bytes, ...], group: str) -> asyncio.Protocol:
         """Create the protocol for a client. `group` is its program in the handshake queue."""
 
@@ -190,7 +193,7 @@ class Acceptor:
             if len(data) <= arrival.peeked_length:
                 raise ConnectionAbortedError
             if arrival.trusts_header is not None:
-                _read_proxy_header(arrival, data)
+                self._read_proxy_header(arrival, data)
         except BlockingIOError:
             self._wait_for_input(arrival)
             return
@@ -205,6 +208,19 @@ class Acceptor:
             self._listener.notify_if_drained()
         else:
             self.adopt_connection(client, arrival.peer)
+
+    def _read_proxy_header(self, arrival: _Arrival, data: bytes) -> None:
+        """Take the client's address from a trusted header, and record the balancer's contacts (`ha/balancer.py`)."""
+        has_header, source = _consume_proxy_header(arrival, data)
+        if not (has_header and arrival.trusts_header):
+            return
+        arrival.peer = source or arrival.peer
+        settings = self._context.settings
+        # A health check names no client. Clients count only on the listener for a balancer without checks, because
+        # other balancers may send them to the active node alone. With `use_always`, any caller can send a header.
+        is_in_turn = source is None or settings.refuses_when_unhealthy
+        if is_in_turn and settings.proxy_protocol and settings.proxy_protocol.behavior != "use_always":
+            self._listener.record_balancer_contact()
 
     def _wait_for_input(self, arrival: _Arrival) -> None:
         if arrival in self._silent:
@@ -317,8 +333,10 @@ def _trusts_proxy(rule: ProxyProtocol, address: str) -> bool | None:
     return False if rule.behavior == "allow_authorized" else None
 
 
-def _read_proxy_header(arrival: _Arrival, data: bytes) -> None:
-    """Consume the PROXY header at the start of the peeked `data`, if any. Raises BlockingIOError if it is incomplete.
+def _consume_proxy_header(arrival: _Arrival, data: bytes) -> tuple[bool, ClientAddress | None]:
+    """Consume the PROXY header at the start of the peeked `data`. Return whether there is one, and its client.
+
+    Raises BlockingIOError if the header is incomplete.
 
     SO_RCVLOWAT makes the kernel wake us only for new bytes. A fragmented header costs one peek per fragment, and a
     client that stops halfway costs nothing.
@@ -336,8 +354,7 @@ def _read_proxy_header(arrival: _Arrival, data: bytes) -> None:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
     source, length = header
     client.recv(length)
-    if source is not None and arrival.trusts_header:
-        arrival.peer = source
+    return length > 0, source
 
 
 def _log_rejection(error: BaseException, peer: ClientAddress) -> None:

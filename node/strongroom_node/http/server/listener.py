@@ -198,6 +198,10 @@ class Listener:
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its first request."""
         self.responder.components.metrics.record_overload_rejection(queue, reason)
+
+    def record_balancer_contact(self) -> None:
+        """Record a connection that the load balancer sends to all its nodes in turn."""
+        self.responder.record_balancer_contact()
         self.notify_if_drained()
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:

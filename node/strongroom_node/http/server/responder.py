@@ -1,5 +1,6 @@
 """Route an HTTP request to a local status endpoint or to the core, and build its response."""
 
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from contextlib import suppress
@@ -29,6 +30,7 @@ from strongroom_node.http.ui import load_assets, serve_ui
 from strongroom_node.http.wire.head import RequestHead
 from strongroom_node.namespaces.names import PATH_CHARACTERS_MAX
 from strongroom_node.namespaces.router import CHROOT_HEADER, NamespaceRouter
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.sdk.errors import Unavailable
 from strongroom_node.sdk.internal._overload import Overloaded
 from strongroom_node.sdk.request import Operation, Request, Upload
@@ -188,6 +190,9 @@ class Responder(ABC):
     def end_subscriptions(self) -> None:  # noqa: B027 -- only the core process has any
         """End the watches and event subscriptions, because the node fails its health check."""
 
+    def record_balancer_contact(self) -> None:  # noqa: B027 -- only the core process reads PROXY headers
+        """Record a connection that the load balancer sends to all its nodes in turn."""
+
     @abstractmethod
     def handle_local_endpoint(
         self,
@@ -275,6 +280,11 @@ class CoreResponder(Responder):
         """End the watches and event subscriptions, because the node fails its health check."""
         self.components.watchers.terminate_all(UNHEALTHY)
         self.components.event_feed.terminate_all(UNHEALTHY)
+
+    def record_balancer_contact(self) -> None:
+        """Record a connection that the load balancer sends to all its nodes in turn."""
+        if isinstance(self.core.cluster, ClusterMember):
+            self.core.cluster.balancer_contacts.record_contact(time.monotonic())
 
     def handle_local_endpoint(
         self,

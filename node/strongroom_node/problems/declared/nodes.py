@@ -294,6 +294,19 @@ NODES_DISCONNECTED: Final = ProblemType(
     delay_seconds=5,
 )
 
+NODE_NOT_BALANCED: Final = ProblemType(
+    "node_not_balanced",
+    "warning",
+    "The node is healthy, but the load balancer has not connected to it for {period}",
+    "Restart no other node yet. Check the node's address in the load balancer, the firewall between them, and the"
+    ' listener\'s proxy_protocol_authorized_addrs. If the address has changed, run "systemctl reload haproxy" or'
+    ' "systemctl reload nginx" as root on the load balancer.',
+    Alert(
+        "StrongroomNodeNotBalanced", "the load balancer has stopped using the node {{ $labels.node }}", duration="5m"
+    ),
+    delay_seconds=5,  # a balancer that returns reaches some nodes an echo before the others
+)
+
 FREQUENT_ELECTIONS: Final = ProblemType(
     "frequent_elections",
     "warning",

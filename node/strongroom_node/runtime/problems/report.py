@@ -53,6 +53,7 @@ def register_checks(core: Core) -> None:
         members = MemberChecks(core.cluster, lambda: core.now() - core.active_since, core.now)
         cluster.samplers.append(members.sample)
         cluster.checks["the members"] = members.check
+        cluster.checks["the load balancer"] = partial(services.check_balancer, core.cluster)
         core.node_problems.checks["the database"] = partial(node.check_database, core.cluster)
         core.node_problems.checks["the restarts"] = partial(node.check_restarts, core.cluster)
         cluster.checks["the backups"] = partial(backups.check_backups, core, core.cluster.snapshot_services)

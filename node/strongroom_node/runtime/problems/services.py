@@ -1,12 +1,13 @@
-"""The problems of the active node's services: external systems, webhooks and replication, and an incomplete setup."""
+"""The problems of the setup, the load balancer, external systems, webhooks and replication, on the active node."""
 
 import time
 from collections.abc import Iterator
 from typing import Final
 
-from strongroom_node.problems.declared import backups, external, security
+from strongroom_node.problems.declared import backups, external, nodes, security
 from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import RecentGrowth
+from strongroom_node.runtime.cluster.member import ClusterMember
 from strongroom_node.runtime.core import Core
 from strongroom_node.sites.status import build_status
 from strongroom_node.webhooks.store import WEBHOOK_STATES
@@ -22,6 +23,12 @@ def check_setup(core: Core) -> Iterator[Problem]:
         yield security.NO_RECOVERY_KEYS.report()
     if not core.audit_manager.table.all() and core.config.storage_type != "inmem":
         yield security.NO_AUDIT_DEVICE.report()
+
+
+def check_balancer(member: ClusterMember) -> Iterator[Problem]:
+    """Report the healthy members that the load balancer has stopped using."""
+    for node_id, silence_seconds in member.balanced_nodes.find_lost().items():
+        yield nodes.NODE_NOT_BALANCED.report(node=node_id, period=format_period(silence_seconds))
 
 
 def check_connections(core: Core) -> Iterator[Problem]:

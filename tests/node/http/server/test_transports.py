@@ -369,6 +369,34 @@ async def test_proxy_header_is_trusted_only_from_authorized_addresses(rule, addr
             assert node.core.requests[0].remote_address == address
 
 
+CHECK = build_v2_header(0x20, 0, b"")
+
+
+@pytest.mark.parametrize(
+    ("rule", "header", "refuses_when_unhealthy", "count"),
+    [
+        (ProxyProtocol("allow_authorized", HERE), CHECK, False, 1),
+        (ProxyProtocol("deny_unauthorized", HERE), b"PROXY UNKNOWN\r\n", False, 1),
+        (ProxyProtocol("allow_authorized", HERE), V1, True, 1),
+        (ProxyProtocol("allow_authorized", HERE), V1, False, 0),
+        (ProxyProtocol("allow_authorized", HERE), b"", True, 0),
+        (ProxyProtocol("allow_authorized", ELSEWHERE), CHECK, True, 0),
+        (ALWAYS, CHECK, True, 0),
+        (None, b"", True, 0),
+    ],
+)
+async def test_only_checks_and_round_robin_of_an_authorized_proxy_are_balancer_contacts(
+    rule, header, refuses_when_unhealthy, count, monkeypatch
+):
+    contacts = []
+    async with edge(proxy_protocol=rule, refuses_when_unhealthy=refuses_when_unhealthy) as node:
+        monkeypatch.setattr(node.listener.responder, "record_balancer_contact", lambda: contacts.append(header))
+        client = await node.connect()
+        client.send(header + message("GET", "/v1/sys/health?standbyok=true"))
+        assert (await client.reply()).status == 200
+        assert len(contacts) == count
+
+
 async def test_proxy_header_is_rejected_if_the_protocol_is_disabled():
     async with edge() as node:
         for header in (V1, build_v2_header()):
