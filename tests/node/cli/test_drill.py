@@ -155,6 +155,15 @@ def test_unresponsive_leader_drill_sends_its_requests_through_a_standby(strongro
         assert f"through {standby.address}\n" in strongroom("operator", "drill", "silence", "-via", standby.address).out
 
 
+@pytest.mark.parametrize(("failure_count", "is_reachable"), [(1, True), (2, False)])
+def test_standby_gets_no_load_only_after_two_failed_probes(strongroom, vault, monkeypatch, failure_count, is_reachable):
+    monkeypatch.setattr("strongroom_client.sync_client.compute_retry_delay", lambda *_: 0)
+    with running_fake(vault=FakeCluster()) as standby:
+        vault.api_addresses = {"n0": vault.address, "n1": standby.address}
+        standby.responses["GET", "sys/seal-status"][:0] = [FakeResponse(500)] * failure_count
+        assert (f"through {standby.address}\n" in strongroom("operator", "drill", "silence").out) == is_reachable
+
+
 def test_api_address_that_nodes_share_is_treated_as_a_load_balancer(vault):
     client = SyncClient(Settings(address=vault.address))
     assert is_active_node(client, "n0", {"n0": vault.address, "n1": "http://127.0.0.1:1"})

@@ -1,6 +1,7 @@
 """The life cycle of a drill, over a real store and mount table, with fake peers and a fake clock."""
 
 import asyncio
+from collections import Counter
 from functools import partial
 from types import SimpleNamespace
 
@@ -90,6 +91,31 @@ async def test_partition_drill_stops_when_a_standby_fails(cluster):
     cluster.reachable.remove("n2")
     assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
     assert cluster.events == ["isolated", "connected"]
+
+
+async def test_single_failed_probes_neither_reject_nor_abort_a_drill(cluster):
+    probe_counts = Counter()
+
+    async def fail_every_other_probe(node_id, *_):
+        probe_counts[node_id] += 1
+        return probe_counts[node_id] % 2 == 0
+
+    cluster.probe = fail_every_other_probe
+    await cluster.start("silence", 3000)
+    await wait_until(lambda: probe_counts["n2"] >= 10 or cluster.drills.read_latest().state != "running")
+    assert cluster.events == ["isolated"]
+
+
+async def test_two_failed_probes_in_a_row_abort_a_drill(cluster):
+    await cluster.start("silence", 3000)
+    await wait_until(lambda: cluster.events)
+    results = [False, False]
+
+    async def fail_twice(node_id, *_):
+        return results.pop() if results and node_id == "n2" else True
+
+    cluster.probe = fail_twice
+    assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
 
 
 async def test_stopping_the_drill_service_aborts_a_partition_drill(cluster):

@@ -11,6 +11,7 @@ from strongroom_client.sync_client import SyncClient
 from strongroom_client.transports.endpoint import PORTS
 
 PROBE_TIMEOUT_SECONDS = 3.0
+PROBE_RETRIES_MAX = 1  # a busy node can miss one probe
 
 
 def is_active_node(client: SyncClient, active_node: str, api_addresses: Mapping[str, str]) -> bool:
@@ -51,7 +52,9 @@ def find_reachable_standbys(client: SyncClient, active_node: str, api_addresses:
 def _read_cluster_id(client: SyncClient, address: str) -> str:
     """Read the cluster ID without a token; empty if the node is sealed or unreachable."""
     try:
-        probe = client.with_token("").with_settings(address=address, timeout_seconds=PROBE_TIMEOUT_SECONDS)
+        probe = client.with_token("").with_settings(
+            address=address, timeout_seconds=PROBE_TIMEOUT_SECONDS, retries_max=PROBE_RETRIES_MAX
+        )
         status = probe.call("GET", "sys/seal-status").data()
     except ClientError:
         return ""
