@@ -3,7 +3,9 @@
 import asyncio
 import os
 import time
+from collections import Counter
 from contextlib import AsyncExitStack
+from types import SimpleNamespace
 
 from drills.history import Outcome
 from drills.links import partitions
@@ -15,6 +17,8 @@ from support.harness.clusters.cluster import Node
 from support.servers.relay import ShapedRelay
 
 from strongroom_cluster.raft.events import RaftEvent
+from strongroom_cluster.raft.progress import SNAPSHOT_CHUNK_BYTES
+from strongroom_cluster.snapshots.stream import SNAPSHOT_WINDOW_BYTES
 
 NARROW_BYTES_PER_SECOND = 625_000  # 5 Mbit/s
 SECRET_BYTES = 900_000
@@ -23,9 +27,25 @@ TRAILING_LOGS = 40
 LOSS_RATES = (0.005, 0.01, 0.02)
 
 
+class MeteredRelay(ShapedRelay):
+    """Also counts the bytes of each stream, which is one direction of a connection."""
+
+    def __init__(self, port: int) -> None:
+        super().__init__(port)
+        self.bytes_by_stream: Counter[asyncio.StreamReader] = Counter()
+
+    async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def read(size: int) -> bytes:
+            data = await reader.read(size)
+            self.bytes_by_stream[reader] += len(data)
+            return data
+
+        await super()._pass(SimpleNamespace(read=read), writer)
+
+
 def prepare(drill: Drill) -> None:
     for node in drill.cluster:
-        relay = ShapedRelay(node.cluster_port)
+        relay = MeteredRelay(node.cluster_port)
         drill.relays.append(relay)
         node.relay_port = relay.port
         node.raft_settings = f"  trailing_logs = {TRAILING_LOGS}\n"
@@ -162,6 +182,7 @@ async def _time_catch_up(drill: Drill, leader: Node, standby: Node) -> float:
     leaderships = count_leaderships(drill)
     snapshots = standby.log.count(RaftEvent.SNAPSHOT_INSTALLED.value)
     earlier_bytes = sum(relay.received_bytes for relay in drill.relays)
+    earlier_streams = {stream for relay in drill.relays for stream in relay.bytes_by_stream}
     await drill.start(standby)
     started_at = time.monotonic()
     async with asyncio.timeout(60):
@@ -172,7 +193,18 @@ async def _time_catch_up(drill: Drill, leader: Node, standby: Node) -> float:
     await asyncio.to_thread(drill.cluster.root, standby, "GET", f"{MOUNT}/data/small")
     sent_bytes = sum(relay.received_bytes for relay in drill.relays) - earlier_bytes
     drill.report.figures["MB sent"] = round(sent_bytes / 1e6, 1)
-    if not 1 <= sent_bytes / (SNAPSHOT_SECRETS * SECRET_BYTES) < 1.2:
-        raise AssertionError(f"the catch-up took {sent_bytes} bytes")
+    streams = [item for relay in drill.relays for item in relay.bytes_by_stream.items()]
+    require_single_transfer(sent_bytes, [size for stream, size in streams if stream not in earlier_streams])
     _require_stable_leader(drill, leaderships)
     return time.monotonic() - started_at
+
+
+def require_single_transfer(sent_bytes: int, new_stream_sizes: list[int]) -> None:
+    """Check that the snapshot was sent once, apart from one window on each connection that was replaced.
+
+    If both nodes dial at once, the leader may start the transfer on the connection that they then close.
+    """
+    replaced_count = max(0, sum(size >= SNAPSHOT_CHUNK_BYTES for size in new_stream_sizes) - 1)
+    snapshot_bytes = SNAPSHOT_SECRETS * SECRET_BYTES
+    if not snapshot_bytes <= sent_bytes < 1.2 * snapshot_bytes + replaced_count * SNAPSHOT_WINDOW_BYTES:
+        raise AssertionError(f"the catch-up took {sent_bytes} bytes, with {replaced_count} replaced connections")
