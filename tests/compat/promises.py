@@ -1,9 +1,10 @@
-"""Check that this build keeps what earlier releases offered and stored: `python promises.py FOLDER`.
+"""Check that this build keeps what earlier releases offered and stored: `python promises.py [--latest-data] FOLDER`.
 
-FOLDER holds the checkers `surface.py` and `stored.py`, and a folder of recordings for each release.
+FOLDER holds the checkers `surface.py` and `stored.py`, and a folder of recordings for each release, named after its commit.
 The PostgreSQL part uses the installed server, or else the unpacked Debian package. With `CI=true` it must run.
 """
 
+import argparse
 import importlib.util
 import os
 import subprocess
@@ -17,6 +18,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from support.servers import debian
 from support.servers.databases.postgres import running_postgres
+from support.servers.released import PROJECT
 
 BINARY = Path(sys.executable).with_name("strongroom")
 
@@ -51,22 +53,34 @@ def provide_postgresql(stored: Any) -> None:
     stored.postgresql = run_unpacked_postgresql
 
 
+def select_latest(releases: list[Path]) -> list[Path]:
+    """Return the recording of the latest commit, or all recordings if the history lacks one of their commits."""
+    command = ["git", "rev-list", "--no-walk", *(release.name for release in releases), "--"]
+    commits = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False).stdout  # latest first
+    return [release for release in releases if commits.startswith(release.name)] or releases
+
+
 def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--latest-data", action="store_true", help="open only the latest release's data")
+    options = parser.parse_args()
     sys.dont_write_bytecode = True  # FOLDER is not ours
-    folder = Path(sys.argv[1]).resolve()
+    folder = options.folder.resolve()
     releases = sorted({path.parent for path in folder.glob("*/*.json")})
     if not releases:
         raise SystemExit(f"{folder} holds no recorded release")
     stored = load_checker(folder / "stored.py")
     provide_postgresql(stored)
-    failures = 0
-    for release in releases:
-        print(f"-- {release.name}: routes, fields, commands, flags, settings", flush=True)
-        surface = [folder / "surface.py", "check", "--released", release / "surface.json", "--ours", BINARY]
-        failures += subprocess.run([sys.executable, "-B", *surface], check=False).returncode != 0
+    print(f"-- {', '.join(release.name for release in releases)}: routes, fields, commands, settings", flush=True)
+    recordings = [release / "surface.json" for release in releases]
+    surface = [sys.executable, "-B", folder / "surface.py", "check", "--ours", BINARY, "--released", *recordings]
+    surface_status = subprocess.call(surface)
+    if options.latest_data:
+        releases = select_latest(releases)
     print(f"-- {', '.join(release.name for release in releases)}: stored data", flush=True)
-    failures += stored.check([str(BINARY)], releases) != 0
-    return 1 if failures else 0
+    stored_status = stored.check([str(BINARY)], releases)
+    return 1 if surface_status or stored_status else 0
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`make promises` finds a PostgreSQL wherever one can be had, and CI does not pass without one."""
+"""`make promises` inspects the build once, and finds a PostgreSQL wherever one can be had."""
 
 import os
 from types import SimpleNamespace
@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 from compat import promises
 from support.servers import debian
+from support.servers.released import FIRST, LATEST, PREVIOUS
 
 
 def test_missing_postgresql_is_an_error_only_in_ci(monkeypatch):
@@ -27,3 +28,49 @@ def test_unpacked_postgresql_package_is_used_if_none_is_installed(monkeypatch, t
     monkeypatch.setattr(os, "environ", dict(os.environ))
     promises.provide_postgresql(checker)
     assert (checker.postgresql_programs(), checker.postgresql) == (programs, promises.run_unpacked_postgresql)
+
+
+SURFACE_CHECKER = """
+import pathlib, sys
+print("surface", *sorted(pathlib.Path(word).parent.name for word in sys.argv if word.endswith(".json")))
+sys.exit({status})
+"""
+STORED_CHECKER = """
+def postgresql_programs(): return "installed"
+def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
+"""
+COMMITS = sorted([FIRST, PREVIOUS, LATEST])
+
+
+def run_promises(folder, monkeypatch, commits, *options, surface_status=0, stored_status=0):
+    (folder / "surface.py").write_text(SURFACE_CHECKER.format(status=surface_status))
+    (folder / "stored.py").write_text(STORED_CHECKER.format(status=stored_status))
+    for commit in commits:
+        (folder / commit).mkdir()
+        (folder / commit / "surface.json").touch()
+    monkeypatch.setattr("sys.argv", ["promises.py", *options, str(folder)])
+    monkeypatch.setattr("sys.dont_write_bytecode", True)
+    return promises.main()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("commits", "options", "opened"),
+    [
+        (COMMITS, [], COMMITS),
+        (COMMITS, ["--latest-data"], [LATEST]),
+        ([*COMMITS, "unknown"], ["--latest-data"], [*COMMITS, "unknown"]),
+    ],
+)
+def test_one_inspection_covers_all_releases_and_only_a_known_latest_one_limits_the_data(
+    tmp_path, monkeypatch, capfd, commits, options, opened
+):
+    assert run_promises(tmp_path, monkeypatch, commits, *options) == 0
+    lines = [line.split() for line in capfd.readouterr().out.splitlines() if not line.startswith("--")]
+    assert lines == [["surface", *commits], ["stored", *opened]]
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("checker", ["surface_status", "stored_status"])
+def test_failure_of_either_checker_is_a_failure(tmp_path, monkeypatch, checker):
+    assert run_promises(tmp_path, monkeypatch, COMMITS, **{checker: 1}) == 1
