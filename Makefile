@@ -26,6 +26,7 @@ BASE ?=
 KIND ?= raft
 B ?=
 VERSION =
+GATE =
 
 # Each test process collects all tests first, so more than sixteen gain little.
 CORES ?= $(shell cores=$$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN); echo $$((cores < 16 ? cores : 16)))
@@ -132,7 +133,7 @@ quick: $(READY)
 	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
-test: $(READY) ## Test every package and a real cluster (five minutes on two cores); `make integration` runs the rest
+test: $(READY) ## Test every package and a real cluster; `make integration` runs the rest, and `make costs` measures them
 	@echo "Collecting the tests (WORKERS=$(WORKERS)); the first time takes about a minute"
 	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part main -rfEs $(ARGS) $(TESTS)
 	@echo 'The remaining tests of real servers and databases take longer: run `make integration`'
@@ -143,6 +144,14 @@ integration: WORKERS = $(shell echo $$(($(CORES) * 3 / 2)))
 integration: $(READY)
 	@echo "Collecting the tests (WORKERS=$(WORKERS))"
 	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part rest -o tmp_path_retention_policy=failed -rfEs $(ARGS) $(TESTS)
+
+# Renews tests/costs.txt for all tests, those below TESTS, or the test files that changed since BASE.
+COST_TESTS = $(if $(BASE),$$(git diff --name-only --diff-filter=d $(BASE) -- ':(glob)tests/**/test_*.py'),$(TESTS))
+
+.PHONY: costs
+costs: $(READY)
+	@mkdir -p run && rm -f run/costs
+	@$(MAKE) integration TESTS="$$(echo $(COST_TESTS))" ARGS="--stage=integration --stage=costly --costs=run/costs --record-costs"
 
 # The tests of one stage of .ci/run, which passes ARGS=--stage=NAME.
 .PHONY: stage
@@ -182,10 +191,11 @@ screenshot: $(READY)
 
 PROMISE_TESTS := $(addprefix tests/,compat/test_releases.py compat/test_stored.py compat/test_struct_fields.py node/sdk/test_released_names.py)
 
+# GATE=1 omits the tests, which other stages run, and opens only the latest of the shared recordings' data.
 .PHONY: promises
 promises: $(READY) ## Check the interfaces and stored data of earlier releases (also those in ../shared/promises, if it exists)
-	@$(BIN)/pytest -rs $(ARGS) $(PROMISE_TESTS)
-	@if test -d "$(SHARED)/promises"; then $(BIN)/python tests/compat/promises.py "$(SHARED)/promises"; fi
+	@$(if $(GATE),,$(BIN)/pytest -rs $(ARGS) $(PROMISE_TESTS))
+	@if test -d "$(SHARED)/promises"; then $(BIN)/python tests/compat/promises.py $(if $(GATE),--latest-data) "$(SHARED)/promises"; fi
 
 .PHONY: package
 package: ## Build a .deb and a tarball with their own Python in dist (needs micromamba); `make release` adds the wheels

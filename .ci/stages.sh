@@ -7,7 +7,7 @@
 # timeouts on two cores. The drills come last, because they need a machine that is not saturated.
 # See docs/design/structure.md#stages.
 group_gate() {
-  run_lanes "integration ui instructions site" "lint unit promises conformance interop"
+  run_lanes "integration promises ui instructions site" "lint unit conformance interop"
   run_lanes failover "demo seed"
 }
 
@@ -16,7 +16,7 @@ release_groups=(gate cluster integrations hosts overload)
 group_cluster() { run_lanes "faults remaining" "robustness drills other_drills sim"; }
 
 group_integrations() {
-  run_lanes "extended replays terraform differences takeover plugins pages jobs" "programs tutorials disaster"
+  run_lanes "extended replays terraform differences takeover plugins pages jobs" "programs tutorials disaster all_promises costly"
 }
 
 group_hosts() { run_lanes "package deploy" "install new_cluster packaged"; }
@@ -26,8 +26,8 @@ group_overload() { run_lanes overload; }
 # The second lane has the stages that run one process at a time, or that mostly wait.
 group_long() {
   run_lanes \
-    "faults replays terraform differences pages jobs install packaged new_cluster extended takeover plugins newest reference" \
-    "drills other_drills sim programs remaining deploy package tutorials disaster fuzz acme pki python robustness"
+    "faults replays terraform differences pages jobs install packaged new_cluster costly extended takeover plugins newest reference" \
+    "drills other_drills sim programs remaining deploy package tutorials disaster all_promises fuzz acme pki python robustness"
   run_lanes overload
 }
 
@@ -42,6 +42,7 @@ stage_unit() {
 # One worker for each core: the other lane uses the time in which these tests wait.
 # shellcheck disable=SC2016 # make expands it
 stage_integration() { run_tests integration 'WORKERS=$(CORES)'; }
+stage_costly() { stage_integration; }
 
 stage_interop() { run_tests stage; }
 stage_extended() { run_tests stage; }
@@ -93,7 +94,11 @@ stage_site() {
 }
 
 stage_promises() {
-  make promises
+  make promises GATE=1
+}
+
+stage_all_promises() {
+  in_release make promises
 }
 
 stage_acme() {

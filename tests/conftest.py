@@ -18,7 +18,9 @@ from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.harness.faults.pauses import gc_disabled
 from support.pytest_plugins import key_ownership, parts, request_observer, scopes, skips, stages, teardown_timeout
+from support.pytest_plugins.cost_record import CostRecorder
 from support.pytest_plugins.cost_report import CostReport
+from support.pytest_plugins.cpu_budget import CPUBudget
 from support.pytest_plugins.credential_checks import CredentialChecks
 from support.pytest_plugins.fork_server import ForkServer
 from support.pytest_plugins.process_tracker import ProcessTracker
@@ -60,15 +62,12 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addoption(
         "--quick", action="store_true", help="fail a test that starts a process; use few Hypothesis examples"
     )
-    parser.addoption(
-        "--in-process",
-        action="store_true",
-        help="skip a test when it starts a foreground process other than dev_server",
-    )
+    parser.addoption("--cpu-budget", type=float, help="skip integration tests once they have used these CPU seconds")
     parser.addoption("--real-exec", action="store_true", help="do not fork `strongroom` from a preloaded parent")
     parser.addoption("--progress", metavar="FILE", help="omit the tests in FILE, and append those that pass")
     parser.addoption("--deadline", type=float, help="with --progress: start no test after this Unix time")
     parser.addoption("--costs", metavar="FILE", help="append each test's CPU time to FILE; list the costliest files")
+    parser.addoption("--record-costs", action="store_true", help="with --costs: update tests/costs.txt")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -78,6 +77,10 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(SweepProgress(config))
     if config.option.costs:
         config.pluginmanager.register(CostReport(config, tracker))
+        if config.option.record_costs:
+            config.pluginmanager.register(CostRecorder(config))
+    if config.option.cpu_budget is not None:
+        config.pluginmanager.register(CPUBudget(config))
     if sys.platform == "linux" and not config.option.real_exec:
         config.pluginmanager.register(ForkServer())
     config.pluginmanager.register(teardown_timeout)

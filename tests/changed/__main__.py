@@ -11,13 +11,15 @@ from support.changes import find_changes
 
 BIN = Path(sys.executable).parent
 SERIAL_FILES_MAX = 12  # each worker of pytest-xdist imports everything again, which takes seconds
+RELATED_CPU_SECONDS = 25  # for the integration tests of each of two workers
 
 
-def run_tests(files: set[Path], *options: str) -> bool:
+def run_tests(files: list[Path], *options: str) -> bool:
     if not files:
         return True
-    workers = ["-n", "2", "--dist", "worksteal"] if len(files) > SERIAL_FILES_MAX else []
-    command = [BIN / "pytest", *workers, "-m", "not slow", *options, *sorted(files)]
+    # The smallest chunks keep the order of the tests, in which they spend a budget.
+    workers = ["-n", "2", "--maxschedchunk", "1"] if len(files) > SERIAL_FILES_MAX else []
+    command = [BIN / "pytest", *workers, "-m", "not slow", *options, *files]
     return subprocess.call(command) in {pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED}
 
 
@@ -32,16 +34,18 @@ def main() -> None:
     parser.add_argument("--base", required=True)
     parser.add_argument("pytest_arguments", nargs="*")
     options = parser.parse_args()
-    paths = list(find_changes(options.base))
+    changes = find_changes(options.base)
+    paths = list(changes)
     if not paths:
         print(f"Nothing has changed since {options.base}. BASE=HEAD~1 checks the last commit.")
         return
-    nearest, related = select_tests(paths)
+    nearest, related = select_tests(changes)
     print(f"{len(paths)} changed files, {len(nearest)} nearest and {len(related)} related test files", flush=True)
     with subprocess.Popen([BIN / "mypy"], stdout=subprocess.PIPE, text=True) as mypy:
         results = {"ruff": run_ruff(paths), "nearest tests": run_tests(nearest, *options.pytest_arguments)}
         if results["nearest tests"]:
-            results["related tests"] = run_tests(related, "--in-process", *options.pytest_arguments)
+            budget = f"--cpu-budget={RELATED_CPU_SECONDS}"
+            results["related tests"] = run_tests(related, budget, *options.pytest_arguments)
         print(mypy.communicate()[0], end="")
     results["mypy"] = mypy.returncode == 0
     if failed := [name for name, has_passed in results.items() if not has_passed]:

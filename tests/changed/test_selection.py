@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from changed.selection import find_pinned_tables, select_tests
+from support.changes import Change
 
 PROJECT = Path(__file__).parents[2]
 TEST_FILES = {
@@ -20,7 +21,13 @@ TEST_FILES = {
 
 
 def to_paths(names):
-    return {Path("tests/node", name) for name in names.split()}
+    return sorted(Path("tests/node", name) for name in names.split())
+
+
+def write_files(files):
+    for name, source in files.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(source)
 
 
 @pytest.mark.parametrize(
@@ -45,10 +52,28 @@ def to_paths(names):
 )
 def test_change_selects_the_tests_that_mirror_or_import_it(tmp_path, monkeypatch, changed, nearest, related):
     monkeypatch.chdir(tmp_path)
-    for name, source in TEST_FILES.items():
-        Path("tests", name).parent.mkdir(parents=True, exist_ok=True)
-        Path("tests", name).write_text(source)
-    assert select_tests([Path(changed)]) == (to_paths(nearest), to_paths(related))
+    write_files({f"tests/{name}": source for name, source in TEST_FILES.items()})
+    assert select_tests({Path(changed): Change()}) == (to_paths(nearest), to_paths(related))
+
+
+@pytest.mark.parametrize(
+    ("change", "related"),
+    [
+        (Change({2}), ["rare", "common", "usual"]),
+        (Change({4}), ["other"]),
+        (Change({4}, removed_text="lease"), ["other", "rare"]),
+    ],
+)
+def test_files_with_the_words_of_a_changed_function_are_related_and_rare_words_come_first(
+    tmp_path, monkeypatch, change, related
+):
+    monkeypatch.chdir(tmp_path)
+    module = Path("node/strongroom_node/core/module.py")
+    words = {"common": "token", "usual": "token", "rare": "lease", "other": "mount", "unrelated": "policy"}
+    write_files({f"tests/other/test_{name}.py": word for name, word in words.items()})
+    write_files({"tests/other/test_slow.py": "pytestmark = pytest.mark.slow\nlease, mount"})
+    write_files({module: "def renew(token):\n    lease\ndef tune():\n    mount\n"})
+    assert select_tests({module: change}) == ([], [Path(f"tests/other/test_{name}.py") for name in related])
 
 
 @pytest.mark.parametrize(
@@ -65,7 +90,7 @@ def test_any_change_selects_a_file_that_is_marked_as_a_pinned_table(tmp_path, mo
     path = Path("tests/test_table.py")
     path.parent.mkdir()
     path.write_text(source)
-    assert select_tests([Path("README.md")]) == (set(), {path} if is_selected else set())
+    assert select_tests({Path("README.md"): Change()}) == ([path] if is_selected else [], [])
 
 
 @pytest.mark.integration
@@ -91,5 +116,5 @@ def test_tables_that_a_new_role_field_must_extend_are_pinned(monkeypatch):
 def test_module_without_a_mirrored_test_selects_the_file_that_covers_it(monkeypatch, module, test_file):
     monkeypatch.chdir(PROJECT)
     path = Path("node/strongroom_node", module)
-    assert path.exists()
-    assert Path("tests/node", test_file) in set.union(*select_tests([path]))
+    nearest, related = select_tests({path: Change(set(range(len(path.read_text().splitlines()))))})
+    assert Path("tests/node", test_file) in nearest + related

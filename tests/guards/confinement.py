@@ -3,12 +3,14 @@
 The network namespace takes care of IP addresses. This is a precaution against accidents, not a sandbox.
 """
 
+import asyncio
 import os
 import sys
+import threading
 from pathlib import Path
 
 import pytest
-from support.pytest_plugins.process_tracker import PROCESS_EVENTS, is_in_background
+from support.pytest_plugins.process_tracker import PROCESS_EVENTS
 
 BACKGROUND_PROCESS_STATUS = 77
 """The exit status after a test tried to start a process from where a skip would not reach pytest."""
@@ -20,6 +22,20 @@ CHANGED_PATHS = {
     "os.rename": (0, 1),
     "shutil.rmtree": (0,),
 }
+
+
+def is_in_background() -> bool:
+    """Return whether the caller is a thread, callback or task whose exceptions may never reach pytest."""
+    if threading.current_thread() is not threading.main_thread():
+        return True
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:  # no event loop is running
+        return False
+    frame = task and getattr(task.get_coro(), "cr_frame", None)
+    is_test = frame and frame.f_code.co_name.startswith("test_")
+    is_fixture = frame and frame.f_globals["__name__"].startswith("pytest_asyncio.")
+    return not (is_test or is_fixture)
 
 
 def confine(directory: Path) -> None:

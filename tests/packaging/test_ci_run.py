@@ -77,9 +77,7 @@ def test_module_that_fails_to_import_prevents_a_rerun(tmp_path):
 
 
 def test_violated_invariant_prevents_a_rerun(tmp_path):
-    (tmp_path / "conftest.py").write_text(
-        TRACKER_CONFTEST + "    config.option.quick = config.option.in_process = False"
-    )
+    (tmp_path / "conftest.py").write_text(TRACKER_CONFTEST + "    config.option.quick = False")
     tests = (f"def test_{error}(): os.system('true'); raise {error}\n" for error in ("Violation", "TimeoutError"))
     (tmp_path / "test_a.py").write_text("import os\nfrom drills.history import Violation\n" + "".join(tests))
     environment = {**os.environ, "PYTHONPATH": str(TESTS), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
@@ -145,6 +143,12 @@ def test_every_test_belongs_to_one_of_the_three_commands(make_calls):
     assert not list_stages("long", " --scope")
 
 
+def test_release_runs_the_tests_and_promises_that_the_gate_omits(make_calls):
+    assert "promises GATE=1" in make_calls[""]
+    assert "promises" in make_calls["release"]
+    assert any("--stage=costly --scope=release" in call for call in make_calls["release"])
+
+
 def test_every_other_command_of_a_long_stage_belongs_to_the_release_or_the_sweep(make_calls):
     calls = {re.sub(r" ?--seed \d+", "", call) for call in make_calls["release"] + make_calls["sweep"]}
     assert {call for call in make_calls["long"] if "--stage" not in call} <= calls
@@ -204,7 +208,7 @@ def test_interrupted_release_continues_with_the_interrupted_stage(tmp_path):
 def test_results_are_discarded_if_the_checkout_changes_during_a_release(tmp_path):
     assert list_calls(tmp_path, "release", script='test "$1" != demo || touch source')[0] == 2
     (tmp_path / "source").unlink()
-    assert "promises" in list_calls(tmp_path, "release")[1]
+    assert "promises GATE=1" in list_calls(tmp_path, "release")[1]
 
 
 @pytest.mark.parametrize(("broken", "missing"), [("", ""), ("a.py::test_two", "gate\n")])
@@ -231,11 +235,11 @@ def test_sweep_repeats_a_passed_stage_only_if_it_is_named(tmp_path):
 def test_pass_on_an_edited_checkout_does_not_count_after_an_interruption(tmp_path):
     list_calls(tmp_path, "release", script="case $1 in promises) touch source ;; demo) kill -KILL 0 ;; esac")
     (tmp_path / "source").unlink()
-    assert "promises" in list_calls(tmp_path, "release")[1]
+    assert "promises GATE=1" in list_calls(tmp_path, "release")[1]
 
 
 def test_terminated_run_terminates_its_lanes(tmp_path):
-    script = 'test "$1" != promises || { kill $(ps -o sid= -p $$); sleep 30; }'
+    script = 'test "$1" != lint || { kill $(ps -o sid= -p $$); sleep 30; }'
     assert not any("--stage=interop" in call for call in list_calls(tmp_path, script=script)[1])
 
 

@@ -14,6 +14,7 @@ TESTS = Path("tests")
 PACKAGES = {layer: Path(layer, f"strongroom_{layer}") for layer in ("node", "cluster", "storage", "client")}
 IMPORT = re.compile(r"^ *(?:from ([\w.]+) import (\([^)]*\)|.*)|import ([\w.]+))", re.MULTILINE)
 HUNK = re.compile(r"^@@ \S+ \+(\d+)(?:,(\d+))? @@", re.MULTILINE)
+REMOVED_LINE = re.compile(r"^-(?!-- )(.*)", re.MULTILINE)
 REMOVED_TEST = re.compile(r"^-\s*(?:async )?def test_", re.MULTILINE)
 
 
@@ -23,6 +24,7 @@ class Change:
 
     lines: set[int] = field(default_factory=set)
     removes_test: bool = False
+    removed_text: str = ""
 
 
 def run_git(*arguments: str) -> str:
@@ -42,7 +44,8 @@ def find_changes(base: str) -> dict[Path, Change]:
         lines = set()
         for start, count in HUNK.findall(section):
             lines.update(range(int(start), int(start) + (int(count or 1) or 2)))
-        changes[Path(names[: len(names) // 2])] = Change(lines, removes_test=bool(REMOVED_TEST.search(section)))
+        removed_text = "\n".join(REMOVED_LINE.findall(section))
+        changes[Path(names[: len(names) // 2])] = Change(lines, bool(REMOVED_TEST.search(section)), removed_text)
     for path in map(Path, run_git("ls-files", "-z", "--others", "--exclude-standard").split("\0")):
         if path.is_file():
             changes[path] = Change(set(range(1, path.read_bytes().count(b"\n") + 2)))

@@ -1,35 +1,16 @@
 """A pytest plugin that knows which tests start a process, themselves or through a fixture.
 
-`make quick` fails for such a test, `--in-process` skips it if it can, and CI reruns no other kind. Nor does it rerun
-a test that violated an invariant, such as by losing a write: no stall explains that.
+`make quick` fails for such a test, and CI reruns no other kind. Nor does it rerun a test that violated an invariant,
+such as by losing a write: no stall explains that.
 """
 
-import asyncio
 import sys
-import threading
 
 import pytest
 from drills.history import Violation
 
 PROCESS_EVENTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
-UNSKIPPED_FIXTURE = "dev_server"
-"""`--in-process` allows this fixture's process: it starts only once, and most tests of the agent and the CLI need it."""
-
 CACHE_KEY = "process_tracker/final_failures"
-
-
-def is_in_background() -> bool:
-    """Return whether the caller is a thread, callback or task whose exceptions may never reach pytest."""
-    if threading.current_thread() is not threading.main_thread():
-        return True
-    try:
-        task = asyncio.current_task()
-    except RuntimeError:  # no event loop is running
-        return False
-    frame = task and getattr(task.get_coro(), "cr_frame", None)
-    is_test = frame and frame.f_code.co_name.startswith("test_")
-    is_fixture = frame and frame.f_globals["__name__"].startswith("pytest_asyncio.")
-    return not (is_test or is_fixture)
 
 
 class ProcessTracker:
@@ -37,38 +18,24 @@ class ProcessTracker:
         self._config = config
         self.started = 0
         self._started_before_test = 0
-        self._is_skipping = False
         self._process_fixtures: set[str] = set()
         self._final_failures: list[str] = []
         sys.addaudithook(self._count_process)
 
     def _count_process(self, event: str, _arguments: tuple) -> None:
         if event in PROCESS_EVENTS:
-            if self._is_skipping and not is_in_background():
-                pytest.skip("not applicable: starts a process")
-            self._is_skipping = False  # the test would wait in vain for a background process, so it runs to its end
             self.started += 1
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self) -> None:
         self._started_before_test = self.started
-        self._is_skipping = self._config.option.in_process
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_teardown(self) -> None:
-        self._is_skipping = False  # stopping a server may take a process
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):
         before = self.started
-        is_exempt = self._is_skipping and fixturedef.argname == UNSKIPPED_FIXTURE
-        if is_exempt:
-            self._is_skipping = False
         try:
             return (yield)
         finally:
-            if is_exempt:
-                self._is_skipping = True
             if self.started > before and fixturedef.scope != "function":
                 self._process_fixtures.add(fixturedef.argname)
 

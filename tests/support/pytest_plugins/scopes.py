@@ -14,6 +14,9 @@ from support.pytest_plugins.stages import TESTS, find_stage
 from support.servers.released import RELEASE_COMMITS
 
 GATE_STAGES = {"unit", "integration", "conformance", "interop", "ui", "site"}
+COMPLETE_STAGES = {*GATE_STAGES, "costly"}
+"""A release runs every case of these, so a test that leaves the gate for its cost still precedes each release."""
+
 SWEEP_STAGES = {"reference", "robustness", "fuzz", "acme"}
 """The tests of tests, the long runs of the fuzzers, and the ACME clients, which take minutes to compile."""
 
@@ -125,7 +128,7 @@ def select_release(items: list[pytest.Item], seed: int) -> set[pytest.Item]:
     selected = set()
     for item in items:
         stage = find_stage(item)
-        if stage in GATE_STAGES:
+        if stage in COMPLETE_STAGES:
             selected.add(item)
         elif stage in SWEEP_STAGES or item.path.relative_to(TESTS).as_posix().startswith(tuple(omitted_files)):
             continue

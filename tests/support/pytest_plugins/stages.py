@@ -8,9 +8,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from support.pytest_plugins.cost_record import find_recorded_seconds
 from support.pytest_plugins.parts import is_main
 
 TESTS = Path(__file__).resolve().parents[2]
+GATE_TEST_SECONDS_MAX = 0.4
+"""An integration test with a higher recorded CPU time leaves the gate. This limit sets the gate's duration."""
 
 Predicate = Callable[[pytest.Item], bool]
 
@@ -39,6 +42,12 @@ def is_gate_scenario(name: str) -> bool:
     """Select the replays against one node, and four areas against a standby."""
     areas = ("kv2", "tokens", "leases", "wrapping")
     return "cluster" not in name or ("standby" in name and any(area in name for area in areas))
+
+
+def is_costly(item: pytest.Item) -> bool:
+    """Select the fast tests that cost too much for the gate, unless a marker keeps them there."""
+    is_optional = select(unmarked="slow interop guarantee smoke pinned_table")
+    return is_optional(item) and find_recorded_seconds(item) > GATE_TEST_SECONDS_MAX
 
 
 ANY = select()
@@ -73,6 +82,8 @@ RULES = (
         "node/engines node/auth node/agent node/sync node/takeover node/handback node/backup/object_stores"
         " node/system/kv_tools node/ha/join/clouds node/plugin_host node/seals/awskms",
     ),
+    Rule("integration", FAST, "compat/test_releases.py compat/test_stored.py"),  # the stage `promises` omits them
+    Rule("costly", is_costly),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),
     Rule(
@@ -119,14 +130,14 @@ def find_stage(item: pytest.Item) -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--stage", choices=STAGES, help="select the tests of one stage of .ci/run")
+    parser.addoption("--stage", action="append", choices=STAGES, help="select the tests of a stage of .ci/run")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not import the modules that no rule of the stage covers."""
     if not config.option.stage or not collection_path.match("test_*.py"):
         return None
-    return None if any(rule.covers(collection_path) for rule in RULES if rule.stage == config.option.stage) else True
+    return None if any(rule.covers(collection_path) for rule in RULES if rule.stage in config.option.stage) else True
 
 
 @pytest.hookimpl(trylast=True)
@@ -135,6 +146,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         return
     selected, others = [], []
     for item in items:
-        (selected if find_stage(item) == config.option.stage else others).append(item)
+        (selected if find_stage(item) in config.option.stage else others).append(item)
     items[:] = selected
     config.hook.pytest_deselected(items=others)
