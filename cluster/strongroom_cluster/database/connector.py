@@ -6,7 +6,7 @@ The *local copy* is this node's store. The entries applied to it must be a prefi
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Final, NamedTuple
 
 import structlog
@@ -223,11 +223,27 @@ class DatabaseConnector:
         """Create missing tables, unless that is an error. Raises DatabaseUnreachable or DatabaseRejected."""
         session = await self._connect_with_retries(retries_max)
         try:
-            if error_if_missing and not await session.has_tables():
-                raise DatabaseRejected(error_if_missing)
+            if not await session.has_tables():
+                if other_session := await self._find_tables_on_other_server():
+                    session.terminate()
+                    session = other_session
+                elif error_if_missing:
+                    raise DatabaseRejected("; ".join([*self.list_login_failures(), error_if_missing]))
             await session.create_tables(initial_format)
         finally:
             session.terminate()
+
+    async def _find_tables_on_other_server(self) -> DatabaseSession | None:
+        """Return a session with a server that has the tables. The first may be a former primary that was rebuilt."""
+        for server in set(range(self._dialect.server_count)) - {self._preferred_server}:
+            with suppress(DatabaseUnreachable, DatabaseRejected), ExitStack() as cleanup:
+                session = await self._log_in(server)
+                cleanup.callback(session.terminate)
+                if await session.has_tables():
+                    cleanup.pop_all()
+                    self._preferred_server = server
+                    return session
+        return None
 
     async def reject_vault_data(self, tables: Collection[str]) -> None:
         """Raise DatabaseRejected if one of the tables has Vault's data. Raises DatabaseUnreachable."""

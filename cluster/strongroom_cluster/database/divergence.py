@@ -69,11 +69,11 @@ def select_best_server(position: LocalCopyPosition, extents: Mapping[int, LogExt
     A later term outranks this node's entries only if a leader is using it. The node then stops, and starts no fork.
     """
 
-    def rank(server: int) -> tuple[bool, bool, int, int]:
+    def rank(server: int) -> tuple[bool, bool, int, bool, int]:
         extent = extents[server]
         is_same_log = position.history_id in {"", extent.history_id}
         is_eligible = server in matching or not matching or extent.has_established_leader
-        return is_same_log, is_eligible, extent.row.term, extent.row.last_index
+        return is_same_log, is_eligible, extent.row.term, extent.row.has_leader, extent.row.last_index
 
     matching = {server for server, extent in extents.items() if not describe_divergence(position, extent)}
     return max(sorted(extents), key=rank)
@@ -105,12 +105,16 @@ def is_peer_leading_elsewhere(peer: LogPosition, extent: LogExtent) -> bool:
     return bool(peer.leading_term) and peer.history_id == extent.history_id and not is_known_here
 
 
-def select_position(report: IdentityReport, *, is_recorded: bool) -> LogPosition | None:
-    """Return a peer's position, or None if it belongs to another cluster.
+def is_peer_using_other_server(report: IdentityReport, extent: LogExtent, server_id: str) -> bool:
+    """Return whether a peer leads or follows this log on another server, so that this one may be a former primary.
 
-    A peer withholds its position from a node that uses another database. If that database records this node's address
-    (`is_recorded`), it is no staging copy but a former primary, on which this node must not become a second leader.
+    A peer withholds its position from a node that does not use its database, so a later term then shows that too.
     """
-    if report.position is None and report.database is not None and report.database.leading_term and is_recorded:
-        return LogPosition(report.database.history_id, 0, 0, leading_term=report.database.leading_term)
-    return report.position
+    if report.position is not None and is_peer_leading_elsewhere(report.position, extent):
+        return True
+    use = report.database
+    if use is None or use.history_id != extent.history_id:
+        return False
+    if use.server_id not in {"", server_id}:
+        return use.term >= extent.row.term
+    return report.position is None and use.term > extent.row.term

@@ -11,7 +11,7 @@ from strongroom_cluster.database.decision import LeaderRow
 from strongroom_cluster.database.local_copy import LocalCopy
 from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable
 from strongroom_cluster.database.sleep import sleep_unless_woken
-from strongroom_cluster.database.verifier import LogVerifier
+from strongroom_cluster.database.verifier import LogVerifier, SearchRequired
 from strongroom_cluster.database.verifier_state import Check
 
 POLL_INTERVAL_SECONDS: Final = 0.1
@@ -113,8 +113,11 @@ class DatabaseFollower:
                 session = await self._move_to_best_server()
             elif session is None or not session.is_open:
                 session = await self.open_session()
-            if await self._verifier.verify_if_due(session):
-                return session
+            try:
+                await self._verifier.verify_if_due(session)
+            except SearchRequired:
+                continue
+            return session
 
     async def _move_to_best_server(self) -> DatabaseSession:
         """Reconnect even with a single host, which may be a proxy. If all logins fail, keep the open session."""

@@ -75,12 +75,12 @@ class LeaderLease:
         term = select_base_term(self._verifier.state, leader_row)
         if term != leader_row.term and not await session.repair_leader_row(leader_row, term, leader_row.format):
             return False
-        if silent_leader := find_silent_leader(self._verifier.state, leader_row, self._node_id):
-            _log.warning("the former active node did not respond; its last writes may be lost", node_id=silent_leader)
-            self._database.incidents.record(Incident.LEADER_SILENT, f'node "{silent_leader}"')
         self.term = self.first_term = await session.take_leadership(term, self._address)
         self._session = session if self.term else None
         self._server_id = session.server_id
+        if self.term and (silent_leader := find_silent_leader(self._verifier.state, leader_row, self._node_id)):
+            _log.warning("the former active node did not respond; its last writes may be lost", node_id=silent_leader)
+            self._database.incidents.record(Incident.LEADER_SILENT, f'node "{silent_leader}"')
         return bool(self.term)
 
     async def append(self, first_index: int, entries: Sequence[bytes]) -> int:

@@ -271,9 +271,9 @@ class DatabaseLog(NotifyingLog):
         return self.verifier.report_position(self._leader_lease.open_term)
 
     def report_database_use(self) -> DatabaseUse:
-        """Return which server this node follows, and whether it leads there."""
-        history_id = self._copy.position.history_id
-        return DatabaseUse(history_id, self.verifier.current_server_id, self._leader_lease.open_term)
+        """Return which server this node follows, and in which term."""
+        session = self._follower.session
+        return self.verifier.report_database_use(session.server_id if session is not None and session.is_open else "")
 
     # Lifecycle
 

@@ -47,11 +47,17 @@ class RetainedEntries:
         while self.size_bytes > RETAINED_BYTES_MAX:
             self._evict_oldest()
 
-    def record_row(self, row: LeaderRow) -> None:
-        """Record a leader row of a log that has all entries, and evict the old ones."""
+    def record_row(self, row: LeaderRow, *, is_new_server: bool = False) -> None:
+        """Record a leader row of a log that has all entries, and evict the old ones.
+
+        On the same server, only a lease that this node has seen to be that old proves an outage. The node itself may
+        have been disconnected instead.
+        """
         last_row, self._last_row = self._last_row, row
-        if last_row is not None and (outage_seconds := row.renewed_at - last_row.renewed_at - LEASE_SECONDS) > 0:
-            self._outages.append((last_row.renewed_at, outage_seconds))
+        if last_row is not None and (gap_seconds := row.renewed_at - last_row.renewed_at) > LEASE_SECONDS:
+            idle_seconds = gap_seconds if is_new_server else min(gap_seconds, last_row.seconds_since_renewal)
+            if idle_seconds > LEASE_SECONDS:
+                self._outages.append((last_row.renewed_at, idle_seconds - LEASE_SECONDS))
         while self._entries and self._measure_age(self._entries[0][1], row) > _RETENTION_SECONDS:
             self._evict_oldest()
         while self._outages and self._measure_age(self._outages[0][0], row) > _RETENTION_SECONDS:

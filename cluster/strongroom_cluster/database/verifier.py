@@ -7,6 +7,7 @@ docs/design/storage.md#a-database-that-goes-back has the safety argument.
 
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from typing import NoReturn
 
 import structlog
 
@@ -18,16 +19,20 @@ from strongroom_cluster.database.divergence import (
     describe_divergence,
     describe_remedies,
     is_peer_ahead,
-    is_peer_leading_elsewhere,
+    is_peer_using_other_server,
     is_superseded,
 )
 from strongroom_cluster.database.local_copy import LocalCopy
 from strongroom_cluster.database.port import DatabaseDiverged, DatabaseSession, DatabaseUnreachable, LogEntry
 from strongroom_cluster.database.verifier_state import AwaitedPosition, Check, Phase, VerifierState
 from strongroom_cluster.health.incidents import Incident
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import DatabaseUse, IdentityReport, LogPosition
 
 _log = structlog.get_logger("strongroom.database")
+
+
+class SearchRequired(Exception):
+    """The log has failed its check, but another host may pass it."""
 
 
 class _PeerAhead(DatabaseDiverged):
@@ -40,10 +45,12 @@ class _PeerAhead(DatabaseDiverged):
 
 class _PeerActiveElsewhere(DatabaseUnreachable):
     def __init__(self, peer: str) -> None:
-        super().__init__(f'node "{peer}" is still active, on a connection to another server', Incident.OTHER_SERVER)
+        super().__init__(
+            f'node "{peer}" is still active or in service, on a connection to another server', Incident.OTHER_SERVER
+        )
 
 
-async def _query_no_peers() -> Mapping[str, LogPosition | None]:
+async def _query_no_peers() -> Mapping[str, IdentityReport]:
     return {}
 
 
@@ -54,8 +61,8 @@ class LogVerifier:
     """
 
     def __init__(self, database: DatabaseConnector, copy: LocalCopy, directory: str) -> None:
-        self.query_peers: Callable[[], Awaitable[Mapping[str, LogPosition | None]]] = _query_no_peers
-        """Exchanges positions with the reachable peers. A node of another cluster, or of 0.7.0, reports None."""
+        self.query_peers: Callable[[], Awaitable[Mapping[str, IdentityReport]]] = _query_no_peers
+        """Exchanges positions with the reachable peers. A node of another cluster, or of 0.7.0, reports none."""
         self.state = VerifierState()
         self.report_count = 0
         """How often this node has told a peer its position."""
@@ -69,12 +76,6 @@ class LogVerifier:
     def is_search_due(self) -> bool:
         """Return whether every host must be tried before the next check."""
         return time.monotonic() >= self.state.search_at
-
-    @property
-    def current_server_id(self) -> str:
-        """Return the ID of the server that this node has just read a verified log from, or ""."""
-        verified = self.state.verified
-        return "" if verified is None or transitions.was_paused(self.state, time.monotonic()) else verified.server_id
 
     async def complete_search(self, session: DatabaseSession) -> None:
         """Record that no host is better than that of a session."""
@@ -95,37 +96,37 @@ class LogVerifier:
         self._copy.retained.record_row(row)
         return True
 
-    async def verify_if_due(self, session: DatabaseSession) -> bool:
-        """Verify and repair the log behind the follower's session. Return False if a search must come first.
+    async def verify_if_due(self, session: DatabaseSession) -> None:
+        """Verify and repair the log behind the follower's session.
 
-        Raises DatabaseDiverged, DatabaseUnreachable, DatabaseRejected or LogUnreadable.
+        Raises SearchRequired, DatabaseDiverged, DatabaseUnreachable, DatabaseRejected or LogUnreadable.
         """
         check = self.state.due_check
         if not check and not transitions.was_paused(self.state, time.monotonic()):
-            return True
+            return
         self.state = self.state._replace(due_check=Check.NONE)  # a check that is scheduled meanwhile stays due
-        extent = None
         try:
-            if await self._verify_own_entries(session):
-                extent = await self._verify_peer_entries(session, check)
-        finally:
-            if extent is None:
-                self.schedule(max(check, Check.OWN_COPY))
-        if extent is not None:
-            self.state = transitions.pass_check(self.state, extent, session.server_id, time.monotonic())
-            self._copy.retained.record_row(extent.row)
-        return extent is not None
+            await self._verify_own_entries(session)
+            extent = await self._verify_peer_entries(session, check)
+        except BaseException:
+            self.schedule(max(check, Check.OWN_COPY))
+            raise
+        previous = self.state.verified
+        self.state = transitions.pass_check(self.state, extent, session.server_id, time.monotonic())
+        is_new_server = previous is not None and previous.server_id != session.server_id
+        self._copy.retained.record_row(extent.row, is_new_server=is_new_server)
 
-    def _raise_verdict(self, session: DatabaseSession, directory: str) -> None:
-        """Raise DatabaseDiverged with advice, if the check has failed on the best server."""
-        if session.server_id == self.state.best_server_id:
-            other_hosts = "".join(f"; {failure}" for failure in self._database.list_login_failures())
-            raise DatabaseDiverged(f"{self.state.reason}{other_hosts}. {describe_remedies(directory)}")
+    def _raise_failure(self, directory: str) -> NoReturn:
+        """Raise DatabaseDiverged with advice, but only if `fail_check` has adopted its verdict."""
+        if self.state.search_at == transitions.SEARCH_NOW:
+            raise SearchRequired
+        other_hosts = "".join(f"; {failure}" for failure in self._database.list_login_failures())
+        raise DatabaseDiverged(f"{self.state.reason}{other_hosts}. {describe_remedies(directory)}")
 
     # This node's entries
 
-    async def _verify_own_entries(self, session: DatabaseSession) -> bool:
-        """Append the entries that the log has lost. Return False if that is not safe, and a search must follow."""
+    async def _verify_own_entries(self, session: DatabaseSession) -> None:
+        """Append the entries that the log has lost, if that is safe."""
         restored_count = 0
         while True:
             position = self._copy.position
@@ -135,8 +136,7 @@ class LogVerifier:
             self.schedule(Check.PEERS)
             if not (entries := await self._select_repair(session, extent)):
                 await self._record_divergence(session, reason, extent)
-                self._raise_verdict(session, self._directory)
-                return False
+                self._raise_failure(self._directory)
             first, term, _ = entries[0]
             is_term_open = await session.repair_leader_row(extent.row, term, self._database.format)
             if is_term_open and await session.append(term, first, [entry.data for entry in entries]):
@@ -147,7 +147,6 @@ class LogVerifier:
         self.unverified_index = position.index if position.index and extent.term is None else -1
         self.state = transitions.match_own_copy(self.state)
         self._copy.record_comparison(is_ahead=False)
-        return True
 
     async def _select_repair(self, session: DatabaseSession, extent: LogExtent) -> list[LogEntry]:
         """Return the next entries to append again, or none if the log is not that of a lagging replica."""
@@ -174,8 +173,8 @@ class LogVerifier:
 
     # The peers' entries
 
-    async def _verify_peer_entries(self, session: DatabaseSession, check: Check) -> LogExtent | None:
-        """Return the log's extent if no peer is ahead, or None if a search must follow."""
+    async def _verify_peer_entries(self, session: DatabaseSession, check: Check) -> LogExtent:
+        """Return the log's extent if no peer is ahead, or uses another server."""
         try:
             extent = await self.compare(session, check)
         except _PeerActiveElsewhere:
@@ -189,8 +188,7 @@ class LogVerifier:
             self.state = transitions.fail_check(
                 self.state, Phase.PEER_AHEAD, error.reason, session.server_id, error.peer
             )
-            self._raise_verdict(session, "that node's local copy")
-            return None
+            self._raise_failure("that node's local copy")
         if extent.row.format < self._database.format:  # otherwise an older release could join, and misread records
             await session.repair_leader_row(extent.row, extent.row.term, self._database.format)
         self._copy.record_history_id(extent.history_id)
@@ -202,8 +200,8 @@ class LogVerifier:
         if transitions.must_query_peers(self.state, check, extent, session.server_id, time.monotonic()):
             responses = await self._exchange_positions()
             extent = await self._compare_with_known_positions(session)
-            for peer, position in responses.items():
-                if position is not None and is_peer_leading_elsewhere(position, extent):
+            for peer, report in responses.items():
+                if is_peer_using_other_server(report, extent, session.server_id):
                     raise _PeerActiveElsewhere(peer)
         return extent
 
@@ -216,7 +214,7 @@ class LogVerifier:
                 raise _PeerAhead(peer, awaited)
         return extent
 
-    async def _exchange_positions(self) -> Mapping[str, LogPosition | None]:
+    async def _exchange_positions(self) -> Mapping[str, IdentityReport]:
         responses = await self.query_peers()
         self.state = transitions.record_responses(self.state, self._copy.position, responses, time.monotonic())
         return responses
@@ -232,3 +230,8 @@ class LogVerifier:
         """Return this node's position for a peer."""
         self.report_count += 1
         return transitions.report_position(self.state, self._copy.position, leading_term)
+
+    def report_database_use(self, connected_server_id: str) -> DatabaseUse:
+        """Return the server and the term that this node follows."""
+        history_id = self._copy.position.history_id
+        return transitions.report_database_use(self.state, history_id, connected_server_id, time.monotonic())

@@ -3,7 +3,7 @@
 `verifier.py` gathers the evidence. Times are in monotonic seconds.
 
 - A log with all known entries leads to FOLLOWING, from any phase.
-- A peer that is newly ahead, or is active on another server, leads to WAITING.
+- A peer that is newly ahead, or uses another server, leads to WAITING.
 - Any other failed check leads to SEARCHING, in which the node tries every host.
 - A failed check of the best server leads to PEER_AHEAD, DIVERGED or SUPERSEDED.
 
@@ -19,13 +19,15 @@ from typing import Final, NamedTuple
 from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow
 from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, is_peer_ahead, may_be_restored
 from strongroom_cluster.database.port import TERM_STEP_MAX
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import DatabaseUse, IdentityReport, LogPosition
 
 PEER_REPAIR_SECONDS: Final = 10.0
 """How long a peer may take to reconnect and append its entries, before this node reports a divergence."""
 
 SEARCH_INTERVAL_SECONDS: Final = 2.0
 """How long to stay on a server that fails its check. Another host, or a proxy's next target, may pass it."""
+
+SEARCH_NOW: Final = -inf
 
 FAILOVER_TERM_STEP: Final = 100 * TERM_STEP_MAX
 """Exceeds the terms that a silent node may have started on the former primary, so that its fork counts as older."""
@@ -39,7 +41,7 @@ class Phase(Enum):
     FOLLOWING = auto()
     """The log had the entries of this node and of its peers. Only in this phase does the node read, apply or lead."""
     WAITING = auto()
-    """The log has this node's entries, but a peer is ahead or is active on another server. That may end by itself."""
+    """The log has this node's entries, but a peer is ahead or uses another server. That may end by itself."""
     PEER_AHEAD = auto()
     """The best server has this node's entries, but has lacked those of a peer for `PEER_REPAIR_SECONDS`."""
     DIVERGED = auto()
@@ -95,7 +97,7 @@ class VerifierState(NamedTuple):
     """`NONE` only in `FOLLOWING`, or while a check runs."""
     verified: VerifiedRow | None = None
     """The latest such row. None only before the first `FOLLOWING`, when there is nothing to append again."""
-    search_at: float = -inf
+    search_at: float = SEARCH_NOW
     """When every host must be tried next. Infinite in `FOLLOWING`, and only there."""
     best_server_id: str = ""
     """The result of the latest search since `FOLLOWING`. Only a failed check of this server needs an operator."""
@@ -104,7 +106,7 @@ class VerifierState(NamedTuple):
     awaited: Mapping[str, AwaitedPosition] = MappingProxyType({})
     """By peer. Each stays until the log has or supersedes it, because even a stopped peer has the entries on disk."""
     responders: frozenset[str] = frozenset()
-    """The peers that responded to the latest query."""
+    """The peers that reported their positions to the latest query."""
     highest_term: int = 0
     """The highest term that this node or a peer has seen. It never decreases."""
     failover: Failover | None = None
@@ -176,7 +178,9 @@ def wait_for_peer(state: VerifierState, now: float) -> VerifierState:
 def fail_check(state: VerifierState, verdict: Phase, reason: str, server_id: str, peer: str = "") -> VerifierState:
     """Adopt a verdict that needs an operator, but only on the best server. Otherwise, try every host first."""
     if server_id != state.best_server_id:
-        return state._replace(phase=state.phase if state.phase.needs_operator else Phase.SEARCHING, search_at=-inf)
+        return state._replace(
+            phase=state.phase if state.phase.needs_operator else Phase.SEARCHING, search_at=SEARCH_NOW
+        )
     if (state.phase, verdict) == (Phase.SUPERSEDED, Phase.DIVERGED):  # the other branch is only between two leaders
         verdict = Phase.SUPERSEDED
     return state._replace(phase=verdict, reason=reason, awaited_peer=peer)
@@ -211,15 +215,15 @@ def record_position(
 
 
 def record_responses(
-    state: VerifierState, own: LocalCopyPosition, responses: Mapping[str, LogPosition | None], now: float
+    state: VerifierState, own: LocalCopyPosition, responses: Mapping[str, IdentityReport], now: float
 ) -> VerifierState:
-    """Record the result of a query. A peer that has stopped this node, and then reports None, is of another cluster."""
-    for peer, position in responses.items():
-        if position is not None:
-            state = record_position(state, own, peer, position, now)
+    """Record the result of a query. A peer that has stopped this node, and then reports nothing, is a stranger."""
+    for peer, report in responses.items():
+        if report.position is not None:
+            state = record_position(state, own, peer, report.position, now)
         elif state.phase.needs_operator:
             state = state._replace(awaited={name: each for name, each in state.awaited.items() if name != peer})
-    return state._replace(responders=frozenset(responses))
+    return state._replace(responders=frozenset(peer for peer, report in responses.items() if report.position))
 
 
 def observe_extent(state: VerifierState, extent: LogExtent, known: Mapping[str, AwaitedPosition]) -> VerifierState:
@@ -242,6 +246,13 @@ def report_position(state: VerifierState, own: LocalCopyPosition, leading_term: 
     if state.phase is Phase.SUPERSEDED:
         return LogPosition(own.history_id, 0, 0, state.highest_term)
     return LogPosition(own.history_id, own.index, own.term, state.highest_term, leading_term)
+
+
+def report_database_use(state: VerifierState, history_id: str, connected_server_id: str, now: float) -> DatabaseUse:
+    """Return the server and the term that this node follows."""
+    verified = state.verified
+    is_current = verified is not None and verified.server_id == connected_server_id and not was_paused(state, now)
+    return DatabaseUse(history_id, connected_server_id if is_current else "", verified.row.term if verified else 0)
 
 
 # Leading

@@ -15,7 +15,7 @@ class Incident(StrEnum):
     DISK_FULL = "the database has no space left"
     BLOCKED = "the database does not complete statements, as when its synchronous standby is down"
     DIVERGED = "the database lacks entries that a node has applied"
-    OTHER_SERVER = "another node is active on another database server"
+    OTHER_SERVER = "the other nodes use another database server"
     LEADER_SILENT = "the former active node did not respond after a failover"
     ENTRIES_RESTORED = "lost entries were appended again"
     LOG_INCOMPLETE = "rows of the log are missing"

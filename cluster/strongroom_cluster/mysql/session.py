@@ -177,7 +177,7 @@ class MySQLSession:
         self._connection.require_writable(read_only)
         is_connected = bool(holder) and lock_owner is not None
         age_seconds = lease_age / _MICROSECONDS_PER_SECOND
-        survives_failover = self._connection.profile.is_synchronous and not self.durability_risks
+        is_lossless = self._connection.profile.is_synchronous and not self.durability_risks
         leader_row = LeaderRow(
             term,
             holder,
@@ -187,8 +187,7 @@ class MySQLSession:
             last_index,
             storage_format,
             renewed_at,
-            0,
-            survives_failover,
+            survives_failover=is_lossless,
         )
         return leader_row, rest
 

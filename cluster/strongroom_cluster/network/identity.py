@@ -62,8 +62,8 @@ class DatabaseUse(msgspec.Struct, frozen=True):
     """The database that a node uses. Unlike a position, any node with the cluster's CA gets this."""
 
     history_id: str
-    server_id: str  # empty unless the node has just read a verified log there
-    leading_term: int
+    server_id: str  # empty unless the node is connected to it, and has just read a verified log there
+    term: int  # in the leader row of the latest verified log
 
 
 class IdentityQuery(msgspec.Struct, frozen=True):

@@ -72,7 +72,7 @@ class SharedLog(Protocol):
         """Return this node's position, on which a peer may then rely."""
 
     def report_database_use(self) -> DatabaseUse:
-        """Return which server this node follows, and whether it leads there."""
+        """Return which server this node follows, and in which term."""
 
 
 class IdentityGuard:

@@ -13,8 +13,8 @@ from strongroom_cluster.database.divergence import (
     describe_divergence,
     is_peer_ahead,
     is_peer_leading_elsewhere,
+    is_peer_using_other_server,
     select_best_server,
-    select_position,
 )
 from strongroom_cluster.database.port import LogEntry
 from strongroom_cluster.database.retained import RETAINED_BYTES_MAX, RetainedEntries
@@ -98,6 +98,7 @@ LED = {"is_connected": True, "term": 9, "last_term": 9}
     ("applied_index", "first", "second", "best"),
     [
         pytest.param(9, {}, {}, 0, id="equal"),
+        pytest.param(9, {}, {"is_connected": True}, 1, id="repaired former primary"),
         pytest.param(0, {"last_index": 20}, {"term": 8}, 1, id="empty node"),
         pytest.param(9, {"last_index": 8}, {}, 1, id="former primary lacks entries"),
         pytest.param(9, {}, LED | {"entry_term": 9}, 1, id="cluster has left this node's branch"),
@@ -112,21 +113,21 @@ def test_best_server_has_the_latest_log_that_is_in_use_or_has_this_nodes_entries
 
 
 @pytest.mark.parametrize(
-    ("report", "is_recorded", "expected"),
+    ("use", "has_position", "expected"),
     [
-        (IdentityReport(database=DatabaseUse("h", "s", 9)), True, LogPosition("h", 0, 0, leading_term=9)),
-        (IdentityReport(database=DatabaseUse("h", "s", 9)), False, None),
-        (IdentityReport(database=DatabaseUse("h", "s", 0)), True, None),
-        (IdentityReport(), True, None),
-        (
-            IdentityReport(position=LogPosition("h", 3, 7), database=DatabaseUse("h", "s", 9)),
-            True,
-            LogPosition("h", 3, 7),
-        ),
+        (DatabaseUse("h", "other", 7), True, True),
+        (DatabaseUse("h", "other", 6), True, False),
+        (DatabaseUse("g", "other", 9), False, False),
+        (DatabaseUse("h", "this", 7), True, False),
+        (DatabaseUse("h", "", 8), False, True),
+        (DatabaseUse("h", "", 7), False, False),
+        (DatabaseUse("h", "", 8), True, False),
+        (None, False, False),
     ],
 )
-def test_leader_on_another_database_counts_only_for_a_node_at_a_recorded_address(report, is_recorded, expected):
-    assert select_position(report, is_recorded=is_recorded) == expected
+def test_peer_uses_another_server_if_it_follows_one_or_withholds_a_later_log(use, has_position, expected):
+    report = IdentityReport(position=LogPosition("h", 9, 7) if has_position else None, database=use)
+    assert is_peer_using_other_server(report, build_extent(), "this") == expected
 
 
 @pytest.fixture
@@ -176,9 +177,14 @@ def test_entries_expire_thirty_seconds_and_one_lease_after_their_renewal(retaine
     assert select_indexes(retained, renewed_at=1031.0, last_index=10) == [11]
 
 
+@pytest.mark.parametrize("is_new_server", [False, True])
 @pytest.mark.parametrize("outage_seconds", [32, 3600])
-def test_outage_counts_neither_for_the_age_of_entries_nor_for_the_lag_of_a_replica(retained, outage_seconds):
+def test_outage_counts_neither_for_the_age_of_entries_nor_for_a_replicas_lag(retained, outage_seconds, is_new_server):
     resumed_at = 1000 + outage_seconds
+    if is_new_server:
+        retained.record_row(replace(ROW, renewed_at=resumed_at), is_new_server=True)
+    else:
+        retained.record_row(replace(ROW, seconds_since_renewal=outage_seconds))
     renew(retained, resumed_at, resumed_at + 20)
     assert select_indexes(retained, renewed_at=993.0) == [10, 11]
     assert select_indexes(retained, renewed_at=992.9) == []
@@ -186,9 +192,10 @@ def test_outage_counts_neither_for_the_age_of_entries_nor_for_the_lag_of_a_repli
     assert (retained.size_bytes, list(retained._outages)) == (0, [])
 
 
-def test_state_from_a_period_that_this_node_has_missed_is_as_old_as_its_renewal(retained):
-    renew(retained, 2000, 2000)
-    assert select_indexes(retained, renewed_at=1969.0) == []
+def test_absence_of_this_node_is_no_outage(retained):
+    renew(retained, 1031, 1031)
+    assert select_indexes(retained, renewed_at=1001.0) == [10, 11]
+    assert select_indexes(retained, renewed_at=1000.0) == []
 
 
 @pytest.mark.parametrize("size", [RETAINED_BYTES_MAX // 3, RETAINED_BYTES_MAX])

@@ -14,7 +14,7 @@ from strongroom_cluster.database.port import QUERY_TIMEOUT_SECONDS, TERM_STEP_MA
 from strongroom_cluster.errors import ProposalRejected
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_cluster.health.incidents import Incident
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import IdentityReport, LogPosition
 
 pytestmark = pytest.mark.integration
 
@@ -101,7 +101,8 @@ async def test_node_adds_no_connections_while_the_synchronous_replica_is_down(si
 
 async def test_candidate_waits_for_a_leader_on_another_server_and_then_exceeds_its_term(harness):
     async def query_peers():
-        return {"b": LogPosition(store.log.report_position().history_id, 0, 0, lost_term, leading_term)}
+        position = LogPosition(store.log.report_position().history_id, 0, 0, lost_term, leading_term)
+        return {"b": IdentityReport(position=position)}
 
     leading_term = lost_term = 10 * TERM_STEP_MAX
     store = await harness.start("a", campaigns=False)

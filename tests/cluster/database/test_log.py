@@ -33,7 +33,7 @@ class FakeDatabase:
         pass
 
     async def verify_if_due(self, _session):
-        return True
+        pass
 
     def schedule(self, _check):
         pass

@@ -17,7 +17,7 @@ from strongroom_cluster.database.verifier_state import Phase
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.network import peer_connections
-from strongroom_cluster.network.identity import LogPosition
+from strongroom_cluster.network.identity import IdentityReport, LogPosition
 from strongroom_cluster.tls.certificates import generate_ca, issue_node_certificate
 from strongroom_storage.errors import StorageError
 
@@ -58,7 +58,7 @@ async def node(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("occasion", [{"table_id": 2}, {"renewed_at": 99.0}, {"term": 6}, {"log": LOG[:1]}, "pause"])
 async def test_node_waits_for_a_peer_that_is_ahead_only_after_an_occasion_for_a_loss(node, monkeypatch, occasion):
-    node.verifier.query_peers = returning({"b": AHEAD})
+    node.verifier.query_peers = returning({"b": IdentityReport(position=AHEAD)})
     await node.poll()
     with monkeypatch.context() as patch:
         if occasion == "pause":
@@ -76,10 +76,10 @@ async def test_node_waits_for_a_peer_that_is_ahead_only_after_an_occasion_for_a_
 
 async def test_node_waits_for_a_leader_on_another_server_but_ignores_another_log(node):
     node.database.commit(table_id=2)
-    node.verifier.query_peers = returning({"b": LogPosition("history", 2, 7, leading_term=7)})
+    node.verifier.query_peers = returning({"b": IdentityReport(position=LogPosition("history", 2, 7, leading_term=7))})
     with pytest.raises(DatabaseUnreachable, match="still active"):
         await node.poll()
-    node.verifier.query_peers = returning({"b": LogPosition("another", 9, 9, 9, 9)})
+    node.verifier.query_peers = returning({"b": IdentityReport(position=LogPosition("another", 9, 9, 9, 9))})
     await node.poll()
     assert node.verifier.state.highest_term == 7
 

@@ -74,8 +74,10 @@ def test_empty_node_that_reaches_only_the_former_primary_does_not_serve_and_says
     cluster.storage = format_stanza(site.former_primary_url)
     start_and_unseal(cluster, node)
     wait_for_problem(cluster, node, "no_active_node", "another database server")
+    for _ in range(6):  # for a moment, no peer leads
+        cluster.root(cluster.leader(), "PUT", "sys/step-down")
+        write(cluster, "later")
     assert node.request("GET", SECRET, token=cluster.token).status == 503
-    assert "leadership acquired" not in node.log.rpartition("database available again")[2]
 
 
 def test_both_active_nodes_report_a_split_until_the_former_primary_stops(site):

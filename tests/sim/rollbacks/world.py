@@ -21,6 +21,7 @@ from strongroom_cluster.database.store import DatabaseSettings, open_database_st
 from strongroom_cluster.database.verifier_state import PEER_REPAIR_SECONDS, Check, Phase
 from strongroom_cluster.errors import ProposalOutcomeUnknown, ProposalRejected
 from strongroom_cluster.health.incidents import Incident
+from strongroom_cluster.network.identity import IdentityReport
 
 NODES = "abc"
 ROUNDS = 6
@@ -30,6 +31,7 @@ SETTLE_SECONDS_MAX = 30
 class RollbackWorld:
     def __init__(self, seed, folder, *, is_traced=False):
         self.counts = Counter()
+        self._seed = seed
         self._rng = random.Random(seed)
         self._folder = folder
         self._is_traced = is_traced
@@ -39,6 +41,8 @@ class RollbackWorld:
         self._stores = {}
         self._failures = []
         self._partitioned = set()  # from the other nodes
+        self._restarted = set()  # their peers no longer know their certificates, and query the database for them
+        self._is_idle = False
         self._proposed = []
         self._rejected = set()
         self._visible = set()  # the keys that were acknowledged or read
@@ -60,14 +64,9 @@ class RollbackWorld:
                     if self._rng.random() < 0.5:
                         await self._draw(self._promote_wrong_replica, self._fail_over_twice, self._start_former_primary)
                         await self._wait_until_served(NODES)
-                await self._draw(
-                    self._restore_dump,
-                    self._restore_by_the_manual,
-                    self._promote_old_replica,
-                    self._fork,
-                    self._miss_a_switchover,
-                    self._start_node_on_former_primary,
-                )
+                endings = (self._restore_dump, self._restore_by_the_manual, self._promote_old_replica, self._fork)
+                endings += (self._miss_a_switchover, self._start_node_on_former_primary)
+                await self._draw(endings[self._seed % len(endings)])
                 for client in clients:
                     client.cancel()
         except ExceptionGroup as group:
@@ -127,8 +126,15 @@ class RollbackWorld:
 
         async def query(peer):
             await self._database.delay()
-            stores[peer].log.record_peer_position(name, position)
-            response = stores[peer].log.report_position()
+            log = stores[peer].log
+            session = log._follower.session
+            response = IdentityReport(database=log.report_database_use())
+            is_stranger = session.exists and not any(
+                other.node_id == name and other.exists for other in session.database.sessions
+            )
+            if not (is_stranger and name in self._restarted):
+                log.record_peer_position(name, position)
+                response = IdentityReport(position=log.report_position(), database=response.database)
             await self._database.delay()
             return peer, response
 
@@ -145,7 +151,7 @@ class RollbackWorld:
             store = self._stores[name]
             log = store.log
             self._check_state(log.verifier.state)
-            if not log.is_active:
+            if not log.is_active or self._is_idle:
                 continue
             key = b"key-%d" % len(self._proposed)
             self._proposed.append(key)
@@ -259,12 +265,28 @@ class RollbackWorld:
         await self._fail_over()
         await self._wait_until_served(NODES)
         self._spare.start()
+        await self._stray_to_former_primary()
         name = self._rng.choice(NODES)
         await self._stop(name, keeps_copy=self._rng.random() < 0.5)
         await self._start(name)
         await self._wait_until_served(NODES)
         self._spare.stop()
         await asyncio.sleep(10)  # until the node retains what the next replica lacks
+
+    async def _stray_to_former_primary(self):
+        """Cut a standby of an idle cluster off from the primary. It can then make the former primary's log equal."""
+        self._is_idle = True
+        await asyncio.sleep(1)
+        name = next(name for name, store in self._stores.items() if not store.log.is_active)
+        unreachable_servers = self._stores[name].settings.dialect.unreachable_servers
+        unreachable_servers.add(self._database)
+        self._database.cut_sessions(name)
+        await asyncio.sleep(self._rng.choice([1, 3]))
+        await self._step_down()
+        unreachable_servers.clear()
+        await asyncio.sleep(5)
+        assert await self._try_read(name), "the standby has not returned to the primary"
+        self._is_idle = False
 
     # Endings
 
@@ -293,7 +315,11 @@ class RollbackWorld:
         name, *others = self._rng.sample(NODES, len(NODES))
         await self._stop(name, keeps_copy=False)
         await self._wait_until_served(others)
+        self._restarted.add(name)
         await self._start(name, unreachable_servers=[self._database])
+        for _ in range(5):
+            await asyncio.sleep(3 * self._rng.random())
+            await self._step_down()
         await asyncio.sleep(PEER_REPAIR_SECONDS + 5)
         assert not await self._try_read(name), "the node on the former primary serves"
         assert self._spare.tables.log == stale_log, "the former primary has a second leader"

@@ -92,8 +92,8 @@ def explain_blockers(members: Iterable[Member]) -> str:
     if not codes:
         return ""
     return (
-        "A node with a restart blocker may not return. If your repair takes effect only at a start, such as a new"
-        f" database password, add -ignore-blocker={codes}."
+        "A node with a restart blocker may not return, so first repair the cause. Only if you have done so, and the"
+        f" repair takes effect only at a start, such as a new database password, add -ignore-blocker={codes}."
     )
 
 
