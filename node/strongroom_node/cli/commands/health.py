@@ -69,7 +69,7 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
         if error.status >= 500 and not public:
             return [nodes.NO_RESPONSE.report(" ".join(error.errors) or str(error.status)).describe()]
         reason = {
-            403: 'log in with a token that has "read" on sys/problems in the root namespace',
+            403: 'run "strongroom login" with a token that has "read" on sys/problems in the root namespace',
             404: "the server's version or this namespace has no sys/problems",
         }.get(error.status, " ".join(error.errors))
     except ClientError as error:
@@ -94,11 +94,12 @@ def format_problems(entries: list[Entry], width: int) -> str:
         for entry in entries
     ]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    wrapper = textwrap.TextWrapper(width - len(_INDENT), break_long_words=False, break_on_hyphens=False)  # for paths
     lines = []
     for entry, row in zip(entries, rows, strict=True):
         cells = "".join(f"{cell:<{size}}  " for cell, size in zip(row, widths, strict=True) if size)
         lines.append(f"{entry['severity'].upper():<{len(_INDENT)}}{cells}{entry['summary']}")
-        remedy = textwrap.wrap(entry["remedy"], width - len(_INDENT)) if width else [entry["remedy"]]
+        remedy = wrapper.wrap(entry["remedy"]) if width else [entry["remedy"]]
         lines += [_INDENT + line for line in (*remedy, f"Runbook: {find_manual_root() / entry['runbook']}")]
     return "\n".join(map(make_printable, lines))
 

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 from strongroom_node.problems.trends import DAY_SECONDS, HOUR_SECONDS
 
@@ -11,7 +12,8 @@ BACKUP_FAILING: Final = ProblemType(
     "backup_failing",
     "warning",
     'The schedule "{subject}" cannot save its snapshots',
-    "Restore the bucket's credentials, network path or space. Until then, save a snapshot elsewhere.",
+    "Restore the bucket's credentials, network path or space. Until then, save a snapshot elsewhere with"
+    f" {commands.SAVE_SNAPSHOT}.",
     Alert(
         "StrongroomBackupFailing",
         "the schedule {{ $labels.snapshot_config_name }} cannot save or upload its snapshots",
@@ -25,7 +27,8 @@ ARCHIVE_BEHIND: Final = ProblemType(
     "archive_behind",
     "warning",
     'The log archive of the schedule "{subject}" is {period} behind',
-    "Losing all nodes would lose these writes. Restore access to the bucket or directory.",
+    "Losing all nodes would lose these writes. Restore access to the bucket or directory."
+    f" {commands.READ_SCHEDULE_STATUS} shows the error.",
     Alert(
         "StrongroomArchiveBehind",
         "the log archive of the schedule {{ $labels.snapshot_config_name }} is {{ $value | humanizeDuration }} behind",
@@ -41,7 +44,7 @@ BACKUP_CHECK_FAILING: Final = ProblemType(
     "backup_check_failing",
     "warning",
     'The backups of the schedule "{subject}" cannot be listed or repaired',
-    "Save a snapshot elsewhere, and restore access to the bucket or directory.",
+    f"Save a snapshot elsewhere with {commands.SAVE_SNAPSHOT}, and restore access to the bucket or directory.",
     Alert(
         "StrongroomBackupCheckFailing",
         "the backups of the schedule {{ $labels.snapshot_config_name }} cannot be listed or repaired",
@@ -55,7 +58,8 @@ BACKUP_DEFECT: Final = ProblemType(
     "backup_defect",
     "warning",
     'The backups of the schedule "{subject}" have or recently had a defect',
-    "Find what changed them, such as a lifecycle rule. Earlier times may not be recoverable.",
+    f"Find what changed them, such as a lifecycle rule. {commands.READ_SCHEDULE_STATUS} shows which times are still"
+    " recoverable.",
     Alert(
         "StrongroomBackupDefect",
         "the backups of the schedule {{ $labels.snapshot_config_name }} have or recently had a defect",
@@ -69,7 +73,8 @@ BACKUP_UNVERIFIED: Final = ProblemType(
     "backup_unverified",
     "warning",
     'The latest snapshot of the schedule "{subject}" has not passed verification',
-    'It may not restore. Check it with "strongroom operator raft snapshot verify".',
+    'It may not restore. Check it with "strongroom operator raft snapshot verify FILE" (needs create and update on'
+    " sys/storage/raft/snapshot-verify).",
     Alert(
         "StrongroomBackupUnverified",
         "the latest snapshot of the schedule {{ $labels.snapshot_config_name }} has not passed verification",
@@ -84,7 +89,7 @@ RECOVERY_DRILL_FAILED: Final = ProblemType(
     "recovery_drill_failed",
     "warning",
     'The last recovery drill of the schedule "{subject}" failed',
-    "Repair what it found, and have an administrator repeat it.",
+    f"Repair what it found, and repeat it outside the cluster with {commands.DRILL_RECOVERY}.",
     Alert(
         "StrongroomRecoveryDrillFailed",
         f"the last recovery drill{_OF_SCHEDULE} failed",
@@ -100,7 +105,8 @@ REPLICATION_LAG: Final = ProblemType(
     "replication_lag",
     "warning",
     'Replication between this site and "{subject}" is behind or interrupted',
-    'A disaster now would lose writes. Run "strongroom replication status" on the secondary.',
+    'A disaster now would lose writes. On the secondary, "strongroom replication status" (needs read on'
+    " sys/replication/dr/status) shows the error.",
     Alert(
         "StrongroomReplicationLag",
         "the secondary site is {{ $value | humanizeDuration }} behind its primary",
@@ -117,7 +123,10 @@ BACKUP_MISSING: Final = ProblemType(
     "backup_missing",
     "warning",
     "The cluster has no recent backup",
-    "Save a snapshot now, and have an administrator schedule them.",
+    f'Save a snapshot now with {commands.SAVE_SNAPSHOT}. Schedule them with "strongroom write'
+    " sys/storage/raft/snapshot-auto/config/NAME interval=24h retain=7 storage_type=local path_prefix=daily"
+    ' local_max_space=10GB" (needs create, update and sudo on sys/storage/raft/snapshot-auto/config/NAME), and copy'
+    " them to another machine.",
     Alert(
         "StrongroomBackupMissing",
         "no backup was saved in the last 36 hours",
@@ -135,7 +144,7 @@ RECOVERY_DRILL_OVERDUE: Final = ProblemType(
     "recovery_drill_overdue",
     "warning",
     'No recovery drill of the schedule "{subject}" has run in the last 35 days',
-    'Have an administrator run "strongroom operator drill recovery", and schedule it monthly.',
+    f"Outside the cluster, run {commands.DRILL_RECOVERY}, and schedule it monthly.",
     Alert(
         "StrongroomRecoveryDrillOverdue",
         f"no recovery drill{_OF_SCHEDULE} has run in the last 35 days",

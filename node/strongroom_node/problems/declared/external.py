@@ -2,14 +2,16 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
 CONNECTION_DOWN: Final = ProblemType(
     "connection_down",
     "warning",
     'The external system "{subject}" was unreachable or rejected its latest call',
-    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration."
-    " The next successful call ends this.",
+    "Its credentials are neither issued nor revoked. Restore the system, or correct its configuration. The next"
+    ' successful call ends this. "strongroom read sys/connections" (needs read on sys/connections) shows the pending'
+    " revocations.",
     Alert(
         "StrongroomConnectionDown",
         "{{ $labels.instance }} cannot reach an external system to issue or revoke credentials",
@@ -22,7 +24,9 @@ LEASES_IRREVOCABLE: Final = ProblemType(
     "leases_irrevocable",
     "warning",
     "Expired leases could not be revoked, so their credentials may still work",
-    'List them with "strongroom read sys/leases type=irrevocable". Fix the cause, and revoke them again.',
+    'List them with "strongroom read sys/leases type=irrevocable" (needs read and sudo on sys/leases). Fix the'
+    ' cause, and run "strongroom lease revoke -sync LEASE_ID" (needs create and update on'
+    " sys/leases/revoke/LEASE_ID).",
     Alert(
         "StrongroomSecretsNotRevoked",
         "{{ $value }} leases could not be revoked",
@@ -36,7 +40,7 @@ WEBHOOK_FAILING: Final = ProblemType(
     "webhook_failing",
     "warning",
     'The receiver of the webhook "{subject}" accepts no events',
-    "Restore the receiver, or the route to it from the active node.",
+    f"Restore the receiver, or the route to it from the active node. {commands.READ_WEBHOOK_STATUS} shows the error.",
     Alert(
         "StrongroomWebhookFailing",
         "the receiver of the webhook {{ $labels.webhook }} accepts no events",
@@ -53,7 +57,8 @@ WEBHOOK_LOST_EVENTS: Final = ProblemType(
     "webhook_lost_events",
     "warning",
     'The webhook "{subject}" has lost events within the last 30 minutes',
-    "They are not sent again. Ask approvers to check for pending requests.",
+    f"They are not sent again. Ask approvers to check for pending requests. {commands.READ_WEBHOOK_STATUS} shows the"
+    " cause.",
     Alert(
         "StrongroomWebhookLostEvents",
         "the webhook {{ $labels.webhook }} has lost events",
@@ -69,7 +74,8 @@ SYNC_FAILING: Final = ProblemType(
     "sync_failing",
     "warning",
     "Secrets fail to sync to {subject}",
-    "Restore access to the destination, or have an administrator correct its credentials.",
+    'Restore access to the destination, or correct its credentials with "strongroom patch'
+    ' sys/sync/destinations/TYPE/NAME FIELD=VALUE" (needs patch on sys/sync/destinations/TYPE/NAME).',
     Alert(
         "StrongroomSyncFailing",
         "secrets fail to sync to {{ $labels.subject }}",
@@ -81,7 +87,8 @@ SCIM_FAILING: Final = ProblemType(
     "scim_failing",
     "warning",
     'The SCIM client "{subject}" needs attention',
-    "People who leave may keep their access. Read the status of the client.",
+    'People who leave may keep their access. "strongroom read identity/scim/client/NAME/status" (needs read on'
+    " identity/scim/client/NAME/status) lists the problems.",
     Alert(
         "StrongroomSCIMFailing",
         "the SCIM client {{ $labels.client }} may not offboard people: {{ $labels.problem }}",
@@ -96,7 +103,8 @@ ON_HOLD: Final = ProblemType(
     "on_hold",
     "warning",
     "The cluster is on hold after a takeover or recovery, so expired credentials are not revoked",
-    "If it serves production and the old cluster is stopped for good, have an administrator activate it.",
+    'Only if it serves production and the old cluster is stopped for good, run "strongroom write -f'
+    ' sys/takeover/activate" (needs create, update and sudo on sys/takeover/activate). This cannot be undone.',
     Alert(
         "StrongroomOnHold",
         "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked",

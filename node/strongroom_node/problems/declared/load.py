@@ -2,14 +2,15 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
 CALLER_FLOOD: Final = ProblemType(
     "caller_flood",
     "warning",
     "{subject} sends {rate} requests a second, {share} of all on this node",
-    "Stop it, or set a rate limit quota on the mount with group_by=entity_then_ip. If the load is intended, choose a"
-    " rate above it.",
+    f"Stop it, or limit each caller of the mount with {commands.LIMIT_RATE}. If the load is intended, choose a rate"
+    " above it.",
     Alert(
         "StrongroomCallerFlood",
         "one caller sends most of the requests of {{ $labels.instance }}",
@@ -21,7 +22,8 @@ OVERLOADED: Final = ProblemType(
     "overloaded",
     "warning",
     "The node rejects requests because it is overloaded",
-    'Find the busiest caller with "strongroom usage callers" and limit it, or add CPUs.',
+    f"Find the busiest caller with {commands.LIST_CALLERS}, and limit it with {commands.LIMIT_RATE}. Otherwise add"
+    " CPUs.",
     Alert(
         "StrongroomOverloaded",
         "the {{ $labels.queue }} queue of {{ $labels.instance }} rejects {{ $value | humanize }} requests a second",
@@ -35,7 +37,9 @@ SLOW_REQUESTS: Final = ProblemType(
     "slow_requests",
     "warning",
     "One request in a hundred takes {milliseconds} ms or more",
-    "Find the slow requests in sys/in-flight-req. Limit their caller, or step down if the machine is slow.",
+    'Find the slow requests with "strongroom read -format=json sys/in-flight-req" (needs read on'
+    " sys/in-flight-req), and limit their caller. If the active node's machine is slow, run \"strongroom operator"
+    ' step-down" (needs create, update and sudo on sys/step-down).',
     Alert(
         "StrongroomSlow",
         "p99 request latency is {{ $value | humanize }} ms on {{ $labels.instance }}",
@@ -51,7 +55,8 @@ LOOP_STALLS: Final = ProblemType(
     "loop_stalls",
     "warning",
     "The event loop was blocked for {period} within ten minutes",
-    '"event loop stalled" in the log names the request. Limit its route, or give the node more CPU time.',
+    f'"event loop stalled" in the log names the request. Limit its route with {commands.LIMIT_RATE}, or give the'
+    " node more CPU time.",
     Alert(
         "StrongroomStalls",
         "the event loop of {{ $labels.instance }} was blocked for {{ $value | humanize }} s within ten minutes",

@@ -2,13 +2,15 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
 NO_ACTIVE_NODE: Final = ProblemType(
     "no_active_node",
     "critical",
     "This node has no contact with an active node, so requests fail",
-    "Start and unseal the missing nodes. Check the connections between them, and to their database if they use one.",
+    f"Start and unseal the missing nodes: {commands.START}, and with a Shamir seal {commands.UNSEAL}. Check the"
+    " connections between them, and to their database if they use one.",
     Alert(
         "StrongroomNoActiveNode",
         "no node is active: all writes and most reads fail",
@@ -22,8 +24,8 @@ QUORUM_LOST: Final = ProblemType(
     "quorum_lost",
     "critical",
     "The quorum is lost: {reachable} of {voters} voters reachable, and {quorum} are needed",
-    'Start and unseal the missing nodes, or restore the connections to their cluster ports. "peer unreachable" in'
-    " the log of a running node names them.",
+    f"Start and unseal the missing nodes: {commands.START}, and with a Shamir seal {commands.UNSEAL}. If they run,"
+    ' restore the connections to their cluster ports. "peer unreachable" in the log of a running node names them.',
     NO_ACTIVE_NODE.alert,
 )
 
@@ -63,8 +65,8 @@ STORAGE_UNWRITABLE: Final = ProblemType(
     "storage_unwritable",
     "critical",
     "The storage directory {subject} is not writable",
-    "The node exits when it needs a new file, and cannot start again. Restore the directory's owner and mode, or"
-    " remount its file system.",
+    "The node exits when it needs a new file, and cannot start again. Restore the directory's mode, and its owner"
+    ' with "chown -R strongroom: DIRECTORY" as root, or remount its file system.',
     Alert("StrongroomStorageUnwritable", "{{ $labels.instance }} cannot create files in {{ $labels.subject }}"),
     blocks_restart=True,
 )
@@ -73,7 +75,8 @@ STORE_CORRUPT: Final = ProblemType(
     "store_corrupt",
     "critical",
     "The store is corrupt",
-    'Run "strongroom operator raft verify", which repairs the store or says why it cannot.',
+    'Run "strongroom operator raft verify" (needs create, update and sudo on sys/storage/raft/verify), which'
+    " repairs the store or says why it cannot.",
     Alert(
         "StrongroomStoreCorrupt",
         "{{ $labels.instance }} reports a corrupt store that has not been repaired",
@@ -87,7 +90,7 @@ DUPLICATE_NODE: Final = ProblemType(
     "duplicate_node",
     "critical",
     "A copy of a member keeps contacting this node",
-    'Stop the copy. "several nodes have the same ID" in this node\'s log names its host.',
+    f'Stop the copy with {commands.STOP}. "several nodes have the same ID" in this node\'s log names its host.',
     Alert(
         "StrongroomDuplicateNode",
         "{{ $labels.instance }} is rejecting a copy of a member",
@@ -99,7 +102,8 @@ CLUSTER_CONFLICT: Final = ProblemType(
     "cluster_conflict",
     "critical",
     "This node stays out of its cluster, because it is a copy or has a mistaken peers.json",
-    "Read the reason in its log. Stop a copy, or delete peers.json and restart the node.",
+    f'Read the reason in its log. Stop a copy with {commands.STOP}, or delete peers.json and run "systemctl restart'
+    ' strongroom" as root.',
     DUPLICATE_NODE.alert,
 )
 
@@ -131,7 +135,8 @@ NO_RESPONSE: Final = ProblemType(
     "no_response",
     "critical",
     "The request for the cluster's problems failed",
-    "Check VAULT_ADDR and the load balancer. Then repeat the command with each node's own address.",
+    'Check VAULT_ADDR and the load balancer. Then try each node with "strongroom operator health'
+    ' -address=NODE_ADDRESS" (needs read on sys/problems).',
     NODE_UNREACHABLE.alert,
 )
 
@@ -139,8 +144,8 @@ NODE_SEALED: Final = ProblemType(
     "node_sealed",
     "warning",
     "The node is sealed",
-    'Unseal it with "strongroom operator unseal -address=NODE_ADDRESS". With auto-unseal, "strongroom status" at its'
-    " address shows the cause.",
+    f'Unseal it with {commands.UNSEAL}. With auto-unseal, "strongroom status -address=NODE_ADDRESS" (needs no token)'
+    " shows the cause.",
     Alert(
         "StrongroomNodeSealed",
         "{{ $labels.instance }} is sealed",
@@ -154,7 +159,8 @@ NODE_NOT_INITIALIZED: Final = ProblemType(
     "node_not_initialized",
     "critical",
     "The node is not initialized, and has joined no cluster",
-    'For a new cluster, run "strongroom operator init". Otherwise, the node\'s log says why it cannot join.',
+    'For a new cluster, run "strongroom operator init" (needs no token). Otherwise, the node\'s log says why it'
+    " cannot join.",
     NODE_SEALED.alert,
 )
 
@@ -162,7 +168,7 @@ NODE_REMOVED: Final = ProblemType(
     "node_removed",
     "critical",
     "The node was removed from its cluster",
-    "Stop it. If it should rejoin, empty its storage directory.",
+    f"Stop it with {commands.STOP}. If it should rejoin, empty its storage directory, and start it again.",
     NODE_SEALED.alert,
 )
 
@@ -170,7 +176,7 @@ CLOCK_SKEW: Final = ProblemType(
     "clock_skew",
     "warning",
     "The clock disagrees with the other nodes",
-    "Repair time synchronization on the host, and check it with timedatectl.",
+    'Repair time synchronization on the host, for example with "timedatectl set-ntp true" as root.',
     Alert(
         "StrongroomClockSkew",
         "the clock of {{ $labels.instance }} disagrees with the other nodes",
@@ -184,7 +190,8 @@ CLOCK_WRONG: Final = ProblemType(
     "clock_wrong",
     "warning",
     "The clock is wrong",
-    "This node uses the majority's time, and leaves service if another is healthy. Repair time synchronization.",
+    "This node uses the majority's time, and leaves service if another is healthy. Repair time synchronization, for"
+    ' example with "timedatectl set-ntp true" as root.',
     CLOCK_SKEW.alert,
 )
 
@@ -192,7 +199,8 @@ DESCRIPTORS_EXHAUSTED: Final = ProblemType(
     "descriptors_exhausted",
     "warning",
     "The node has run out of file descriptors",
-    "Raise its limit on open files, or find the client that holds too many connections.",
+    'Find the client that holds too many connections with "ss -tnp" as root. Otherwise raise LimitNOFILE with'
+    ' "systemctl edit strongroom" as root, and restart the node.',
     Alert(
         "StrongroomNodeUnhealthy",
         "the node {{ $labels.node }} is unhealthy: {{ $labels.code }}",
@@ -240,7 +248,8 @@ RELOAD_FAILED: Final = ProblemType(
     "reload_failed",
     "warning",
     "The node could not reload {subject}",
-    'It may not start again. Correct what "systemctl status strongroom" or its log reports, and reload it.',
+    'It may not start again. Correct what "systemctl status strongroom" as root or its log reports, and run'
+    f" {commands.RELOAD}.",
     DESCRIPTORS_EXHAUSTED.alert,
     blocks_restart=True,
 )
@@ -259,7 +268,8 @@ NO_FAILURE_TOLERANCE: Final = ProblemType(
     "no_failure_tolerance",
     "warning",
     "The cluster loses its quorum if one more node fails",
-    "Stop no node. Resolve the problems of the nodes, or add nodes until three are voters.",
+    'Stop no node. Resolve the problems of the nodes, or add nodes until three are voters. "strongroom operator'
+    ' members" (needs read on sys/ha-status) lists them.',
     Alert(
         "StrongroomNoFailureTolerance",
         "the cluster loses its quorum if one more node fails",
@@ -299,8 +309,8 @@ NODE_NOT_BALANCED: Final = ProblemType(
     "warning",
     "The node is healthy, but the load balancer has not connected to it for {period}",
     "Restart no other node yet. Check the node's address in the load balancer, the firewall between them, and the"
-    ' listener\'s proxy_protocol_authorized_addrs. If the address has changed, run "systemctl reload haproxy" or'
-    ' "systemctl reload nginx" as root on the load balancer.',
+    ' listener\'s proxy_protocol_authorized_addrs. After a change of address, run "systemctl reload haproxy" as root'
+    " on the load balancer, or reload nginx.",
     Alert(
         "StrongroomNodeNotBalanced", "the load balancer has stopped using the node {{ $labels.node }}", duration="5m"
     ),
@@ -311,7 +321,8 @@ FREQUENT_ELECTIONS: Final = ProblemType(
     "frequent_elections",
     "warning",
     "{count} unplanned elections were held within an hour",
-    "Find what precedes them in the logs: a slow disk, lost packets or too little CPU time.",
+    'Find what precedes them with "journalctl -u strongroom" as root on each node: a slow disk, lost packets or too'
+    " little CPU time.",
     Alert(
         "StrongroomElections",
         "{{ $value | humanize }} elections within an hour",
@@ -372,7 +383,7 @@ NOT_CHECKED: Final = ProblemType(
     "not_checked",
     "unknown",
     "Could not check {subject}",
-    "Treat it as unhealthy until it can be checked.",
+    'Treat it as unhealthy until "strongroom operator health" (needs read on sys/problems) can check it.',
     Alert(
         "StrongroomNotChecked",
         "{{ $labels.instance }} cannot check {{ $labels.subject }}",

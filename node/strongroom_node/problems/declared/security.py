@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.declared.nodes import RELOAD_FAILED
 from strongroom_node.problems.problem import Alert, ProblemType
 from strongroom_node.problems.trends import DAY_SECONDS
@@ -10,7 +11,8 @@ AUDIT_FAILING: Final = ProblemType(
     "audit_failing",
     "critical",
     "Audit records cannot be stored",
-    "This node serves no requests. Repair its audit devices, and free space in its storage directory.",
+    'This node serves no requests. Repair its audit devices, and free space in its storage directory. "journalctl'
+    ' -u strongroom -g audit" as root shows the error.',
     Alert(
         "StrongroomAuditRefuses",
         "{{ $labels.instance }} rejects requests because it cannot write audit records",
@@ -50,7 +52,8 @@ AUDIT_HISTORY_SHORT: Final = ProblemType(
     "audit_history_short",
     "warning",
     'At the current rate, the audit device "{subject}" retains {period} instead of {intended}',
-    "Limit the caller that causes the records, raise max_bytes or max_files, or collect the files elsewhere.",
+    f"Find the caller that causes the records with {commands.LIST_CALLERS}, and limit it. Otherwise raise max_bytes"
+    " or max_files, or collect the files elsewhere.",
     Alert(
         "StrongroomAuditHistoryShort",
         "the audit device {{ $labels.subject }} of {{ $labels.instance }} retains a much shorter period than"
@@ -63,7 +66,7 @@ CERTIFICATE_EXPIRING: Final = ProblemType(
     "certificate_expiring",
     "warning",
     "The certificate of the listener {subject} expires in {period}",
-    "Check each certificate of its chain. Install a new one, and reload the node.",
+    f"Check each certificate of its chain. Install a new one, and run {commands.RELOAD}.",
     Alert(
         "StrongroomCertificateEnds",
         "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}",
@@ -79,7 +82,8 @@ CERTIFICATE_UNTRUSTED: Final = ProblemType(
     "certificate_untrusted",
     "warning",
     "The listener's certificate does not match the CA or the name in retry_join",
-    "Clients and joining nodes may reject it. Correct the certificate, its chain or the CA file, and reload the node.",
+    "Clients and joining nodes may reject it. Correct the certificate, its chain or the CA file, and run"
+    f" {commands.RELOAD}.",
     RELOAD_FAILED.alert,
 )
 
@@ -87,7 +91,7 @@ CERTIFICATE_INVALID: Final = ProblemType(
     "certificate_invalid",
     "critical",
     "The listener's certificate has expired, is not valid yet, or has other names or issuers",
-    "Clients cannot connect to this node. Install a new certificate with a valid chain, and reload the node.",
+    f"Clients cannot connect to this node. Install a new certificate with a valid chain, and run {commands.RELOAD}.",
     CERTIFICATE_EXPIRING.alert,
     causes=("clock_wrong",),
 )
@@ -96,7 +100,8 @@ ISSUER_EXPIRING: Final = ProblemType(
     "issuer_expiring",
     "warning",
     'The issuer "{subject}" expires in {period}',
-    "Have an administrator rotate the issuer.",
+    f"Renew an intermediate CA with {commands.ISSUE_INTERMEDIATE}, or a root with {commands.ROTATE_ROOT}. Once"
+    f" clients trust the root, run {commands.SET_DEFAULT_ISSUER}.",
     Alert(
         "StrongroomIssuerExpiring",
         "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring or unusable",
@@ -107,7 +112,9 @@ ISSUER_EXPIRED: Final = ProblemType(
     "issuer_expired",
     "critical",
     'The issuer "{subject}" has expired',
-    "Clients reject its certificates. Have an administrator rotate the issuer, or disable the mount.",
+    "Clients reject its certificates. Disable an unused mount. Renew an intermediate CA with"
+    f" {commands.ISSUE_INTERMEDIATE}, or a root with {commands.ROTATE_ROOT}. Once clients trust the root, run"
+    f" {commands.SET_DEFAULT_ISSUER}.",
     ISSUER_EXPIRING.alert,
 )
 
@@ -115,7 +122,8 @@ ISSUER_UNUSABLE: Final = ProblemType(
     "issuer_unusable",
     "warning",
     'A role uses the issuer "{subject}", which is revoked or may not issue certificates',
-    "Have an administrator choose another default issuer, or change the role's issuer_ref.",
+    f'Choose another default issuer with {commands.SET_DEFAULT_ISSUER}, or run "strongroom patch MOUNT/roles/NAME'
+    ' issuer_ref=NEW" (needs patch on MOUNT/roles/NAME).',
     ISSUER_EXPIRING.alert,
 )
 
@@ -123,7 +131,8 @@ SEAL_UNREACHABLE: Final = ProblemType(
     "seal_unreachable",
     "warning",
     "No auto-unseal seal works",
-    "Do not restart or seal any node: it would stay sealed. Restore access to the KMS.",
+    "Do not restart or seal any node: it would stay sealed. Restore access to the KMS. After a change of its"
+    f" credentials in the seal stanza, run {commands.RELOAD}.",
     Alert(
         "StrongroomSealAway",
         "{{ $labels.instance }} would stay sealed after a restart: its KMS has been unavailable for an hour",
@@ -137,7 +146,8 @@ SEAL_DEGRADED: Final = ProblemType(
     "seal_degraded",
     "warning",
     'The seal "{subject}" could not unseal this node',
-    "Another seal works. Restore access to this one, or change the seal.",
+    f"Another seal works. Restore access to this one. If it is new or has a new key, run {commands.CHANGE_SEAL}, and"
+    " let the key holders submit their keys.",
     Alert(
         "StrongroomSealDegraded",
         "the seal {{ $labels.seal_wrapper_name }} could not unseal {{ $labels.instance }}",
@@ -151,7 +161,8 @@ RECOVERY_UNSEAL: Final = ProblemType(
     "recovery_unseal",
     "critical",
     "The node was unsealed with recovery keys",
-    "Confirm that the key holders did it. Then repair or change the seal, or each restart needs them.",
+    "Confirm that the key holders did it. Each restart needs them until you repair the seal, or configure another"
+    f" and run {commands.CHANGE_SEAL}.",
     Alert(
         "StrongroomRecoveryUnseal",
         "{{ $labels.instance }} was unsealed with recovery keys",
@@ -164,7 +175,9 @@ NO_RECOVERY_KEYS: Final = ProblemType(
     "no_recovery_keys",
     "warning",
     "The cluster has no recovery keys, so no root token can be generated",
-    "Have an administrator create them at sys/rotate/recovery/init.",
+    'Create them with "strongroom write sys/rotate/recovery/init secret_shares=5 secret_threshold=3'
+    ' recovery_unseal=true" (needs create and update on sys/rotate/recovery/init), and give each to a different'
+    " person. They are shown only once.",
     Alert(
         "StrongroomNoRecoveryKeys",
         "the cluster has no recovery keys, so no root token can be generated",
@@ -177,7 +190,8 @@ NO_AUDIT_DEVICE: Final = ProblemType(
     "no_audit_device",
     "warning",
     "No audit device is enabled, so nothing records who accesses a secret",
-    "Have an administrator enable one.",
+    'Enable one with "strongroom audit enable file file_path=/var/log/strongroom/audit.log max_bytes=256MiB'
+    ' max_files=30" (needs create, update and sudo on sys/audit/file).',
     Alert(
         "StrongroomNoAuditDevice",
         "no audit device is enabled, or one that is declared is missing",
@@ -189,7 +203,7 @@ AUDIT_DEVICE_MISSING: Final = ProblemType(
     "audit_device_missing",
     "warning",
     'The audit stanza "{subject}" is not in effect',
-    "Add it to the configuration of the active node on the primary site, and reload that node.",
+    f"Add it to the configuration of the active node on the primary site, and run {commands.RELOAD} there.",
     NO_AUDIT_DEVICE.alert,
     delay_seconds=10,
 )

@@ -58,8 +58,9 @@ function reportUnknown(publicProblems, reason, flags = {}) {
 		severity: "unknown",
 		summary: `Could not check the ${publicProblems.length ? "other nodes and the mounts" : "cluster"}: ${reason}`,
 		remedy: flags.isDenied
-			? "Ask an administrator for the on-call policy."
-			: "Treat it as unhealthy until it can be checked.",
+			? "Log in with a token that has the on-call policy. To create that policy, save it from the runbooks' " +
+				'README, and run "strongroom policy write on-call FILE" (needs create and update on sys/policies/acl/on-call).'
+			: 'Treat it as unhealthy until "strongroom operator health" (needs read on sys/problems) can check it.',
 		runbook: "deploy/runbooks/StrongroomNotChecked.md",
 	};
 	return { problems: [...publicProblems, unknown], isComplete: false, ...flags };

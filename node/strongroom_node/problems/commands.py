@@ -1,0 +1,46 @@
+"""Commands that several remedies quote.
+
+A remedy puts each command in double quotes, with placeholders in upper case. The permission follows directly:
+`(needs CAPABILITIES on PATH; ...)` as `-output-policy` prints it, `(needs no token)`, or `as root` on a host.
+"""
+
+from typing import Final
+
+START: Final = '"systemctl start strongroom" as root'
+STOP: Final = '"systemctl stop strongroom" as root'
+RELOAD: Final = '"systemctl reload strongroom" as root'
+UNSEAL: Final = '"strongroom operator unseal -address=NODE_ADDRESS" (needs no token)'
+
+SAVE_SNAPSHOT: Final = '"strongroom operator raft snapshot save FILE" (needs read on sys/storage/raft/snapshot)'
+READ_SCHEDULE_STATUS: Final = (
+    '"strongroom read sys/storage/raft/snapshot-auto/status/NAME"'
+    " (needs read and sudo on sys/storage/raft/snapshot-auto/status/NAME)"
+)
+DRILL_RECOVERY: Final = (
+    '"strongroom operator drill recovery -config=server.hcl -schedule=NAME -from=SOURCE -yes"'
+    " (needs update and sudo on sys/drill/recovery*; list and sudo on sys/storage/raft/snapshot-auto/config/;"
+    " read and sudo on sys/storage/raft/snapshot-auto/status/*)"
+)
+
+LIST_CALLERS: Final = '"strongroom usage callers" (needs read and sudo on sys/usage/callers)'
+LIMIT_RATE: Final = (
+    '"strongroom write sys/quotas/rate-limit/NAME path=PATH rate=RATE group_by=entity_then_ip"'
+    " (needs create and update on sys/quotas/rate-limit/NAME)"
+)
+READ_WEBHOOK_STATUS: Final = (
+    '"strongroom read sys/events/webhooks/NAME/status" (needs read and sudo on sys/events/webhooks/NAME/status)'
+)
+
+ISSUE_INTERMEDIATE: Final = (
+    '"strongroom pki issue -issuer_name=NEW PARENT/issuer/default MOUNT common_name=NAME ttl=TTL"'
+    " (needs update on PARENT/issuer/default/sign-intermediate; update on MOUNT/intermediate/*;"
+    " read and update on MOUNT/issuer/*)"
+)
+ROTATE_ROOT: Final = (
+    '"strongroom write MOUNT/root/rotate/internal issuer_name=NEW common_name=NAME ttl=TTL"'
+    " (needs create and update on MOUNT/root/rotate/internal)"
+)
+SET_DEFAULT_ISSUER: Final = (
+    '"strongroom write MOUNT/config/issuers default=NEW" (needs create and update on MOUNT/config/issuers)'
+)
+CHANGE_SEAL: Final = '"strongroom operator change-seal -init" (needs create, update and sudo on sys/seal-change/init)'
