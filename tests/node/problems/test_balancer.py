@@ -3,12 +3,14 @@
 import pytest
 
 from strongroom_cluster.health.conditions import HEALTHY, Condition, NodeConditions
+from strongroom_cluster.store import open_store
 from strongroom_node.ha.balancer import SERIES_CONTACTS, SILENCE_SECONDS_MAX, BalancerContacts
 from strongroom_node.ha.node_records import NodeRecord, NodeRecordStore
 from strongroom_node.ha.node_status import StatusTracker, build_status, encode_echo
 from strongroom_node.runtime.cluster.balancer import BalancedNodes
 
 ALL = "abc"
+ROOT_KEY = bytes(32)
 
 
 class Site:
@@ -52,6 +54,16 @@ class Site:
             await self.balanced_nodes.update_records()
             self.ever_lost.update(self.balanced_nodes.find_lost())
         return "".join(self.balanced_nodes.find_lost())
+
+
+@pytest.fixture
+async def store():
+    store = open_store(None)
+    await store.start()
+    await store.barrier.keyring.initialize(ROOT_KEY)
+    store.barrier.unseal(ROOT_KEY)
+    yield store
+    await store.close()
 
 
 @pytest.fixture
