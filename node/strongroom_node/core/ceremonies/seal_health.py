@@ -64,7 +64,7 @@ class SealHealthMonitor:
             await sleep(CHECK_INTERVAL_SECONDS)
 
     async def check_health(self) -> None:
-        """Check each seal once."""
+        """Check each seal. One that was healthy must fail twice in a row."""
         results = await asyncio.gather(*map(self._check_member, self._members))
         if not any(results):
             return
@@ -75,6 +75,9 @@ class SealHealthMonitor:
 
     async def _check_member(self, member: NamedSeal) -> bool:
         reason = await self._find_problem(member)
+        if reason is not None and member.name not in self.unhealthy_since:
+            # The verdict lasts a minute, and a pause of this process or one lost connection also fails a check.
+            reason = await self._find_problem(member)
         fields = {"name": member.name, "kind": member.seal.kind}
         if reason is None and member.name in self.unhealthy_since:
             outage_seconds = self._clock() - self.unhealthy_since.pop(member.name)

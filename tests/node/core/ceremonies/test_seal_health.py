@@ -1,5 +1,7 @@
 """The seal health check reports an unreachable seal before it is needed, and rewraps the stored keys."""
 
+import asyncio
+
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.kms import FakeKMS
@@ -127,3 +129,18 @@ async def test_seal_is_checked_every_minute(kms, failing):
     kms.failure = SealUnavailable("denied") if failing == "seal" else None
     with pytest.raises(TimeoutError, match=r"^60\.0$"):
         await SealHealthMonitor(kms.seal(), rewrap).run(sleep)
+
+
+@pytest.mark.parametrize(("failure_count", "probe_counts"), [(0, [1, 2]), (1, [2, 3]), (2, [2, 3]), (3, [2, 3])])
+async def test_failed_check_is_repeated_at_once_unless_the_seal_is_already_unhealthy(kms, failure_count, probe_counts):
+    probes = []
+
+    async def probe(member):
+        probes.append(member)
+        if len(probes) <= failure_count:
+            raise SealUnavailable("timeout")
+
+    monitor = SealHealthMonitor(kms.seal(), lambda: asyncio.sleep(0), probe_copy=probe)
+    for probe_count in probe_counts:
+        await monitor.check_health()
+        assert (len(probes), bool(monitor.unhealthy_since)) == (probe_count, failure_count >= probe_count)
