@@ -454,6 +454,44 @@ async def test_login_flood_names_its_role(applications):
     assert [text.startswith('The role "loop"') for text in await applications("login", loop=70)] == [True]
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("login_count", "child_count", "read_count", "quota_path", "mounts"),
+    [
+        (30, 31, 0, "", ["auth/approle/"]),
+        (31, 30, 0, "", ["auth/approle/"]),
+        (1, 60, 0, "", ["auth/token/"]),
+        (1, 60, 0, "auth/token/", []),
+        (60, 60, 0, "auth/approle/", ["auth/token/"]),
+        (20, 20, 40, "", []),
+    ],
+)
+async def test_role_that_keeps_creating_tokens_is_a_flood_whichever_request_is_most_frequent(
+    node, applications, login_count, child_count, read_count, quota_path, mounts
+):
+    await node.request("update", "sys/policy/job", policy='path "auth/token/create" { capabilities = ["update"] }')
+    await node.request("update", "auth/approle/role/loop", token_policies="job")
+    if quota_path:
+        await node.request("update", "sys/quotas/rate-limit/q", path=quota_path, rate=1000)
+    for _ in range(login_count):
+        token = (await node.request("update", "auth/approle/login", "", role_id="loop")).auth.client_token
+    for _ in range(child_count):
+        await node.request("update", "auth/token/create", token)
+    summaries = await applications(loop=read_count)
+    assert [text.startswith('The role "loop"') for text in summaries] == [True] * len(mounts)
+    assert [entry["mount"] for entry in await read_problems(node.core, "caller_flood")] == mounts
+
+
+async def test_read_loop_is_a_flood_although_another_request_is_more_frequent(node, clock):
+    await read_problems(node.core)
+    for _ in range(60):
+        await node.request("read", "auth/token/lookup-self")
+    for _ in range(61):
+        await node.request("update", "sys/tools/random")
+    clock.now += 2
+    assert [entry["mount"] for entry in await read_problems(node.core, "caller_flood")] == ["auth/token/"]
+
+
 async def test_callers_without_a_token_are_no_loop(applications):
     assert await applications("sys/internal/ui/mounts", nobody=100) == []
 

@@ -17,7 +17,10 @@ FLOOD_RATE_MIN: Final = 100
 """Requests a second from one caller to one node."""
 
 LOOP_RATE_MIN: Final = 25
-"""The same for logins, or reads of a single path, which a caller could cache. Any loop sends more."""
+"""The same for new tokens, or reads of a single path, which a caller could cache. Any loop sends more."""
+
+_MAIN_TARGET_SHARE: Final = 0.4
+"""A target with this share of the busiest one's requests is equally main. No loop's ratio, such as 1:2, is near it."""
 
 _WINDOW_SECONDS_MIN: Final = 2.0
 _COUNTER_COST: Final = 0.2  # relative to reading a record
@@ -93,7 +96,12 @@ class FloodCheck:
             return
         quotas = self._core.components.quotas
         namespace_path = lineage.namespace.path
-        target, requests = counts.most_common(1)[0]
+        target = counts.most_common(1)[0][0]
+
+        def is_limited(each: _Target) -> bool:
+            has_quota = bool(lineage.rate_limited) or quotas.has_quota_or_exemption(namespace_path, each.path)
+            return has_quota and each.is_allowed
+
         if target.operation == OVER_QUOTA:
             others = [each for other, each in growth.items() if other != sender]
             rejected_count = sum(any(key.operation == OVER_QUOTA for key in each) for each in others)
@@ -101,10 +109,11 @@ class FloodCheck:
             is_flood = bool(rejected_count) and not is_alone
             detail = f"other callers that a quota rejects: {rejected_count}" if is_flood else ""
         else:
-            is_loop = target.operation in {Operation.READ, LOGIN} and any(sender.owner)
-            is_fast = counts.total() / seconds >= FLOOD_RATE_MIN or (is_loop and requests / seconds >= LOOP_RATE_MIN)
-            is_limited = bool(lineage.rate_limited) or quotas.has_quota_or_exemption(namespace_path, target.path)
-            is_flood = is_fast and not (is_limited and target.is_allowed)
+            loop_target = _find_loop(counts, LOOP_RATE_MIN * seconds, is_limited) if any(sender.owner) else None
+            target = loop_target or target
+            is_flood = loop_target is not None or (
+                counts.total() / seconds >= FLOOD_RATE_MIN and not is_limited(target)
+            )
             detail = "" if target.is_allowed else "they are denied, so no quota can limit them"
         if is_flood or (self._is_overloaded() and counts.total() / seconds >= LOOP_RATE_MIN):
             route = None if namespace_path else self._core.components.router.find(target.path)
@@ -116,6 +125,25 @@ class FloodCheck:
                 rate=round(counts.total() / seconds),
                 share=f"{counts.total() / total:.0%}",
             )
+
+
+def _find_loop(counts: Counter[_Target], requests_min: float, is_limited: Callable[[_Target], bool]) -> _Target | None:
+    """Return the target of a caller that keeps creating tokens, or reading one path, beyond any quota.
+
+    Chance must not choose between a loop's targets: another mount would restart the problem's age and its alert.
+    """
+    creations = Counter(
+        {each: count for each, count in counts.items() if _creates_token(each) and not is_limited(each)}
+    )
+    if creations.total() >= requests_min:
+        count_min = max(creations.values()) * _MAIN_TARGET_SHARE
+        return min(each for each, count in creations.items() if count >= count_min)
+    reads = (each for each, count in counts.items() if each.operation == Operation.READ and count >= requests_min)
+    return min((each for each in reads if not is_limited(each)), default=None)
+
+
+def _creates_token(target: _Target) -> bool:
+    return target.operation == LOGIN or target.path.startswith("auth/token/create")
 
 
 def _name_owner(owner: Owner) -> str:
