@@ -8,7 +8,6 @@ and a database must accept writes and have this node's entries.
 import asyncio
 import socket
 import ssl
-import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -16,12 +15,16 @@ from functools import lru_cache
 from ipaddress import ip_address
 from typing import Final, TypeVar
 
+from strongroom_storage.daemon_pool import DaemonPool
+
 _Connection = TypeVar("_Connection")
 
 REFRESH_WAIT_SECONDS: Final = 0.2
 """How long a dial waits for a lookup before it uses the previous result. The peer's identity query may wait too."""
 
 _HOSTS_MAX: Final = 256
+
+_threads: Final = DaemonPool("resolver")
 
 
 class _HostResolver:
@@ -46,14 +49,12 @@ class _HostResolver:
         raise OSError(f"cannot resolve {self._host}: {error or 'it has no address'}")
 
     def _start_lookup(self) -> Future[Exception | None]:
-        """Use a daemon thread. In a shared pool, slow lookups would delay other work and the process's exit."""
-        lookup: Future[Exception | None] = Future()
-        lookup.set_running_or_notify_cancel()  # a dial that times out must not cancel it
         try:
-            threading.Thread(target=lambda: lookup.set_result(self._refresh()), name="resolver", daemon=True).start()
+            return _threads.submit(self._refresh)
         except RuntimeError as error:  # the limit on tasks is reached
+            lookup: Future[Exception | None] = Future()
             lookup.set_result(error)
-        return lookup
+            return lookup
 
     def _refresh(self) -> Exception | None:
         try:

@@ -1,13 +1,12 @@
 """Read the file system for a check, on a thread, because a network file system may hang."""
 
 import asyncio
-import threading
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future
 from typing import Final, Generic, TypeVar
 
 from strongroom_node.problems.monitor import SAMPLE_TIMEOUT_SECONDS
+from strongroom_storage.daemon_pool import DaemonPool
 
 STALL_SECONDS: Final = 5.0
 """A measurement that runs this long is stalled. A busy machine can miss one sampler's timeout."""
@@ -22,6 +21,7 @@ class ThreadSampler(Generic[Target, Result]):
     def __init__(self, measure: Callable[[Target], Result]) -> None:
         self.results: dict[str, Result] = {}
         self._measure = measure
+        self._threads = DaemonPool("sampler")
         self._running: asyncio.Future[dict[str, Result]] | None = None
         self._started_at = 0.0
 
@@ -36,16 +36,11 @@ class ThreadSampler(Generic[Target, Result]):
             self.results = {}
             return
         if self._running is None:
-            result: Future[dict[str, Result]] = Future()
-            # Unlike an executor's thread, a daemon cannot keep the process from exiting.
-            threading.Thread(target=self._measure_all, args=(targets, result), name="sampler", daemon=True).start()
+            result = self._threads.submit(lambda: {name: self._measure(target) for name, target in targets.items()})
             self._running = asyncio.wrap_future(result)
             self._running.add_done_callback(self._store_results)
             self._started_at = time.monotonic()
         await asyncio.wait([self._running], timeout=SAMPLE_TIMEOUT_SECONDS)
-
-    def _measure_all(self, targets: Mapping[str, Target], result: Future[dict[str, Result]]) -> None:
-        result.set_result({name: self._measure(target) for name, target in targets.items()})
 
     def _store_results(self, finished: asyncio.Future[dict[str, Result]]) -> None:
         self._running = None

@@ -114,3 +114,13 @@ async def test_name_is_resolved_again_after_an_unexpected_error(dns, monkeypatch
     with pytest.raises(OSError, match="cannot resolve"):
         await asyncio.wait_for(dial_name(), 20)
     assert await dial_name() == "127.0.0.1"
+
+
+async def test_later_lookups_start_no_thread(dns, monkeypatch):
+    monkeypatch.setattr(dial, "REFRESH_WAIT_SECONDS", 60)
+    dns.responses.release(2)
+    await dial_name()
+    dns.addresses = ["127.0.0.2"]
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", lambda _thread: pytest.fail("a thread was started"))
+        assert await dial_name() == "127.0.0.2"

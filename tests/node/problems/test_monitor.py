@@ -60,3 +60,13 @@ async def test_thread_that_cannot_start_is_unknown_and_is_retried(monkeypatch):
         patch.setattr(threading.Thread, "start", fail)
         assert [each.code for each in await monitor.refresh()] == ["not_checked"]
     assert (await monitor.refresh(), thread_sampler.results) == ([], {"a": "1"})
+
+
+async def test_all_samples_use_one_thread(monkeypatch):
+    monkeypatch.setattr(sampler, "SAMPLE_TIMEOUT_SECONDS", 120)
+    thread_sampler = sampler.ThreadSampler(lambda _target: threading.current_thread())
+    threads = set()
+    for _ in range(3):
+        await thread_sampler.sample({"a": 1})
+        threads.add(thread_sampler.results["a"])
+    assert len(threads) == 1

@@ -10,7 +10,6 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,9 +18,12 @@ from typing import Any, Final, TypeVar
 import pkcs11
 from pkcs11 import Attribute, ObjectClass, PKCS11Error, Session, TokenFlag
 
+from strongroom_storage.daemon_pool import DaemonPool
 from strongroom_storage.seal.errors import SealRefused, SealUnavailable
 
 T = TypeVar("T")
+
+_threads: Final = DaemonPool("pkcs11")
 
 CALL_TIMEOUT_SECONDS: Final = 10.0
 """Timeout for a login and one operation. A smart card needs a few seconds."""
@@ -87,16 +89,7 @@ class TokenSessions:
 
         Without `may_follow_failed_login`, raises PINWithheld while the token counts a failed login.
         """
-        result: Future[T] = Future()
-
-        def run_work() -> None:
-            if result.set_running_or_notify_cancel():
-                try:
-                    result.set_result(self._run_in_session(work, may_follow_failed_login=may_follow_failed_login))
-                except Exception as error:  # noqa: BLE001 -- the caller raises it
-                    result.set_exception(error)
-
-        threading.Thread(target=run_work, name="pkcs11", daemon=True).start()
+        result = _threads.submit(lambda: self._run_in_session(work, may_follow_failed_login=may_follow_failed_login))
         try:
             return await asyncio.wait_for(asyncio.wrap_future(result), CALL_TIMEOUT_SECONDS)
         except TimeoutError:
