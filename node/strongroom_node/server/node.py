@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -132,11 +132,15 @@ class ServerNode:
         log: ServerLog,
         root_token: str,
         evaluator: "ValueEvaluator | None" = None,
+        *,
+        start_exit_deadline: Callable[[], None] = lambda: None,
     ) -> None:
         """Open the store and build the core. Raises StorageError.
 
         `root_token` is set only for a dev server, and `evaluator` only if there are `initialize` stanzas.
+        `start_exit_deadline` is called before a shutdown that an error causes.
         """
+        self._start_exit_deadline = start_exit_deadline
         self._evaluator = evaluator
         self.options = options
         self.plan = plan
@@ -375,16 +379,29 @@ class ServerNode:
         return SelfInitFollower(self.core, directory).run
 
     def _fail_self_init(self, reason: str) -> None:
+        self._start_exit_deadline()
         self.self_init_failure = reason
         _log.error("initialization failed; shutting down", reason=reason)
         self.shutdown_requested.set()
 
     def fail(self, error: BaseException) -> None:
         """Shut down after a fatal storage error, instead of serving data that can no longer change."""
-        if self.failure is None:
-            self.failure = error
+        if self._record_failure(error):
             _log.error("storage failed; shutting down", error=type(error).__name__, detail=str(error)[:200])
+
+    def fail_thread_start(self) -> None:
+        """Shut down after a new thread has died before it ran, which happens only for lack of memory."""
+        if self._record_failure(MemoryError()):
+            _log.error("a thread did not start; shutting down", error=MemoryError.__name__)
+
+    def _record_failure(self, error: BaseException) -> bool:
+        """Request the shutdown before any logging, which needs memory. Return whether this is the first failure."""
+        self._start_exit_deadline()
+        is_first = self.failure is None
+        if is_first:
+            self.failure = error
         self.shutdown_requested.set()
+        return is_first
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""

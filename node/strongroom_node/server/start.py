@@ -5,7 +5,8 @@ import os
 import platform
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TextIO
@@ -19,6 +20,7 @@ from strongroom_node.config.token_helper import TOKEN_FILE, FileTokenHelper, Tok
 from strongroom_node.core.background import LoopSupervisor
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.process import tuning
+from strongroom_node.process.exit_deadline import install_exit_handler, limit_thread_starts, start_exit_deadline
 from strongroom_node.process.journal import add_priority, is_journal
 from strongroom_node.process.notify import (
     READY,
@@ -48,6 +50,8 @@ if TYPE_CHECKING:
 UMASK: Final = 0o077
 """Files of the server are readable by its own user only."""
 
+_OUT_OF_MEMORY: Final = "out of memory: raise the memory limit of the process"
+
 _log = structlog.get_logger("server")
 
 
@@ -71,18 +75,41 @@ def run(options: ServerOptions) -> int:
     log.install()
     if not options.dev:
         process_memory.disable_core_dumps()
+    install_exit_handler()
     pid_file = PidFile(plan.config.pid_file)
     try:
-        with log_deprecated_names(), asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with (
+            log_deprecated_names(),
+            asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
+            _limit_exit_after_error(),
+        ):
             return runner.run(_serve_node(options, plan, log, certificates, pid_file))
     except (StorageError, ConfigInvalid, TLSInvalid, OSError) as error:
         return _report_failure(f"error starting the server: {_format_error(error)}")
+    except MemoryError:
+        _log.error("out of memory; exiting", error=MemoryError.__name__)
+        return _report_failure(_OUT_OF_MEMORY)
     finally:
         pid_file.remove()
         if certificates is not None:
             certificates.remove()
         log.uninstall()
         log.close()
+
+
+@contextmanager
+def _limit_exit_after_error() -> Iterator[None]:
+    """Start the exit deadline if the block fails, because closing the event loop waits for tasks and threads."""
+    try:
+        yield
+    except Exception:
+        start_exit_deadline()
+        raise
+
+
+def _handle_thread_timeout(loop: asyncio.AbstractEventLoop, node: ServerNode) -> None:
+    start_exit_deadline()
+    loop.call_soon_threadsafe(node.fail_thread_start)
 
 
 async def _serve_node(
@@ -104,7 +131,10 @@ async def _serve_node(
         _log.warning(str(notice))
     watchdog_seconds = read_watchdog_seconds(os.environ)
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
-    node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
+    evaluator = await _check_initialize_stanzas(plan)
+    node = ServerNode(options, plan, log, root_token, evaluator, start_exit_deadline=start_exit_deadline)
+    del evaluator  # it may hold passwords
+    limit_thread_starts(partial(_handle_thread_timeout, loop, node))
     registration_tasks = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, node.shutdown_requested.set)
@@ -127,10 +157,20 @@ async def _serve_node(
         notify(STOPPING)  # this also stops the watchdog
         notify(build_status_message(""))
         _print_line(banner.SHUTDOWN)
+    except Exception:
+        start_exit_deadline()
+        raise
     finally:
         handle_hangup = log.reopen  # a reload would use components that have stopped
         await registration_tasks.stop()  # first, so that clients are no longer routed here
         await node.stop()
+    return _report_result(node)
+
+
+def _report_result(node: ServerNode) -> int:
+    """Return the exit status of a node that has stopped, and print the reason for a failure."""
+    if isinstance(node.failure, MemoryError):
+        return _report_failure(_OUT_OF_MEMORY)
     if node.failure is not None:
         return _report_failure(f"storage failed: {node.failure}")
     if node.self_init_failure is not None:
