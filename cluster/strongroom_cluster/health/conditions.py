@@ -21,6 +21,7 @@ class Condition(StrEnum):
     CLOCK_WRONG = "clock_wrong"
     CERTIFICATE_INVALID = "certificate_invalid"
     DESCRIPTORS_EXHAUSTED = "descriptors_exhausted"
+    STORAGE_UNWRITABLE = "storage_unwritable"
     AUDIT_FAILING = "audit_failing"
     DISK_LOW = "disk_low"
     QUARANTINED = "quarantined"
@@ -61,6 +62,8 @@ EFFECTS: Final[dict[str, Effects]] = {
     Condition.CLOCK_WRONG:           Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.CERTIFICATE_INVALID:   Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=True),
     Condition.DESCRIPTORS_EXHAUSTED: Effects(Severity.TOLERABLE, can_serve=False, can_read=True,  can_commit=False),
+    # The node works until it needs a new file, and then exits. Only as the leader would it interrupt the others.
+    Condition.STORAGE_UNWRITABLE:    Effects(Severity.TOLERABLE, can_serve=True,  can_read=True,  can_commit=True),
     Condition.AUDIT_FAILING:         Effects(Severity.REJECTING, can_serve=False, can_read=True,  can_commit=True),
     Condition.DISK_LOW:              Effects(Severity.REJECTING, can_serve=True,  can_read=True,  can_commit=False),
     Condition.QUARANTINED:           Effects(Severity.CORRUPT,   can_serve=False, can_read=False, can_commit=True),

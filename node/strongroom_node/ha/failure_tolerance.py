@@ -59,6 +59,8 @@ class ClusterHealth:
 
         A tolerable condition does not count if the active node has it too, because then no node is free of it.
         Slowness always counts, because it means that other nodes are faster.
+        An unwritable storage directory counts only on a single node. Otherwise a roll that repairs it would stop after
+        the first node, which becomes active.
         """
         conditions = own_conditions = self._read_own_conditions()
         if node_id != self._statuses.node_id:
@@ -66,8 +68,14 @@ class ClusterHealth:
                 return None
             conditions = status.get_conditions()
         faults = conditions.without(NodeConditions(own_conditions.tolerable - {Condition.SLOW}))
+        if Condition.STORAGE_UNWRITABLE in faults and self._is_shared(Condition.STORAGE_UNWRITABLE, node_id):
+            faults = NodeConditions(faults - {Condition.STORAGE_UNWRITABLE})
         is_corrupt = self._replica_checks.describe_node(node_id)["replica_state"] == ReplicaState.CORRUPT
         return NodeConditions({*faults, Condition.QUARANTINED}) if is_corrupt else faults
+
+    def _is_shared(self, condition: Condition, node_id: str) -> bool:
+        others = self._statuses.list_peer_reports().keys() - {node_id}
+        return any(condition in self._statuses.find_peer_conditions(other) for other in others)
 
     def list_healthy_nodes(self, responsive: Iterable[str]) -> Connections:
         """Return those of the `responsive` nodes that have no faults, with their connections."""

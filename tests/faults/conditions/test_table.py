@@ -36,6 +36,7 @@ EXPECTED = {  # the health code, whether the active node hands over, and the cod
     "clock_wrong": (503, True, 200),
     "certificate_invalid": (503, True, 200),
     "descriptors_exhausted": (503, True, 200),
+    "storage_unwritable": (200, True, 200),
     "audit_failing": (503, True, 503),
     "disk_low": (200, True, 200),
     "quarantined": (503, True, None),  # a quarantine of all nodes ends with their repairs

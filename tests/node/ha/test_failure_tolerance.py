@@ -77,3 +77,19 @@ def test_slow_active_node_does_not_count():
 
 def test_previous_release_does_not_count_a_standby_whose_audit_fails():
     assert report(Condition.AUDIT_FAILING).are_reads_failing
+
+
+@pytest.mark.parametrize(
+    ("condition", "sick", "healthy"),
+    [
+        (Condition.STORAGE_UNWRITABLE, "b", {"c"}),
+        (Condition.STORAGE_UNWRITABLE, "bc", {"b", "c"}),
+        (Condition.CLOCK_WRONG, "bc", set()),
+    ],
+)
+def test_standbys_that_share_an_unwritable_directory_count_so_that_a_roll_can_repair_it(condition, sick, healthy):
+    statuses = StatusTracker("a", report, lambda: 0)
+    for name in "bc":
+        statuses.record_echo(name, encode_echo(NodeRecord(), report(condition) if name in sick else report()))
+    checks = SimpleNamespace(describe_node=lambda _node_id: {"replica_state": None})
+    assert set(ClusterHealth(statuses, checks, lambda: HEALTHY).list_healthy_nodes("bc")) == healthy

@@ -20,6 +20,7 @@ from strongroom_node.config.options import ServerOptions
 from strongroom_node.problems.declared import nodes
 from strongroom_node.runtime.cluster import member
 from strongroom_node.runtime.problems import report
+from strongroom_node.runtime.problems.node import describe_public_problems
 from strongroom_storage.seal.errors import SealUnavailable
 
 
@@ -51,6 +52,19 @@ async def test_node_is_unsafe_to_stop_while_it_could_not_return(tmp_path, monkey
             assert await read_safety(node) == (False, [code])
         await node.core.seal_manager.health_monitor.check_health()
         assert await read_safety(node) == (True, [])
+
+
+async def test_unwritable_storage_is_a_condition_whose_path_needs_a_token(tmp_path, monkeypatch):
+    async with running_raft_node(tmp_path, data_directory=tmp_path) as node:
+        with monkeypatch.context() as patch:
+            deny_writes(patch, tmp_path)
+            (problem,) = await read_problems(node.core, "storage_unwritable")
+            assert problem["summary"] == f"The storage directory {tmp_path} is not writable"
+            assert node.store.conditions.read() == {"storage_unwritable"}
+            (public,) = describe_public_problems(node.core)["problems"]
+            assert public["summary"] == "The storage directory of the node is not writable"
+        await read_problems(node.core)
+        assert not node.store.conditions.read()
 
 
 @pytest.mark.parametrize("tolerance", [-1, 0])

@@ -292,6 +292,7 @@ NO_FAILURE_TOLERANCE: Final = ProblemType(
         "clock_wrong",
         "certificate_invalid",
         "descriptors_exhausted",
+        "storage_unwritable",
     ),
 )
 

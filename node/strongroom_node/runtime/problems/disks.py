@@ -107,6 +107,11 @@ class DiskChecks:
                 targets[delivery.path] = _Target(file.parent, file.name, delivery.rotation)
         await self._sampler.sample(targets)
 
+    def is_storage_unwritable(self) -> bool:
+        """Return whether the node could not create a file in its storage directory at the latest sample."""
+        sample = self._sampler.results.get(_STORAGE)
+        return sample is not None and not sample.is_writable
+
     def find_file_error(self, delivery: DeviceDelivery) -> str:
         """Return why a device's next record will fail, or "". An idle node would not notice that by itself."""
         sample = self._sampler.results.get(delivery.path)
@@ -116,9 +121,7 @@ class DiskChecks:
         """Report the disks that will run out, and the audit files that rotate too fast."""
         if self._sampler.is_stalled:
             yield nodes.NOT_CHECKED.report("a storage or audit directory does not respond", subject="the disks")
-        if (storage := self._sampler.results.get(_STORAGE)) is not None and not storage.is_writable:
-            yield nodes.STORAGE_UNWRITABLE.report(subject=str(storage.directory))
-        elif storage is not None and storage.error:
+        if (storage := self._sampler.results.get(_STORAGE)) is not None and storage.is_writable and storage.error:
             yield nodes.NOT_CHECKED.report(storage.error, subject="the storage directory")
         yield from self._check_free_space()
         yield from self._check_audit_history()

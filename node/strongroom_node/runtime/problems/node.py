@@ -25,6 +25,7 @@ TYPES_BY_CONDITION: Final = {
     Condition.CLOCK_WRONG.value: nodes.CLOCK_WRONG,
     Condition.CERTIFICATE_INVALID.value: security.CERTIFICATE_INVALID,
     Condition.DESCRIPTORS_EXHAUSTED.value: nodes.DESCRIPTORS_EXHAUSTED,
+    Condition.STORAGE_UNWRITABLE.value: nodes.STORAGE_UNWRITABLE,
     Condition.AUDIT_FAILING.value: security.AUDIT_FAILING,
     Condition.DISK_LOW.value: nodes.DISK_LOW,
     Condition.QUARANTINED.value: nodes.STORE_CORRUPT,
@@ -49,12 +50,17 @@ _CONDITIONS_THAT_FAIL_WRITES: Final = {
 """Those that an active node can have. A node that cannot read is not active."""
 
 
-def report_conditions(conditions: Iterable[str], details: Mapping[str, str], node_id: str = "") -> list[Problem]:
+def report_conditions(
+    conditions: Iterable[str], details: Mapping[str, str], node_id: str = "", directory: str = ""
+) -> list[Problem]:
     """Return the problem of each condition. Failing reads are omitted beside a condition that explains them."""
     types = {name: TYPES_BY_CONDITION[name] for name in conditions if name in TYPES_BY_CONDITION}
     if any(each.code in nodes.READS_FAILING.causes for each in types.values()):
         types.pop(Condition.READS_FAILING, None)
-    return [each.report(details.get(name, ""), node=node_id) for name, each in types.items()]
+    subjects = {Condition.STORAGE_UNWRITABLE.value: directory or "of the node"}
+    return [
+        each.report(details.get(name, ""), node=node_id, subject=subjects.get(name, "")) for name, each in types.items()
+    ]
 
 
 def check_conditions(core: Core) -> Iterator[Problem]:
@@ -72,7 +78,7 @@ def check_conditions(core: Core) -> Iterator[Problem]:
         Condition.DISK_LOW: directory,
         Condition.DATABASE_DIVERGED: _locate_missing_writes(core),
     }
-    yield from report_conditions(conditions, details)
+    yield from report_conditions(conditions, details, directory=directory)
     if core.clock_monitor.is_disputed:
         yield nodes.CLOCK_SKEW.report("no majority decides between them, so scheduled work is paused")
     elif abs(skew_seconds) > nodes.CLOCK_SKEW.threshold and Condition.CLOCK_WRONG not in conditions:

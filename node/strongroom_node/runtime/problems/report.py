@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import islice
 
+from strongroom_cluster.health.conditions import Condition
 from strongroom_node.problems.declared import TYPES_BY_CODE
 from strongroom_node.problems.declared.load import CALLER_FLOOD
 from strongroom_node.problems.listing import order_problems
@@ -24,6 +25,7 @@ from strongroom_node.telemetry.series import Labels
 def register_checks(core: Core) -> None:
     """Add the checks that every node runs for itself, and those that the active node runs for the cluster."""
     disks = DiskChecks(core)
+    core.store.conditions.add_detector(Condition.STORAGE_UNWRITABLE, disks.is_storage_unwritable)
     rates = RateChecks(core)
     flood = FloodCheck(core, is_overloaded=lambda: rates.is_overloaded)
     core.node_problems.samplers += [disks.sample, flood.sample]
