@@ -389,10 +389,10 @@ class ServerNode:
         if self._record_failure(error):
             _log.error("storage failed; shutting down", error=type(error).__name__, detail=str(error)[:200])
 
-    def fail_thread_start(self) -> None:
-        """Shut down after a new thread has died before it ran, which happens only for lack of memory."""
+    def fail_out_of_memory(self) -> None:
+        """Shut down after the event loop or a new thread has run out of memory, so that a restart frees it."""
         if self._record_failure(MemoryError()):
-            _log.error("a thread did not start; shutting down", error=MemoryError.__name__)
+            _log.error("out of memory; shutting down", error=MemoryError.__name__)
 
     def _record_failure(self, error: BaseException) -> bool:
         """Request the shutdown before any logging, which needs memory. Return whether this is the first failure."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, TextIO
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 import structlog
 import uvloop
@@ -107,9 +107,22 @@ def _limit_exit_after_error() -> Iterator[None]:
         raise
 
 
-def _handle_thread_timeout(loop: asyncio.AbstractEventLoop, node: ServerNode) -> None:
-    start_exit_deadline()
-    loop.call_soon_threadsafe(node.fail_thread_start)
+def _fail_without_memory(loop: asyncio.AbstractEventLoop, node: ServerNode) -> None:
+    """Stop the node if a new thread dies, or a callback raises a MemoryError. A request's handler fails only itself."""
+    log_exception = loop.get_exception_handler()
+
+    def handle_thread_timeout() -> None:
+        start_exit_deadline()
+        loop.call_soon_threadsafe(node.fail_out_of_memory)
+
+    def handle_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        if isinstance(context.get("exception"), MemoryError):
+            node.fail_out_of_memory()
+        if log_exception is not None:
+            log_exception(loop, context)
+
+    limit_thread_starts(handle_thread_timeout)
+    loop.set_exception_handler(handle_exception)
 
 
 async def _serve_node(
@@ -134,7 +147,7 @@ async def _serve_node(
     evaluator = await _check_initialize_stanzas(plan)
     node = ServerNode(options, plan, log, root_token, evaluator, start_exit_deadline=start_exit_deadline)
     del evaluator  # it may hold passwords
-    limit_thread_starts(partial(_handle_thread_timeout, loop, node))
+    _fail_without_memory(loop, node)
     registration_tasks = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, node.shutdown_requested.set)

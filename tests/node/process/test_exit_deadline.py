@@ -10,7 +10,7 @@ from support.servers.server import clean_environment
 pytestmark = pytest.mark.integration
 
 SERVER = """
-import ctypes, sys, threading
+import asyncio, ctypes, sys, threading
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.process import exit_deadline
 from strongroom_node.server import start
@@ -68,7 +68,9 @@ def test_server_exits_at_the_deadline_if_it_hangs_after_an_error(tmp_path, failu
     assert process.returncode == signal.SIGALRM, process.stderr  # not negative: PID 1 ignores a default action
 
 
-@pytest.mark.parametrize("failure", ["node.fail(MemoryError())", "lose_thread()", "raise_memory_error()"])
+@pytest.mark.parametrize(
+    "failure", ["asyncio.get_running_loop().call_soon(raise_memory_error)", "lose_thread()", "raise_memory_error()"]
+)
 def test_server_without_memory_logs_the_error_and_exits(tmp_path, failure):
     process = run_server(tmp_path, failure, "completes")
     assert process.returncode == 1, process.stderr
