@@ -21,16 +21,22 @@ THREAD_START_CHECKS_MAX: Final = 15
 THREAD_START_CHECK_SECONDS: Final = 1.0
 """A thread starts within milliseconds. The wait is counted in steps, so that a pause of the process counts as one."""
 
+_handler_installed: Final = threading.Event()
+
 
 def install_exit_handler() -> None:
     """Make SIGALRM end the process at once, with the signal's number, 14, as its exit status."""
     libc = ctypes.CDLL(None)
     libc.signal(signal.SIGALRM, libc._exit)  # noqa: SLF001 -- a public function of libc
+    _handler_installed.set()
 
 
 def start_exit_deadline() -> None:
-    """End the process after `EXIT_DEADLINE_SECONDS`, or at an earlier deadline. Any thread may call this."""
-    if remaining_seconds := signal.alarm(EXIT_DEADLINE_SECONDS):
+    """End the process after `EXIT_DEADLINE_SECONDS`, or at an earlier deadline. Any thread may call this.
+
+    Without `install_exit_handler`, do nothing: the node is then only a part of another program.
+    """
+    if _handler_installed.is_set() and (remaining_seconds := signal.alarm(EXIT_DEADLINE_SECONDS)):
         signal.alarm(remaining_seconds)
 
 

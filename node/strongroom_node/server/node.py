@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -32,6 +32,7 @@ from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
 from strongroom_node.process import hardening
 from strongroom_node.process.descriptors import DescriptorMonitor
+from strongroom_node.process.exit_deadline import start_exit_deadline
 from strongroom_node.process.memory import MemoryPlan, plan_memory, read_memory_limit
 from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.quotas.bucket import RateLimitBuckets
@@ -132,15 +133,11 @@ class ServerNode:
         log: ServerLog,
         root_token: str,
         evaluator: "ValueEvaluator | None" = None,
-        *,
-        start_exit_deadline: Callable[[], None] = lambda: None,
     ) -> None:
         """Open the store and build the core. Raises StorageError.
 
         `root_token` is set only for a dev server, and `evaluator` only if there are `initialize` stanzas.
-        `start_exit_deadline` is called before a shutdown that an error causes.
         """
-        self._start_exit_deadline = start_exit_deadline
         self._evaluator = evaluator
         self.options = options
         self.plan = plan
@@ -379,7 +376,7 @@ class ServerNode:
         return SelfInitFollower(self.core, directory).run
 
     def _fail_self_init(self, reason: str) -> None:
-        self._start_exit_deadline()
+        start_exit_deadline()
         self.self_init_failure = reason
         _log.error("initialization failed; shutting down", reason=reason)
         self.shutdown_requested.set()
@@ -396,7 +393,7 @@ class ServerNode:
 
     def _record_failure(self, error: BaseException) -> bool:
         """Request the shutdown before any logging, which needs memory. Return whether this is the first failure."""
-        self._start_exit_deadline()
+        start_exit_deadline()
         is_first = self.failure is None
         if is_first:
             self.failure = error

@@ -144,9 +144,7 @@ async def _serve_node(
         _log.warning(str(notice))
     watchdog_seconds = read_watchdog_seconds(os.environ)
     root_token = (options.dev_root_token_id or generate_root_token()) if options.dev else ""
-    evaluator = await _check_initialize_stanzas(plan)
-    node = ServerNode(options, plan, log, root_token, evaluator, start_exit_deadline=start_exit_deadline)
-    del evaluator  # it may hold passwords
+    node = ServerNode(options, plan, log, root_token, await _check_initialize_stanzas(plan))
     _fail_without_memory(loop, node)
     registration_tasks = LoopSupervisor()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

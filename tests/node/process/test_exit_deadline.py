@@ -78,10 +78,13 @@ def test_server_without_memory_logs_the_error_and_exits(tmp_path, failure):
     assert "out of memory: raise" in process.stderr
 
 
-def test_later_error_does_not_postpone_the_deadline():
+def test_deadline_needs_its_handler_and_is_not_postponed_by_a_later_error():
     script = """
 import signal
 from strongroom_node.process import exit_deadline
+exit_deadline.start_exit_deadline()
+assert signal.alarm(0) == 0
+exit_deadline.install_exit_handler()
 exit_deadline.start_exit_deadline()
 exit_deadline.EXIT_DEADLINE_SECONDS = 1000
 exit_deadline.start_exit_deadline()
