@@ -17,13 +17,15 @@ PACKAGES = (
     "storage/strongroom_storage",
     "client/strongroom_client",
 )
-PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown mv nc sh docker kubectl helm promtool await async"
+PROGRAMS = "strongroom vault bao make pip python go systemctl runuser openssl chown mv nc sh docker kubectl helm promtool patronictl await async"
 FOREIGN_MESSAGES = {
     "changed its IP": "HAProxy",
     "host not found in upstream": "nginx",
     "Hostname mismatch": "OpenSSL",
     "SSL handshake failure": "HAProxy",
     "Access denied": "MySQL",
+    "Out of memory": "Linux",
+    "oom-kill": "Linux",
     "Watchdog timeout": "systemd",
 }
 CODE = re.compile(

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.problems import commands
 from strongroom_node.problems.problem import Alert, ProblemType
 
 DATABASE_DIVERGED: Final = ProblemType(
@@ -9,8 +10,9 @@ DATABASE_DIVERGED: Final = ProblemType(
     "critical",
     "The database lacks writes that a node has applied, so this node serves no requests",
     "First stop any former primary, and check that every node reaches the current one. To keep the database, then stop"
-    " the nodes that do not serve, move the local copies that have those writes aside, and start the nodes again. To"
-    ' keep such a copy, stop all nodes, and load it into new tables with "strongroom operator migrate".',
+    f" the nodes that do not serve with {commands.STOP}, move the local copies that have those writes aside, and start"
+    ' the nodes again. To keep such a copy, stop all nodes, and load it into new tables with "strongroom operator'
+    ' migrate -config=FILE" (needs no token).',
     Alert("StrongroomDatabaseDiverged", "the database lacks writes that a node has applied", duration="30s"),
 )
 
@@ -34,8 +36,8 @@ DATABASE_LOG_INCOMPLETE: Final = ProblemType(
     "database_log_incomplete",
     "critical",
     "Rows of the database's log are missing, so its dumps are unusable and no empty node can start",
-    'Keep the directory of this node, which is writing a snapshot to repair it. "log compaction" in its log says why'
-    " that fails.",
+    f"Keep the directory of this node, and run {commands.SAVE_SNAPSHOT}. The node is writing a snapshot to repair the"
+    ' log; "log compaction" in its own log says why that fails.',
     DATABASE_FULL.alert,
 )
 
@@ -43,7 +45,8 @@ DATABASE_LOGIN_REJECTED: Final = ProblemType(
     "database_login_rejected",
     "warning",
     "The database rejects this node's login, so the node works only until its connection closes",
-    "Correct the credentials in the storage stanza of each node, and restart the nodes one at a time.",
+    "Correct the credentials in the storage stanza of each node, and restart the nodes one at a time with"
+    ' "systemctl restart strongroom" as root.',
     DATABASE_FULL.alert,
     blocks_restart=True,
 )
@@ -61,8 +64,9 @@ DATABASE_WRITES_UNCONFIRMED: Final = ProblemType(
     "warning",
     "The former active node did not respond after a failover or restart of the database, so its last writes may be"
     " missing",
-    "Keep that node's directory, and start it. If it has writes that the database lacks, it exits and says so. If its"
-    " directory is lost, check its last seconds in the audit log. Synchronous replication prevents such a loss.",
+    f"Keep that node's directory, and start it with {commands.START}. If it has writes that the database lacks, it"
+    " exits and says so. If its directory is lost, check its last seconds in the audit log. Synchronous replication"
+    " prevents such a loss.",
     DATABASE_LOG_REPAIRED.alert,
 )
 

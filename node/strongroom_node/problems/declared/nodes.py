@@ -121,7 +121,8 @@ NODE_UNREACHABLE: Final = ProblemType(
     "node_unreachable",
     "warning",
     "The node is down or unreachable",
-    "Check its machine and the network, and start the service. If it is permanently lost, remove the node.",
+    f"Check its machine and the network, and start the service with {commands.START}. If it is permanently lost, run"
+    ' "strongroom operator raft remove-peer NODE" (needs create and update on sys/storage/raft/remove-peer).',
     Alert(
         "StrongroomNodeDown",
         "{{ $labels.instance }} is unreachable",

@@ -11,7 +11,9 @@ from strongroom_node.problems.declared import nodes
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.problems.node import report_conditions
 
-_QUOTE_REMEDY: Final = 'Correct what the node last reported; "journalctl -u strongroom -p err" on its host has more.'
+_QUOTE_REMEDY: Final = (
+    'Correct what the node last reported; "journalctl -u strongroom -p err" as root on its host has the details.'
+)
 _HANDSHAKE_REMEDY: Final = (
     'Check the MTU: "ping -M do -s 1472 HOST" between the hosts must get a response or an error. Lower the MTU, or let'
     " the firewalls pass ICMP."
