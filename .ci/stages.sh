@@ -158,6 +158,7 @@ stage_seed() {
 stage_robustness() {
   in_release make robustness ARGS="${scope:+--seed $seed}"
   in_release make robustness ARGS="--storage postgresql${scope:+ --seed $seed}"
+  in_sweep make robustness ARGS="--storage mariadb"
   if [[ $scope == release ]]; then return; fi
   make stage WORKERS=0 ARGS="$(format_selection)" # no rerun: a planted bug must be found every time
 }

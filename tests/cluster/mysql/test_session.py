@@ -53,7 +53,7 @@ async def test_new_leader_waits_for_an_append_in_flight(harness, database_server
     with hold_locks(harness, database_server, "INSERT INTO {log} VALUES (1, 0, 0, '')"):
         append_task = asyncio.ensure_future(old.append(term, 1, [b"entry"] * count))
         await wait_until(lambda: count_lock_waits(database_server) == 1)
-        takeover_task = asyncio.ensure_future(new.advance_term(term))
+        takeover_task = asyncio.ensure_future(new.advance_term(term, 0))
         await wait_until(lambda: takeover_task.done() or count_lock_waits(database_server) == 2)
         assert not takeover_task.done()
     assert await takeover_task > term
@@ -67,7 +67,7 @@ async def test_former_leader_cannot_modify_the_tables(sessions):
     old, new = sessions
     term = await old.take_leadership(0, "a:1")
     await old.put_part(1, 0, b"part")
-    new_term = await new.advance_term(term)
+    new_term = await new.advance_term(term, 0)
     assert not await old.renew(term, 0)
     assert not await old.commit_snapshot(term, StoredSnapshot(1, 5, term, 1), 0)
     assert not await old.delete_orphaned_parts(term, [])
@@ -206,7 +206,7 @@ async def test_raise_term_skips_a_term_whose_lock_is_held(sessions, monkeypatch)
     await competitor._query(f"SELECT GET_LOCK({competitor._registration.locks.build_term_lock_name(term + 1)}, 0)")
     random_steps = iter([bytes(8), (5).to_bytes(8)])
     monkeypatch.setattr(session_module, "random_bytes", lambda _count: next(random_steps))
-    assert await leader.advance_term(term) == term + 6
+    assert await leader.advance_term(term, 0) == term + 6
 
 
 @pytest.mark.parametrize("code", [1105, 3169, 9001])
