@@ -1,7 +1,7 @@
 """The node's latest error, in a form that may leave its host. No I/O.
 
 A field's value can be a tenant's name or part of a secret. So the summary has only the event, which is a constant of
-the source, and those causes in the fields that are constants too: built-in exceptions, and the system's errors.
+the source, and those causes in the fields that are constants too, such as built-in exceptions and system errors.
 """
 
 import builtins
@@ -16,6 +16,7 @@ BURST_SECONDS: Final = 10.0
 """For this long, later errors count as effects of the first."""
 
 _CAUSE_FIELDS: Final = ("error", "reason", "detail", "trace")
+_OTHER_CAUSES: Final = ("the private key does not match the certificate",)
 _CAUSES_MAX: Final = 2
 _FIELD_CHARACTERS_MAX: Final = 2000
 
@@ -31,7 +32,7 @@ class LoggedError(NamedTuple):
 @cache
 def _compile_causes() -> re.Pattern[str]:
     exceptions = [name for name in vars(builtins) if name.endswith("Error") and name != "OSError"]
-    messages = sorted([*exceptions, *map(os.strerror, errno.errorcode)], key=len, reverse=True)
+    messages = sorted([*exceptions, *_OTHER_CAUSES, *map(os.strerror, errno.errorcode)], key=len, reverse=True)
     return re.compile(rf"\b(?:{'|'.join(map(re.escape, messages))})\b")
 
 

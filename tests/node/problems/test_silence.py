@@ -97,3 +97,9 @@ def test_third_restart_within_the_window_is_reported_with_the_previous_error():
         previous = report
     assert history.describe(RESTART_WINDOW_SECONDS + 2) == Restarts(3, "error of c")
     assert history.describe(RESTART_WINDOW_SECONDS + 3) is None
+
+
+def test_later_quote_comes_first():
+    report = build_report(last_problem=Quote("The node has restarted", 22), last_error=Quote("MemoryError", 1))
+    summary = explain_silence(UNREACHABLE, report, "", is_stalling=False).summary
+    assert summary.index("MemoryError") < summary.index("restarted")

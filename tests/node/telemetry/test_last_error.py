@@ -22,6 +22,10 @@ from strongroom_node.telemetry.log import LogSettings, ServerLog
             {"error": "OSError", "detail": "[Errno 30] Read-only file system: '/team-a'"},
             "failed: Read-only file system",
         ),
+        (
+            {"reason": "/a/key: the private key does not match the certificate"},
+            "failed: the private key does not match the certificate",
+        ),
         ({"reason": "No such file or directory"}, "failed: No such file or directory"),
         ({"error": "hvs.SecretError", "path": "MemoryError", "namespace": "team-a"}, "failed"),
         ({"trace": "KeyError KeyError TypeError ValueError"}, "failed: KeyError: TypeError"),

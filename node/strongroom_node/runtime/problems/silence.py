@@ -43,8 +43,8 @@ def _list_quotes(report: PeerReport) -> list[str]:
     condition = select_cause(report_conditions(report.conditions, details))
     is_listed = report.last_problem is not None and report.last_problem.text.startswith(condition)
     problem = report.last_problem if is_listed or not condition else Quote(condition, 0)
+    quotes = [(kind, quote) for kind, quote in (("problem", problem), ("error", report.last_error)) if quote]
     return [
         f'Its last {kind}, {max(quote.age_seconds, 1)} s before it fell silent: "{clean_quote(quote.text)}"'
-        for kind, quote in (("problem", problem), ("error", report.last_error))
-        if quote is not None
+        for kind, quote in sorted(quotes, key=lambda each: each[1].age_seconds)
     ]
