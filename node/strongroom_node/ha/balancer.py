@@ -28,6 +28,8 @@ STANDBY_SECONDS_MIN: Final = 20.0
 SILENCE_SECONDS_MAX: Final = 7 * 86_400.0
 """After a week without a contact, a node counts as taken out of the balancer on purpose."""
 
+_SERIES_SECONDS_MAX: Final = 3600.0  # by how much a series may start before its last contact
+
 
 class BalancerStatus(Struct, frozen=True, array_like=True):
     """A node's contacts, as part of its echo."""
@@ -79,7 +81,12 @@ def select_balanced_nodes(statuses: Mapping[str, BalancerStatus | None], balance
     if not balanced and standby_count < (2 if len(statuses) > 2 else 1):
         return set()
     used = {node_id for node_id, status in known.items() if status.series_seconds is not None}
-    retired = {node_id for node_id, status in known.items() if status.silence_seconds > SILENCE_SECONDS_MAX}
+    # Any moment out of service resets the silence, but not the age of the series.
+    retired = {
+        node_id
+        for node_id, status in known.items()
+        if max(status.silence_seconds, (status.series_seconds or 0.0) - _SERIES_SECONDS_MAX) > SILENCE_SECONDS_MAX
+    }
     return (used | balanced) - retired
 
 

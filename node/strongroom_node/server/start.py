@@ -108,7 +108,10 @@ def _limit_exit_after_error() -> Iterator[None]:
 
 
 def _fail_without_memory(loop: asyncio.AbstractEventLoop, node: ServerNode) -> None:
-    """Stop the node if a new thread dies, or a callback raises a MemoryError. A request's handler fails only itself."""
+    """Stop the node if a new thread dies, or a callback raises a MemoryError, as a cgroup's limit would.
+
+    That includes receiving a request. A node that survived it would keep leading, and drop every large request.
+    """
     log_exception = loop.get_exception_handler()
 
     def handle_thread_timeout() -> None:

@@ -26,7 +26,7 @@ class LoggedError(NamedTuple):
 
     summary: str
     logged_at: float
-    has_cause: bool
+    rank: tuple[bool, bool]  # whether it has a known cause, and whether it stops the node
 
 
 @cache
@@ -36,13 +36,17 @@ def _compile_causes() -> re.Pattern[str]:
     return re.compile(rf"\b(?:{'|'.join(map(re.escape, messages))})\b")
 
 
-def select_error(previous: LoggedError | None, event: str, fields: Mapping[str, Any], now: float) -> LoggedError:
-    """Return the error to remember: the first one of a burst, or the first with a known cause."""
-    is_burst = previous is not None and now < previous.logged_at + BURST_SECONDS
-    if previous is not None and is_burst and previous.has_cause:
-        return previous
+def select_error(
+    previous: LoggedError | None, event: str, fields: Mapping[str, Any], now: float, *, is_node_wide: bool = True
+) -> LoggedError | None:
+    """Return the error to remember: the first one of a burst, unless a later one has a higher rank.
+
+    Tenants and callers can cause the errors of engines and requests, so those count only for a lack of memory.
+    """
     text = " ".join(str(fields.get(name, ""))[-_FIELD_CHARACTERS_MAX:] for name in _CAUSE_FIELDS)
     causes = list(dict.fromkeys(_compile_causes().findall(text)))[:_CAUSES_MAX]
-    if previous is not None and is_burst and not causes:
+    if not is_node_wide and MemoryError.__name__ not in causes:
         return previous
-    return LoggedError(": ".join([event, *causes]), now, bool(causes))
+    error = LoggedError(": ".join([event, *causes]), now, (bool(causes), event.endswith("shutting down")))
+    is_burst = previous is not None and now < previous.logged_at + BURST_SECONDS
+    return previous if previous is not None and is_burst and previous.rank >= error.rank else error

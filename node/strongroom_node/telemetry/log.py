@@ -347,7 +347,9 @@ class ServerLog:
 
     def _write_own(self, level: str, name: str, event: str, fields: Mapping[str, Any]) -> None:
         if level == "error":
-            self.last_error = select_error(self.last_error, event, fields, time.monotonic())
+            self.last_error = select_error(
+                self.last_error, event, fields, time.monotonic(), is_node_wide=name.startswith(_NODE_LOGGERS)
+            )
         self.write(level, name, event, fields)
 
 

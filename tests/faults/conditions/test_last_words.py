@@ -53,14 +53,18 @@ def test_failed_reload_of_a_former_leader_is_quoted_after_it_stops_and_after_ano
         assert b"reload" not in node.request("GET", "sys/problems/public").raw
 
 
-@pytest.mark.parametrize(("stop", "ending"), [("kill", "did not end cleanly"), ("stop", "ended cleanly")])
-def test_node_that_keeps_restarting_is_listed_while_it_is_up_and_while_it_leads(cluster, stop, ending):
+@pytest.mark.parametrize(
+    ("stop", "count", "ending"), [("kill", 3, "did not end cleanly"), ("stop", 5, "ended cleanly")]
+)
+def test_node_that_keeps_restarting_is_listed_while_it_is_up_and_while_it_leads(cluster, stop, count, ending):
     node = cluster.standbys()[0]
-    for _ in range(3):
+    for _ in range(count):
         assert b"node_restarting" not in cluster.root(cluster.leader(), "GET", "sys/problems").raw
         getattr(cluster, stop)(node)
         cluster.start(node)
         cluster.wait(lambda: node.request("GET", "sys/problems", token=cluster.token).status == 200, "its return")
-    wait_for_first_line(cluster, node, "node_restarting", f"3 times within ten minutes, and its previous run {ending}")
+    wait_for_first_line(
+        cluster, node, "node_restarting", f"{count} times within ten minutes, and its previous run {ending}"
+    )
     cluster.activate(node)
     wait_for_first_line(cluster, node, "node_restarting", ending)

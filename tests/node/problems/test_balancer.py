@@ -174,3 +174,13 @@ async def test_node_that_stays_out_of_the_balancer_for_a_week_is_no_longer_lost(
     site.now += SILENCE_SECONDS_MAX - 21
     assert await site.run(21, "ab") == "c"
     assert await site.run(1, "ab") == ""
+
+
+async def test_node_that_was_taken_out_of_the_balancer_stays_unlisted_after_a_moment_out_of_service(site):
+    await site.run(30, ALL)
+    site.now += 2 * SILENCE_SECONDS_MAX
+    await site.run(30, "ab")
+    site.unhealthy = "c"
+    await site.run(2, "ab")
+    site.unhealthy = ""
+    assert await site.run(60, "ab") == ""

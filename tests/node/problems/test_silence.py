@@ -13,8 +13,7 @@ from strongroom_node.ha.peers.last_words import (
     select_cause,
 )
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
-from strongroom_node.problems.declared import load, nodes
-from strongroom_node.problems.problem import Problem
+from strongroom_node.problems.declared import nodes
 from strongroom_node.runtime.problems.silence import explain_silence
 
 UNREACHABLE = nodes.NODE_UNREACHABLE.report(node="two")
@@ -72,14 +71,17 @@ def test_only_repeated_and_recent_stalls_of_the_members_host_count():
     assert not log.has_stalled_handshakes(["192.0.2.10"], 0)
 
 
-def test_symptoms_and_the_problems_of_tenants_are_not_quoted():
-    problems = [
-        nodes.READS_FAILING.report(),
-        nodes.DISK_FULL.report("team-a", is_tenant=True),
-        Problem(code=load.CALLER_FLOOD.code, severity="critical", summary="role", remedy="", alert="A"),
-    ]
+def test_only_a_problem_that_can_stop_the_node_or_its_start_is_quoted():
+    problems = [nodes.READS_FAILING.report(), nodes.LOG_BLOCKED.report()]
+    problems += [nodes.RELOAD_FAILED.report(subject="team-a", is_tenant=True)]
     assert select_cause(problems) == ""
-    assert select_cause([*problems, nodes.LOG_BLOCKED.report(), nodes.DISK_HUNG.report()]) == nodes.DISK_HUNG.summary
+    for cause in (
+        nodes.NODE_RESTARTING.report(count=3, ending="ended"),
+        nodes.RELOAD_FAILED.report(subject="its seal"),
+        nodes.DISK_HUNG.report(),
+    ):
+        problems.append(cause)
+        assert select_cause(problems) == cause.summary
 
 
 def test_old_text_is_not_sent():

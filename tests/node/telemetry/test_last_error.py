@@ -57,12 +57,21 @@ def test_burst_keeps_its_first_error_or_the_first_with_a_cause(first, second, se
     assert select_error(error, "second", {"error": second}, seconds).summary == summary
 
 
+@pytest.mark.parametrize(
+    ("error", "summary"), [("MemoryError", "failed; shutting down: MemoryError"), ("", "first: KeyError")]
+)
+def test_error_that_stops_the_node_replaces_an_earlier_one_if_it_has_a_cause(error, summary):
+    first = select_error(None, "first", {"error": "KeyError"}, 0)
+    assert select_error(first, "failed; shutting down", {"error": error}, 1).summary == summary
+
+
 def test_log_remembers_its_own_errors_but_no_warning_and_no_message_of_a_library():
     log = ServerLog(LogSettings(), io.StringIO())
     log.install()
     try:
         structlog.get_logger("core").warning("slow")
         logging.getLogger("library").error("rejected %s", "a secret")
+        structlog.get_logger("webhooks").error("webhook event dropped", reason="Connection refused")
         assert log.last_error is None
         structlog.get_logger("core").error("request failed", error="MemoryError")
     finally:

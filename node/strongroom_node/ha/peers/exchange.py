@@ -114,9 +114,10 @@ class PeerExchange:
     async def send_last_words(self) -> None:
         """Start the last round at once if this node has something to report, because it may exit before the next."""
         if self.participant.has_last_words:
+            queries = (self._sample_peer(*peer) for peer in self._peers.items())
             with suppress(TimeoutError):
                 async with asyncio.timeout(_LAST_ROUND_SECONDS):
-                    await asyncio.gather(*(self._sample_peer(*peer) for peer in self._peers.items()))
+                    await asyncio.gather(*queries, return_exceptions=True)  # no error may prevent the shutdown
 
     def handle_query(self, node_id: str, payload: bytes) -> bytes:
         """Return the response to a peer's query."""

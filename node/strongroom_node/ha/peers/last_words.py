@@ -4,13 +4,13 @@ Times are in monotonic seconds.
 """
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final
 
 from strongroom_node.ha.peers.report import PeerReport, Quote, Restarts
-from strongroom_node.problems.declared import load, nodes
+from strongroom_node.problems.declared import nodes
 from strongroom_node.problems.listing import order_problems
-from strongroom_node.problems.problem import Problem, ProblemType, make_printable
+from strongroom_node.problems.problem import Problem, make_printable
 
 QUOTE_SECONDS_MAX: Final = 60
 """An older problem or error is unlikely to be the cause of a silence."""
@@ -20,17 +20,11 @@ QUOTE_CHARACTERS_MAX: Final = 240
 RESTART_WINDOW_SECONDS: Final = 600.0
 _RESTARTS_MAX: Final = 100  # above what a node can do in that window
 
-_SYMPTOMS: Final = {
-    each.code
-    for each in (*vars(load).values(), nodes.READS_FAILING, nodes.FORWARDING_FAILING, nodes.NOT_CHECKED)
-    if isinstance(each, ProblemType)
-}
-"""Most failures cause these. Callers also choose the names in some of them."""
 
-
-def select_cause(problems: Iterable[Problem]) -> str:
-    """Return the summary of the first problem that is the node's own and more than a symptom, or ""."""
-    causes = [problem for problem in problems if problem.code not in _SYMPTOMS and not problem.is_tenant]
+def select_cause(problems: Sequence[Problem]) -> str:
+    """Return the summary of the first problem that can stop the node or its next start, or else of its restarts."""
+    causes = [each for each in problems if (each.severity == "critical" or each.blocks_restart) and not each.is_tenant]
+    causes = causes or [each for each in problems if each.code == nodes.NODE_RESTARTING.code]
     return order_problems(causes)[0].summary if causes else ""
 
 

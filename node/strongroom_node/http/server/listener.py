@@ -198,11 +198,11 @@ class Listener:
     def record_rejection(self, queue: str, reason: str) -> None:
         """Count a connection that was closed before its first request."""
         self.responder.components.metrics.record_overload_rejection(queue, reason)
+        self.notify_if_drained()
 
     def record_balancer_contact(self) -> None:
         """Record a connection that the load balancer sends to all its nodes in turn."""
         self.responder.record_balancer_contact()
-        self.notify_if_drained()
 
     def abandon_request(self, task: asyncio.Task[Any]) -> None:
         """Drop a request's queued work and release its watch slot, because its client has disconnected."""

@@ -44,6 +44,9 @@ _TYPES_BY_INCIDENT: Final = {
     Incident.LOG_REPAIRED: database.DATABASE_LOG_REPAIRED,
 }
 
+CLEAN_RESTARTS_MIN: Final = 5
+"""More than an upgrade, a rollback and another upgrade need."""
+
 _CONDITIONS_THAT_FAIL_WRITES: Final = {
     name for name, each in EFFECTS.items() if each.severity >= Severity.REJECTING and each.can_read
 } | {Condition.SLOW}
@@ -105,12 +108,14 @@ def check_database(member: ClusterMember) -> Iterator[Problem]:
 
 def check_restarts(member: ClusterMember) -> Iterator[Problem]:
     """Report that this node keeps restarting, which only its peers remember."""
-    if restarts := member.participant.find_own_restarts():
-        yield nodes.NODE_RESTARTING.report(
-            restarts.last_error,
-            count=restarts.count,
-            ending="did not end cleanly" if member.store.had_unclean_exit else "ended cleanly",
-        )
+    restarts = member.participant.find_own_restarts()
+    if restarts is None:
+        return
+    if member.store.had_unclean_exit or restarts.last_error:
+        ending = "did not end cleanly" if member.store.had_unclean_exit else "shut down after an error"
+        yield nodes.NODE_RESTARTING.report(restarts.last_error, count=restarts.count, ending=ending)
+    elif restarts.count >= CLEAN_RESTARTS_MIN:
+        yield nodes.NODE_RESTARTING.report(count=restarts.count, ending="ended cleanly")
 
 
 def check_audit_devices(core: Core, find_file_error: Callable[[DeviceDelivery], str]) -> Iterator[Problem]:

@@ -5,12 +5,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from strongroom_cluster.health.conditions import Condition
-from strongroom_node.ha.peers.last_words import clean_quote, select_cause
+from strongroom_node.ha.peers.last_words import clean_quote
 from strongroom_node.ha.peers.report import PeerReport, Quote
 from strongroom_node.problems.declared import nodes
+from strongroom_node.problems.listing import order_problems
 from strongroom_node.problems.problem import Problem
 from strongroom_node.runtime.problems.node import report_conditions
 
+_SYMPTOMS: Final = {Condition.READS_FAILING, Condition.FORWARDING_FAILING, Condition.SITE_UNCONFIRMED}
 _QUOTE_REMEDY: Final = (
     'Correct what the node last reported; "journalctl -u strongroom -p err" as root on its host has the details.'
 )
@@ -38,11 +40,11 @@ def explain_silence(problem: Problem, report: PeerReport | None, dial_error: str
 
 
 def _list_quotes(report: PeerReport) -> list[str]:
-    """Prefer a condition, which is fresher than the list of problems, and which 0.8.0 reports too."""
+    """Fall back on the conditions, which are fresher than the list of problems, and which 0.8.0 reports too."""
     details = {Condition.SLOW.value: report.pace.cause if report.pace else ""}
-    condition = select_cause(report_conditions(report.conditions, details))
-    is_listed = report.last_problem is not None and report.last_problem.text.startswith(condition)
-    problem = report.last_problem if is_listed or not condition else Quote(condition, 0)
+    conditions = order_problems(report_conditions(set(report.conditions) - _SYMPTOMS, details))
+    is_condition_better = report.last_problem is None or Condition.SLOW in report.conditions
+    problem = Quote(conditions[0].summary, 0) if conditions and is_condition_better else report.last_problem
     quotes = [(kind, quote) for kind, quote in (("problem", problem), ("error", report.last_error)) if quote]
     return [
         f'Its last {kind}, {max(quote.age_seconds, 1)} s before it fell silent: "{clean_quote(quote.text)}"'

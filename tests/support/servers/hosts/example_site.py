@@ -63,11 +63,14 @@ def deploy_cluster(workstation: Host, generate: Step, start: Step, log_in: Step)
 
 
 def read_problems(shell: Shell) -> list[str]:
-    """Return the lines that `operator health` prints for each problem, without those of a busy machine."""
+    """Return the lines that `operator health` prints for each problem, except for a busy machine and restarts.
+
+    The tests kill the same node several times within minutes.
+    """
     code, output = shell.try_run("strongroom operator health")
     entries = re.findall(r"(?m)^(?:CRITICAL|WARNING|UNKNOWN).*\n(?: .*\n)+", output)
     assert code == (4 if "CRITICAL" in output else 3 if entries else 0), output
-    return [entry for entry in entries if entry.split()[1] not in MACHINE_CODES]
+    return [entry for entry in entries if entry.split()[1] not in {*MACHINE_CODES, "node_restarting"}]
 
 
 def wait_until_healthy(shell: Shell) -> None:
