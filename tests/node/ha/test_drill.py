@@ -118,6 +118,17 @@ async def test_two_failed_probes_in_a_row_abort_a_drill(cluster):
     assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
 
 
+async def test_standby_whose_probe_outlasts_the_silence_aborts_the_drill(cluster):
+    async def hang_while_isolated(node_id, *_):
+        if node_id == "n2" and cluster.events == ["isolated"]:
+            await asyncio.Event().wait()
+        return node_id != "n2" or not cluster.events
+
+    cluster.probe = hang_while_isolated
+    await cluster.start("silence", 1)
+    assert (await cluster.wait_for_outcome()).abort_reason == "another node failed: n2 at two:8201"
+
+
 async def test_stopping_the_drill_service_aborts_a_partition_drill(cluster):
     await cluster.start("silence", 3000)
     await wait_until(lambda: cluster.events)
