@@ -133,7 +133,7 @@ quick: $(READY)
 	  tests/storage tests/cluster tests/node tests/client
 
 .PHONY: test
-test: $(READY) ## Test every package and a real cluster; `make integration` runs the rest, and `make costs` measures them
+test: $(READY) ## Test every package and a real cluster; `make integration` runs the rest, which `make costs` measures
 	@echo "Collecting the tests (WORKERS=$(WORKERS)); the first time takes about a minute"
 	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part main -rfEs $(ARGS) $(TESTS)
 	@echo 'The remaining tests of real servers and databases take longer: run `make integration`'
@@ -146,10 +146,11 @@ integration: $(READY)
 	@$(BIN)/pytest -n $(WORKERS) --dist worksteal -m "not slow" --part rest -o tmp_path_retention_policy=failed -rfEs $(ARGS) $(TESTS)
 
 # Renews tests/costs.txt for all tests, those below TESTS, or the test files that changed since BASE.
-COST_TESTS = $(if $(BASE),$$(git diff --name-only --diff-filter=d $(BASE) -- ':(glob)tests/**/test_*.py'),$(TESTS))
+COST_TESTS = $(if $(BASE),$$(git diff --merge-base --name-only --diff-filter=d $(BASE) -- ':(glob)tests/**/test_*.py'),$(TESTS))
 
 .PHONY: costs
 costs: $(READY)
+	@test -n "$(COST_TESTS)" || { echo "no tracked test file has changed since $(BASE)" >&2; exit 1; }
 	@mkdir -p run && rm -f run/costs
 	@$(MAKE) integration TESTS="$$(echo $(COST_TESTS))" ARGS="--stage=integration --stage=costly --costs=run/costs --record-costs"
 

@@ -125,10 +125,10 @@ def test_renewal_keeps_the_costs_of_other_files_until_they_are_deleted(tmp_path,
     assert renew_other_file() == ["test_other.py"]
 
 
-def test_budget_is_spent_on_the_gates_tests_first_and_limits_no_fast_test(tmp_path, suite):
+def test_budget_is_spent_in_the_order_of_the_files_and_limits_no_fast_test(tmp_path, suite):
     (tmp_path / "tests/test_z.py").write_text(
         "import pytest\n@pytest.mark.integration\ndef test_first(): pass\ndef test_fast(): pass"
     )
     files = ("tests/test_z.py", suite)
     assert run_suite(tmp_path, "--cpu-budget=1", *files) == ["fast", "unit", "first"]
-    assert run_suite(tmp_path, "--cpu-budget=26", *files)[-2:] == ["failed", "costly[raft]"]
+    assert run_suite(tmp_path, "--cpu-budget=6", *files) == ["fast", "unit", "first", "costly[raft]"]

@@ -7,6 +7,7 @@ test's name, its parameters' IDs and its source. A new or edited test is therefo
 import functools
 import hashlib
 import inspect
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -37,8 +38,8 @@ def read_record(root: Path) -> dict[str, FileCosts]:
     path = root / RECORD_NAME
     lines = path.read_text().splitlines() if path.exists() else []
     return {
-        file: {fingerprint: float(seconds) for fingerprint, seconds in (entry.split("=") for entry in entries)}
-        for file, *entries in (line.split() for line in lines if line.startswith("tests/"))
+        file: {fingerprint: float(seconds) for fingerprint, seconds in re.findall(r"(\w{8})=(\d+\.\d\d)", entries)}
+        for file, _, entries in (line.partition(" ") for line in lines if line.startswith("tests/"))
     }
 
 

@@ -1,6 +1,6 @@
 """A pytest plugin that limits the CPU time of each worker's integration tests (`--cpu-budget`, for `make changed`).
 
-The fast tests all run, then the gate's integration tests, and then the others, each in the order of the named files.
+The fast tests all run, and then the integration tests, in the order of the named files.
 A limit on CPU time selects about the same tests on a busy machine, and needs no record of the costs.
 """
 
@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 from support.pytest_plugins.cost_report import measure_cpu_seconds
-from support.pytest_plugins.stages import find_stage
 
 
 class CPUBudget:
@@ -23,9 +22,8 @@ class CPUBudget:
         yield  # other hooks add markers and shuffle
         items.sort(key=self._rank_test)
 
-    def _rank_test(self, item: pytest.Item) -> tuple[bool, bool, int]:
-        is_in_gate = find_stage(item) in {"unit", "integration"}
-        return bool(item.get_closest_marker("integration")), not is_in_gate, self._ranks.get(item.path, 0)
+    def _rank_test(self, item: pytest.Item) -> tuple[bool, int]:
+        return bool(item.get_closest_marker("integration")), self._ranks.get(item.path, 0)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

@@ -83,6 +83,14 @@ RULES = (
         " node/system/kv_tools node/ha/join/clouds node/plugin_host node/seals/awskms",
     ),
     Rule("integration", FAST, "compat/test_releases.py compat/test_stored.py"),  # the stage `promises` omits them
+    # Almost any change can break these checks of the whole tree, and of equal access through every route.
+    Rule(
+        "integration",
+        FAST,
+        "packaging/test_quoted_messages.py packaging/test_design_documents.py packaging/test_locks.py"
+        " packaging/test_wheel.py node/manual/test_redirects.py"
+        " node/core/test_reads_that_write.py node/server/test_startup_imports.py node/system/test_tool_access.py",
+    ),
     Rule("costly", is_costly),
     Rule("integration", FAST),
     Rule("conformance", select(name=is_gate_scenario), "compat/test_conformance.py"),
