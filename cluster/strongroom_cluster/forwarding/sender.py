@@ -38,6 +38,9 @@ CONNECT_TIMEOUT_SECONDS: Final = 1.0
 UNREACHABLE_AFTER_SECONDS: Final = 5.0
 """How long all dials must fail before a peer is unreachable. A dead active node is replaced sooner."""
 
+DIAL_TIMEOUT: Final = "timeout"
+"""The entry in `dial_errors` if the connection or its handshake did not complete in time."""
+
 IN_FLIGHT_MAX: Final = 8192
 """One for each connection of a listener. Requests then wait in the receiver's queue, which is fair, and not here."""
 
@@ -48,7 +51,7 @@ WAITING_REQUESTS_MAX: Final = 4096
 def _describe_dial_error(error: BaseException) -> str:
     if isinstance(error, OSError) and not isinstance(error, ssl.SSLError) and error.errno:
         return os.strerror(error.errno)  # asyncio's own text lacks the cause
-    return str(error) or ("timeout" if isinstance(error, TimeoutError) else "the connection was closed")
+    return str(error) or (DIAL_TIMEOUT if isinstance(error, TimeoutError) else "the connection was closed")
 
 
 class ForwardSender:

@@ -5,7 +5,6 @@ Unauthenticated clients are always rejected. Their resource use is bounded, and 
 
 import asyncio
 import socket
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, cast
@@ -23,7 +22,6 @@ CONNECTIONS_MAX: Final = 256
 # A peer sends only a greeting or stall notices before this node responds.
 HELD_BYTES_MAX: Final = 64 << 10
 _BACKLOG: Final = 128
-_STALL_SECONDS: Final = 0.5  # a peer gives up after a second, and a check of the port closes at once
 _ACCEPT_RETRY_DELAY_SECONDS: Final = 0.1
 
 LinkFactory = Callable[[], asyncio.Protocol]
@@ -115,21 +113,18 @@ class ClusterListener:
             return
         handshakes[address[0]] += 1
         dispatcher = _ALPNDispatcher(self, remote_address)
-        handshake_task = self.start_task(self._perform_handshake(dispatcher, client_socket, address[0]))
+        handshake_task = self.start_task(self._perform_handshake(dispatcher, client_socket))
         # Clean up in a callback, because the task may be canceled before it starts.
         handshake_task.add_done_callback(lambda _: self._on_handshake_done(dispatcher, client_socket, address[0]))
 
-    async def _perform_handshake(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket, ip: str) -> None:
+    async def _perform_handshake(self, dispatcher: "_ALPNDispatcher", client_socket: socket.socket) -> None:
         """Perform the TLS handshake with an unauthenticated client."""
-        started_at = time.monotonic()
         try:
             async with asyncio.timeout(self._handshake_timeout_seconds):
                 await asyncio.get_running_loop().connect_accepted_socket(
                     lambda: dispatcher, client_socket, ssl=self._context
                 )
         except (OSError, TimeoutError) as error:
-            if (now := time.monotonic()) > started_at + _STALL_SECONDS:
-                self.rejection_log.record_stalled_handshake(ip.removeprefix("::ffff:"), now)
             self.rejection_log.report_rejection(
                 f"TLS handshake failed: {str(error) or 'timeout'}", dispatcher.remote_address
             )

@@ -45,12 +45,12 @@ class ProblemMonitor:
         self._first_seen: dict[tuple[str, str, str, str], float] = {}
         self._failed_checks: set[str] = set()
         self._sampler_error = ""
-        self._is_evaluated = False
+        self.is_evaluated = False
 
     @property
     def is_known_healthy(self) -> bool:
         """Return whether the checks have run, and found no problem, not even one that is not listed yet."""
-        return self._is_evaluated and not self._first_seen
+        return self.is_evaluated and not self._first_seen
 
     async def run(self) -> None:
         """Refresh the problems periodically, until cancelled."""
@@ -65,7 +65,7 @@ class ProblemMonitor:
         finally:
             self.problems = []
             self._first_seen = {}
-            self._is_evaluated = False
+            self.is_evaluated = False
 
     async def refresh(self) -> list[Problem]:
         """Run the samplers and the checks, and return the problems."""
@@ -89,7 +89,7 @@ class ProblemMonitor:
                 if now - since >= TYPES_BY_CODE[problem.code].delay_seconds:
                     self.problems.append(replace(problem, since=since, node=problem.node or self._get_node_id()))
         self._first_seen = first_seen
-        self._is_evaluated = True
+        self.is_evaluated = True
         return self.problems
 
     def _check_samplers(self) -> list[Problem]:

@@ -402,7 +402,8 @@ class ServerNode:
 
     async def stop(self) -> None:
         """Transfer leadership, drain requests, seal, and close the store. Safe to call after a failed start."""
-        keep_alive_seconds = DRAIN_KEEP_ALIVE_SECONDS if await self.core.transfer_leadership() else 0.0
+        _, has_moved = await asyncio.gather(self.core.peer_exchange.send_last_words(), self.core.transfer_leadership())
+        keep_alive_seconds = DRAIN_KEEP_ALIVE_SECONDS if has_moved else 0.0
         drains = [listener.drain(DRAIN_TIMEOUT_SECONDS, keep_alive_seconds) for listener in self.listeners]
         if self.workers is not None:
             drains.append(self.workers.drain(DRAIN_TIMEOUT_SECONDS, keep_alive_seconds))

@@ -49,6 +49,7 @@ def test_failed_reload_of_a_former_leader_is_quoted_after_it_stops_and_after_ano
         cluster.activate(node)
         entry = wait_for_first_line(cluster, node, "node_unreachable", "could not reload its configuration")
         assert '"configuration was not reloaded"' in entry["summary"]
+        assert "It shut down" in entry["summary"]
         assert "secret_of_the_file" not in entry["summary"]
         assert b"reload" not in node.request("GET", "sys/problems/public").raw
 
@@ -68,3 +69,21 @@ def test_node_that_keeps_restarting_is_listed_while_it_is_up_and_while_it_leads(
     )
     cluster.activate(node)
     wait_for_first_line(cluster, node, "node_restarting", ending)
+
+
+def test_resolved_problem_is_not_quoted_and_a_paused_node_gets_no_advice_on_the_mtu(cluster):
+    node = cluster.standbys()[0]
+    leader = cluster.leader()
+    file = node.folder / "server.hcl"
+    text = file.read_text()
+    file.write_text(text + "\nincomplete {")
+    node.process.send_signal(signal.SIGHUP)
+    wait_for_first_line(cluster, leader, "reload_failed", "its configuration")
+    file.write_text(text)
+    node.process.send_signal(signal.SIGHUP)
+    wait_for(lambda: time.sleep(0.3) or b"reload_failed" not in cluster.root(leader, "GET", "sys/problems").raw)
+    cluster.pause(node)
+    summary = wait_for_first_line(cluster, leader, "node_unreachable", "")["summary"]
+    cluster.resume(node)
+    assert "last problem" not in summary
+    assert "MTU" not in summary

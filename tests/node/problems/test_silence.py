@@ -3,7 +3,6 @@
 import pytest
 
 from strongroom_cluster.health.slowness import Pace
-from strongroom_cluster.tls.rejections import STALLED_HANDSHAKES_MIN, WINDOW_SECONDS, RejectionLog
 from strongroom_node.ha.peers.last_words import (
     QUOTE_CHARACTERS_MAX,
     QUOTE_SECONDS_MAX,
@@ -56,19 +55,15 @@ def test_quote_of_a_peer_is_bounded_and_cannot_control_a_terminal():
 
 def test_stalling_handshakes_replace_the_advice_to_start_the_service():
     problem = explain_silence(UNREACHABLE, None, "timeout", is_stalling=True)
-    assert "its TLS handshakes time out" in problem.summary
+    assert "their TLS handshakes time out" in problem.summary
     assert problem.remedy.startswith("Check the MTU")
     assert "start the service" not in problem.remedy
 
 
-def test_only_repeated_and_recent_stalls_of_the_members_host_count():
-    log = RejectionLog()
-    for _ in range(STALLED_HANDSHAKES_MIN):
-        assert not log.has_stalled_handshakes(["192.0.2.1"], 0)
-        log.record_stalled_handshake("192.0.2.1", 0)
-    assert log.has_stalled_handshakes(["192.0.2.1"], WINDOW_SECONDS - 1)
-    assert not log.has_stalled_handshakes(["192.0.2.1"], WINDOW_SECONDS)
-    assert not log.has_stalled_handshakes(["192.0.2.10"], 0)
+def test_orderly_shutdown_is_named_with_the_way_to_find_a_failing_start():
+    problem = explain_silence(UNREACHABLE, build_report(is_stopping=True), "", is_stalling=False)
+    assert problem.summary.endswith("It shut down, and has not joined again")
+    assert "strongroom-diagnose" in problem.remedy
 
 
 def test_only_a_problem_that_can_stop_the_node_or_its_start_is_quoted():

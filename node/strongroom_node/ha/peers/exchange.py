@@ -21,12 +21,14 @@ PROBE_ROUND_TRIPS: Final = 8
 PROBE_SECONDS_MAX: Final = 0.6
 """The limits of one sample. A loss of 15 % of the packets delays 28 % of single round trips, but 93 % of eight."""
 
-_LAST_ROUND_SECONDS: Final = 0.3  # a silent peer delays the shutdown by this
+_LAST_ROUND_SECONDS: Final = 0.3  # a silent peer delays a standby's shutdown by this
 _HEADER: Final = {KIND_FIELD: EXCHANGE_KIND}
 
 
 class Participant:
     """What a node contributes to the exchange besides its time. This class is a node without a cluster."""
+
+    is_stopping = False
 
     @property
     def has_suspect(self) -> bool:
@@ -36,11 +38,6 @@ class Participant:
     @property
     def has_healthy_majority(self) -> bool:
         """Return whether most voters stay in service without this node."""
-        return False
-
-    @property
-    def has_last_words(self) -> bool:
-        """Return whether a report would quote a problem or an error."""
         return False
 
     def describe_slowness(self, _node_id: str) -> str:
@@ -112,12 +109,12 @@ class PeerExchange:
         await self._clocks.apply_readings(self._peers, has_quorum=has_quorum)
 
     async def send_last_words(self) -> None:
-        """Start the last round at once if this node has something to report, because it may exit before the next."""
-        if self.participant.has_last_words:
-            queries = (self._sample_peer(*peer) for peer in self._peers.items())
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_LAST_ROUND_SECONDS):
-                    await asyncio.gather(*queries, return_exceptions=True)  # no error may prevent the shutdown
+        """Start a round at once when a shutdown begins, because the node may exit or crash before the next."""
+        self.participant.is_stopping = True
+        queries = (self._sample_peer(*peer) for peer in self._peers.items())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LAST_ROUND_SECONDS):
+                await asyncio.gather(*queries, return_exceptions=True)  # no error may prevent the shutdown
 
     def handle_query(self, node_id: str, payload: bytes) -> bytes:
         """Return the response to a peer's query."""

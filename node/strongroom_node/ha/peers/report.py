@@ -44,6 +44,7 @@ class PeerReport(Struct, frozen=True, omit_defaults=True):
     """Whether it has itself seen a late response recently."""
     last_problem: Quote | None = None
     last_error: Quote | None = None
+    is_stopping: bool = False
     run_id: str = ""
     """Random for each start of the server, and only in its first reports."""
     receiver_restarts: Restarts | None = None

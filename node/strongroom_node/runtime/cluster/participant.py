@@ -45,7 +45,10 @@ class Member(Protocol):
 
 
 class MemberParticipant(Participant):
-    """Feeds the member's view of its peers. `measure_sync` and `monotonic` return seconds."""
+    """Feeds the member's view of its peers. `measure_sync` and `monotonic` return seconds.
+
+    `list_problems` returns None while the node's checks do not run.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,7 @@ class MemberParticipant(Participant):
         *,
         measure_sync: Callable[[], float],
         monotonic: Callable[[], float],
-        list_problems: Callable[[], Sequence[Problem]] = tuple,
+        list_problems: Callable[[], Sequence[Problem] | None] = tuple,
         get_last_error: Callable[[], LoggedError | None] = lambda: None,
     ) -> None:
         self._member = member
@@ -135,22 +138,17 @@ class MemberParticipant(Participant):
             has_suspect=self._judge.has_suspect,
             last_problem=self._quote_problem(now),
             last_error=self._quote_error(now),
+            is_stopping=self.is_stopping,
             run_id=self._run_id if now < self._run_id_until else "",
             receiver_restarts=None if restarts is None else restarts.describe(now),
         )
 
     # --- last words
 
-    @property
-    def has_last_words(self) -> bool:
-        """Return whether a report would quote a problem or an error."""
-        now = self._monotonic()
-        return bool(self._quote_problem(now) or self._quote_error(now))
-
     def _quote_problem(self, now: float) -> Quote | None:
-        """Remember the problem, because a stopping node clears its list."""
-        if (problems := self._list_problems()) and (summary := select_cause(problems)):
-            self._last_problem = (summary, now)
+        """Remember the problem, because a stopping node clears its list. A resolved one is no cause."""
+        if (problems := self._list_problems()) is not None:
+            self._last_problem = (select_cause(problems) if problems else "", now)
         summary, listed_at = self._last_problem
         return build_quote(summary, now - listed_at) if summary else None
 

@@ -4,6 +4,7 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from itertools import compress
 from typing import Final
@@ -11,8 +12,9 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from strongroom_cluster.forwarding.sender import DIAL_TIMEOUT
 from strongroom_cluster.health.conditions import Condition
-from strongroom_cluster.tls.dial import dial_peer, resolve_host
+from strongroom_cluster.tls.dial import dial_peer
 from strongroom_node.ha.failure_tolerance import compute_failure_tolerance, find_connected_group
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS, NodeStatus
 from strongroom_node.problems.declared import database, nodes
@@ -73,8 +75,8 @@ class MemberChecks:
         self._port_states: dict[str, tuple[str, str]] = {}
         """The states of each silent member's API port and cluster port."""
         self._probed_at = -math.inf
-        self._ips: dict[str, list[str]] = {}
-        """The addresses of each silent member's host."""
+        self._running: set[str] = set()
+        """The silent members whose process still serves its cluster port."""
         self._on_other_server: set[str] = set()
         """The silent members that use another database server."""
 
@@ -89,24 +91,29 @@ class MemberChecks:
                 self._port_states.keys() != set(silent) or time.monotonic() > self._probed_at + _PROBE_INTERVAL_SECONDS
             ):
                 self._probed_at = time.monotonic()
-                port_states, ips, are_elsewhere = await asyncio.gather(
+                port_states, are_running, are_elsewhere = await asyncio.gather(
                     asyncio.gather(*map(self._probe, silent)),
-                    asyncio.gather(*map(self._resolve, silent)),
+                    asyncio.gather(*map(self._is_running, silent)),
                     asyncio.gather(*map(self._member.coordination.is_on_other_server, silent)),
                 )
                 self._port_states = dict(zip(silent, port_states, strict=True))
-                self._ips = dict(zip(silent, ips, strict=True))
+                self._running = set(compress(silent, are_running))
                 self._on_other_server = set(compress(silent, are_elsewhere))
         except StorageError:  # the check reports it
             return
 
-    async def _resolve(self, node_id: str) -> list[str]:
-        host = self._member.coordination.list_addresses().get(node_id, "").rpartition(":")[0]
+    async def _is_running(self, node_id: str) -> bool:
+        """Half-close a connection. Only a running process then closes its end, and that needs no large packet."""
+        address = self._member.coordination.list_addresses().get(node_id, "")
         try:
             async with asyncio.timeout(SAMPLE_TIMEOUT_SECONDS):
-                return await resolve_host(host.strip("[]"))
-        except OSError:
-            return []
+                reader, writer = await dial_peer(address, asyncio.open_connection)
+                with closing(writer):
+                    writer.write_eof()
+                    await reader.read(1)
+        except (OSError, ValueError):
+            return False
+        return True
 
     async def _probe(self, node_id: str) -> tuple[str, str]:
         records = self._member.node_records.all()
@@ -151,13 +158,10 @@ class MemberChecks:
         problem = self._report_silence(node_id)
         if problem.code not in {nodes.NODE_UNREACHABLE.code, nodes.NODE_SEALED.code}:
             return problem
-        connections = self._member.store.peer_connections
-        return explain_silence(
-            problem,
-            self._member.participant.find_last_report(node_id),
-            connections.find_dial_error(node_id),
-            is_stalling=connections.rejection_log.has_stalled_handshakes(self._ips.get(node_id, ()), time.monotonic()),
-        )
+        dial_error = self._member.store.peer_connections.find_dial_error(node_id)
+        is_stalling = node_id in self._running and dial_error == DIAL_TIMEOUT
+        report = self._member.participant.find_last_report(node_id)
+        return explain_silence(problem, report, dial_error, is_stalling=is_stalling)
 
     def _report_silence(self, node_id: str) -> Problem:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)

@@ -16,6 +16,7 @@ _SYMPTOMS: Final = {Condition.READS_FAILING, Condition.FORWARDING_FAILING, Condi
 _QUOTE_REMEDY: Final = (
     'Correct what the node last reported; "journalctl -u strongroom -p err" as root on its host has the details.'
 )
+_START_REMEDY: Final = 'If it does not start, "strongroom-diagnose" as root on its host says why.'
 _HANDSHAKE_REMEDY: Final = (
     'Check the MTU: "ping -M do -s 1472 HOST" between the hosts must get a response or an error. Lower the MTU, or let'
     " the firewalls pass ICMP."
@@ -25,14 +26,16 @@ _HANDSHAKE_REMEDY: Final = (
 def explain_silence(problem: Problem, report: PeerReport | None, dial_error: str, *, is_stalling: bool) -> Problem:
     """Quote a member's last report, and this node's last error in reaching it.
 
-    `is_stalling` means that the member keeps opening connections whose TLS handshakes do not complete. A paused or hung
-    node opens none.
+    `is_stalling` means that the member's process responds, unlike a paused or hung one, but completes no handshake.
     """
     quotes = [] if report is None else _list_quotes(report)
     evidence = [*quotes]
     remedy = f"{_QUOTE_REMEDY} {problem.remedy}" if quotes else problem.remedy
+    if report is not None and report.is_stopping and problem.code != nodes.NODE_SEALED.code:
+        evidence.append("It shut down, and has not joined again")
+        remedy = f"{remedy} {_START_REMEDY}"
     if is_stalling:
-        evidence.append("It still connects, but its TLS handshakes time out, as with a wrong MTU")
+        evidence.append("It still accepts connections, but their TLS handshakes time out, as with a wrong MTU")
         remedy = f"{_QUOTE_REMEDY} {_HANDSHAKE_REMEDY}" if quotes else _HANDSHAKE_REMEDY
     if dial_error and problem.code != nodes.NODE_SEALED.code:
         evidence.append(f"The active node's last attempt to connect: {clean_quote(dial_error)}")
