@@ -102,6 +102,7 @@ def test_one_node_with_a_condition_leaves_the_service_to_the_others(cluster, con
     code = TYPES_BY_CONDITION[condition].code
     cluster.wait(lambda: list_problem_codes(cluster, others[0])[:1] == [code], "it is the first problem")
     safe = {node.name: node is sick or cluster.storage != "raft" for node in cluster}
+    safe[sick.name] = not TYPES_BY_CONDITION[condition].blocks_restart
     cluster.wait(lambda: list_by_node(cluster, "safe_to_stop") == safe, "it does not count as a spare")
     if cluster.storage == "raft":
         state = cluster.root(others[0], "GET", "sys/storage/raft/autopilot/state").data
