@@ -232,7 +232,8 @@ FORWARDING_FAILING: Final = ProblemType(
     "forwarding_failing",
     "warning",
     "The node cannot connect to the active node, so it serves no writes",
-    "Check that it resolves the active node's name, and that the cluster port is open in both directions.",
+    "Check that it resolves the active node's name, and that the cluster port is open in both directions. If either"
+    " node logs that TLS handshakes time out, check the MTU between them.",
     DESCRIPTORS_EXHAUSTED.alert,
 )
 
