@@ -24,8 +24,6 @@ FOREIGN_MESSAGES = {
     "Hostname mismatch": "OpenSSL",
     "SSL handshake failure": "HAProxy",
     "Access denied": "MySQL",
-    "Out of memory": "Linux",
-    "oom-kill": "Linux",
     "Watchdog timeout": "systemd",
 }
 CODE = re.compile(
