@@ -100,3 +100,15 @@ def test_later_quote_comes_first():
     report = build_report(last_problem=Quote("The node has restarted", 22), last_error=Quote("MemoryError", 1))
     summary = explain_silence(UNREACHABLE, report, "", is_stalling=False).summary
     assert summary.index("MemoryError") < summary.index("restarted")
+
+
+@pytest.mark.parametrize(("is_stopping", "error"), [(False, "MemoryError"), (True, "")])
+def test_run_that_crashes_without_a_report_leaves_the_error_of_an_earlier_one(is_stopping, error):
+    history = RestartHistory()
+    history.record(build_report(run_id="b"), build_report(last_error=Quote("MemoryError", 0)), 0)
+    last_report = build_report(is_stopping=is_stopping)
+    problem = explain_silence(UNREACHABLE, last_report, "", is_stalling=False, earlier_error=history.find_last_error(1))
+    assert ("MemoryError" in problem.summary) == bool(error)
+    history.record(build_report(run_id="c"), last_report, 1)
+    assert history.find_last_error(RESTART_WINDOW_SECONDS) == error
+    assert history.find_last_error(RESTART_WINDOW_SECONDS + 1) == ""

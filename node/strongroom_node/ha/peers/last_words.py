@@ -46,19 +46,27 @@ class RestartHistory:
         self._run_id = ""
         self._times: deque[float] = deque(maxlen=_RESTARTS_MAX)
         self._last_error = ""
+        self._last_error_at = 0.0
 
     def record(self, report: PeerReport, previous: PeerReport | None, now: float) -> None:
         """Count a restart if the report is the first of a run, and the `previous` one came from another."""
         if report.run_id in {"", self._run_id}:
             return
         self._run_id = report.run_id
-        if previous is not None:
-            self._times.append(now)
+        if previous is None:
+            return
+        if previous.last_error or previous.is_stopping or not self.find_last_error(now):
             self._last_error = clean_quote(previous.last_error.text) if previous.last_error else ""
+            self._last_error_at = now
+        self._times.append(now)
+
+    def find_last_error(self, now: float) -> str:
+        """Return the last error of a recent run. A run that crashes without a report leaves that of an earlier one."""
+        return self._last_error if now <= self._last_error_at + RESTART_WINDOW_SECONDS else ""
 
     def describe(self, now: float) -> Restarts | None:
         """Return the recent restarts, if they are enough for a problem."""
         while self._times and self._times[0] < now - RESTART_WINDOW_SECONDS:
             self._times.popleft()
         is_frequent = len(self._times) >= nodes.NODE_RESTARTING.threshold
-        return Restarts(len(self._times), self._last_error) if is_frequent else None
+        return Restarts(len(self._times), self.find_last_error(now)) if is_frequent else None

@@ -160,6 +160,11 @@ class MemberParticipant(Participant):
         """Return a peer's latest report, however old."""
         return self._statuses.list_reports(inf).get(node_id)
 
+    def find_earlier_error(self, node_id: str) -> str:
+        """Return the last error of a peer's earlier run, if that ended recently."""
+        restarts = self._peer_restarts.get(node_id)
+        return "" if restarts is None else restarts.find_last_error(self._monotonic())
+
     def find_own_restarts(self) -> Restarts | None:
         """Return this node's recent restarts, according to the peer that has seen the most."""
         seen = [report.receiver_restarts for report in self._statuses.list_reports().values()]

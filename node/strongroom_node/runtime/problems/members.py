@@ -161,7 +161,8 @@ class MemberChecks:
         dial_error = self._member.store.peer_connections.find_dial_error(node_id)
         is_stalling = node_id in self._running and dial_error == DIAL_TIMEOUT
         report = self._member.participant.find_last_report(node_id)
-        return explain_silence(problem, report, dial_error, is_stalling=is_stalling)
+        earlier_error = self._member.participant.find_earlier_error(node_id)
+        return explain_silence(problem, report, dial_error, is_stalling=is_stalling, earlier_error=earlier_error)
 
     def _report_silence(self, node_id: str) -> Problem:
         echo_age_seconds = self._member.node_records.measure_echo_age(node_id)

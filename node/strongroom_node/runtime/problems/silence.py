@@ -23,12 +23,16 @@ _HANDSHAKE_REMEDY: Final = (
 )
 
 
-def explain_silence(problem: Problem, report: PeerReport | None, dial_error: str, *, is_stalling: bool) -> Problem:
+def explain_silence(
+    problem: Problem, report: PeerReport | None, dial_error: str, *, is_stalling: bool, earlier_error: str = ""
+) -> Problem:
     """Quote a member's last report, and this node's last error in reaching it.
 
     `is_stalling` means that the member's process responds, unlike a paused or hung one, but completes no handshake.
     """
     quotes = [] if report is None else _list_quotes(report)
+    if earlier_error and report is not None and not (report.last_error or report.is_stopping):
+        quotes.append(f'The last error of an earlier run: "{earlier_error}"')
     evidence = [*quotes]
     remedy = f"{_QUOTE_REMEDY} {problem.remedy}" if quotes else problem.remedy
     if report is not None and report.is_stopping and problem.code != nodes.NODE_SEALED.code:
