@@ -39,6 +39,11 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         target = _resolve_target_group(tx, request, current_owner, now)
         if target.type != "external":
             raise BadRequest("alias can't be set on an internal group")
+        if not alias_id and current_owner is not None and current_owner.id != target.id:
+            raise BadRequest(
+                f'combination of mount and group alias name is already in use by the group "{current_owner.name}"; '
+                "use that group, or move the alias with a write to its ID"
+            )
         alias = None if current_owner is None else current_owner.alias
         if alias is None:
             if mount is None:

@@ -304,11 +304,24 @@ async def test_group_alias_can_be_created_read_moved_and_deleted(identity):
     other = await create(identity, "group", name="y", type="external")
     with pytest.raises(BadRequest, match="invalid group alias ID"):
         await identity.request("update", f"group-alias/id/{UNKNOWN_ID}", {"name": "z"})
-    assert await create(identity, "group-alias", **{**fields, "canonical_id": other}) == alias
+    assert await create(identity, "group-alias", id=alias, canonical_id=other) == alias
     assert (await identity.body("read", f"group/id/{group}"))["alias"] == {}
     await identity.request("delete", f"group-alias/id/{alias}")
     assert await identity.request("read", f"group-alias/id/{alias}") is None
     assert await identity.body("list", "group-alias/id") == {}
+
+
+@pytest.mark.parametrize("name", ["/platform", "/Platform"])
+async def test_creating_a_group_alias_does_not_take_it_from_another_group(identity, name):
+    administrators = await create(identity, "group", name="administrators", type="external")
+    team = await create(identity, "group", name="team", type="external")
+    fields = {"name": "/platform", "mount_accessor": LDAP.accessor}
+    alias = await create(identity, "group-alias", **fields, canonical_id=administrators)
+    with pytest.raises(BadRequest, match='group alias name is already in use by the group "administrators"'):
+        await identity.request("update", "group-alias", {**fields, "name": name, "canonical_id": team})
+    assert (await identity.body("read", f"group/id/{administrators}"))["alias"]["id"] == alias
+    assert await create(identity, "group-alias", **fields, canonical_id=administrators) == alias
+    assert await create(identity, "group-alias", **fields) == alias
 
 
 async def test_members_of_an_external_group_can_only_be_removed_by_a_request_of_its_own(identity):
