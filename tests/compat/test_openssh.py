@@ -159,7 +159,7 @@ def test_sshd_accepts_logins_throughout_the_documented_rotation(
     path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
     environment = {"PATH": path, "VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token}
     logins = []
-    for step in read_steps(PROJECT / "docs/reference/engines/ssh.md"):
+    for step in read_steps(PROJECT / "docs/reference/engines/ssh.md", "Rotate the CA"):
         run_steps([replace(step, commands=step.commands.replace("ssh/", f"{mount}/"))], folder, environment)
         new = write("issue/user", key_type="ed25519", valid_principals=USER)
         assert ACCEPTED in host.log_in(new), step.commands

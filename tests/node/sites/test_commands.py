@@ -30,7 +30,7 @@ def read_runbook(section):
     """Return the commands of a section of the failover runbook. These sites have no TLS."""
     text = (PROJECT / "docs/operations/site-failover.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
     return [
-        re.sub(r" -primary-ca-file=\S+", "", line) for line in re.findall(r"^ {4,}strongroom (.*)$", text, re.MULTILINE)
+        re.sub(r" -primary-ca-file=\S+", "", line) for line in re.findall(r"^ *strongroom (.*)$", text, re.MULTILINE)
     ]
 
 
