@@ -1,8 +1,7 @@
 """Every example of the manual is a fenced block that names its language."""
 
 import pytest
-from markdown_it import MarkdownIt
-from support.harness.manual import PROJECT
+from support.harness.manual import PROJECT, read_blocks
 
 pytestmark = pytest.mark.pinned_table
 
@@ -10,11 +9,5 @@ PAGES = [PROJECT / "README.md", *sorted((PROJECT / "docs").rglob("*.md"))]
 
 
 def test_no_example_is_indented_instead_of_fenced():
-    parser = MarkdownIt("commonmark").disable("inline")
-    indented = [
-        f"{page.relative_to(PROJECT)}:{token.map[0] + 1}"
-        for page in PAGES
-        for token in parser.parse(page.read_text())
-        if token.type == "code_block"
-    ]
+    indented = [f"{page}:{block.line}" for page in PAGES for block in read_blocks(page) if block.language is None]
     assert not indented, "Fence these examples and name their language, or no test can run them"

@@ -1,7 +1,8 @@
 """Run the commands of a page of the manual, and compare their output with the page.
 
 Every `sh` block is a step. A `text` block after it is its expected output, in which `...` matches anything and white
-space is ignored. Only the ports are changed.
+space is ignored. A `console` block has both: its commands follow `$ `. Only the ports are changed, unless a test
+substitutes a placeholder or an external host.
 """
 
 import os
@@ -10,9 +11,11 @@ import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Self
 
+from markdown_it import MarkdownIt
 from support.servers.server import BINARY, clean_environment, free_port, running_dev
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -23,24 +26,82 @@ PORT = re.compile(r"\b(82[0-3][01]|8250|5432)\b")
 
 
 @dataclass(frozen=True, slots=True)
+class Block:
+    """A code block of a page. An indented one has the language None."""
+
+    page: Path
+    line: int
+    heading: str
+    language: str | None
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
 class Step:
     commands: str
     output: str = "..."
+    source: Block | None = field(default=None, compare=False, repr=False)
+
+    def substitute(self, replacements: Mapping[str, object]) -> Self:
+        """Replace placeholders and external hosts. Each must occur, so that no edited host is contacted."""
+        commands = self.commands
+        for old, new in replacements.items():
+            assert old in commands, f"{old!r} is not in:\n{commands}"
+            commands = commands.replace(old, str(new))
+        return replace(self, commands=commands)
+
+    def expect(self, output: str) -> Self:
+        """Require an output that the page does not show."""
+        assert self.output == "...", f"the page shows the output of:\n{self.commands}"
+        return replace(self, output=output)
+
+
+executed_blocks: set[Block] = set()
+"""The examples that `run_steps` has run successfully in the current test."""
+
+
+def read_blocks(page: Path) -> list[Block]:
+    """Return the code blocks of a page in order, including those in lists."""
+    tokens = MarkdownIt("commonmark").disable("inline").parse(page.read_text())
+    blocks = []
+    heading = ""
+    for index, token in enumerate(tokens):
+        if token.type == "heading_open":
+            heading = tokens[index + 1].content
+        elif token.type in {"fence", "code_block"}:
+            language = token.info if token.type == "fence" else None
+            blocks.append(Block(page.resolve(), token.map[0] + 1, heading, language, token.content))
+    return blocks
 
 
 def read_steps(page: Path, heading: str = "") -> list[Step]:
-    """Return the steps of a page in order, or only those between a heading and the next one."""
-    content = page.read_text()
-    if heading:
-        content = re.split(r"(?m)^##+ ", content.partition(f"# {heading}\n")[2])[0]
+    """Return the `sh` steps of a page in order, or only those between a heading and the next one."""
     steps: list[Step] = []
-    for language, text in re.findall(r"^```(\w*)\n(.*?)^```$", content, re.MULTILINE | re.DOTALL):
-        if language == "sh":
-            steps.append(Step(text))
-        elif language == "text":
-            steps[-1] = replace(steps[-1], output=text)
+    for block in read_blocks(page):
+        if heading and block.heading != heading:
+            continue
+        if block.language == "sh":
+            steps.append(Step(block.text, source=block))
+        elif block.language == "text" and steps:
+            steps[-1] = replace(steps[-1], output=block.text)
     assert steps, f"{page} {heading} has no commands"
     return steps
+
+
+def find_step(page: Path, fragment: str) -> Step:
+    """Return the only `sh` or `console` example of a page whose commands contain the fragment."""
+    blocks = read_blocks(page)
+    steps = [_parse_console(block) for block in blocks if block.language == "console"]
+    if any(block.language == "sh" for block in blocks):
+        steps += read_steps(page)
+    matches = [step for step in steps if fragment in step.commands]
+    assert len(matches) == 1, f"{len(matches)} examples of {page} contain {fragment!r}"
+    return matches[0]
+
+
+def _parse_console(block: Block) -> Step:
+    command = re.compile(r"(?m)^\$ (.*\n)")
+    return Step("".join(command.findall(block.text)), command.sub("", block.text) or "...", block)
 
 
 def run_steps(
@@ -60,13 +121,23 @@ def run_steps(
     outputs = _run_script(script, directory, clean_environment(directory, environment)).split(SEPARATOR)
     for step, output in zip(steps, outputs[:-1], strict=True):
         assert matches_output(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
+    executed_blocks.update(step.source for step in steps if step.source)
 
 
-def run_on_dev_server(steps: Sequence[Step], directory: Path) -> None:
-    """Run the steps of a reference page, which assumes a running server and a root token."""
-    with running_dev() as server:
+def run_on_dev_server(
+    steps: Sequence[Step],
+    directory: Path,
+    environment: Mapping[str, str] | None = None,
+    ports: Mapping[str, int] | None = None,
+) -> None:
+    """Run the steps of a reference page, which assumes a running server and a root token.
+
+    Both the server and the shell get the variables of `environment`.
+    """
+    with running_dev(environment) as server:
         path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
-        run_steps(steps, directory, {"PATH": path, "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token})
+        variables = {"PATH": path, **(environment or {}), "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
+        run_steps(steps, directory, variables, ports)
 
 
 def drop_progress(output: str) -> str:
