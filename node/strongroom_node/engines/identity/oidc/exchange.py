@@ -57,7 +57,7 @@ async def _exchange_code(engine: IdentityEngine, request: Request) -> Response:
             "invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request"
         )
     _verify_pkce(grant, request.get("code_verifier", ""))
-    claims = _build_claims(engine, grant, client, now)
+    claims = _build_claims(engine, grant, provider, client, now)
     key = keyring.require_named_key(engine, client.key)
     with engine.store.oidc.transaction() as tx:
         access_token = grants.issue_grant(tx, ACCESS_TOKEN, grant, now + client.access_token_ttl)
@@ -134,8 +134,10 @@ def _verify_pkce(grant: Grant, verifier: str) -> None:
         raise OAuthError("invalid_grant", "invalid code_verifier for the code_challenge")
 
 
-def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now: int) -> dict[str, Any]:
-    """Return the user's current claims for the granted scopes.
+def _build_claims(
+    engine: IdentityEngine, grant: Grant, provider: OIDCProvider, client: OIDCClient, now: int
+) -> dict[str, Any]:
+    """Return the user's current claims for the granted scopes that the provider still supports.
 
     Raises OAuthError if the user may no longer log in to the client, or if two scopes produce the same claim.
     """
@@ -145,7 +147,7 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
         raise OAuthError("access_denied", "identity entity not authorized by client assignment")
     claims: dict[str, Any] = {}
     for name in grant.scopes:
-        scope = SCOPES.get(engine.store.oidc, name)
+        scope = SCOPES.get(engine.store.oidc, name) if name in provider.scopes_supported else None
         scope_claims = {} if scope is None else template.render_claims(scope.template, identity, now)
         if duplicate_claims := claims.keys() & scope_claims.keys():
             raise build_invalid_request_error(
@@ -158,15 +160,15 @@ def _build_claims(engine: IdentityEngine, grant: Grant, client: OIDCClient, now:
 async def handle_userinfo(engine: IdentityEngine, request: Request) -> Response | None:
     """Return the user's claims to the holder of an access token (OpenID Connect Core 1.0, section 5.3)."""
     try:
-        grant, client = _resolve_access_token(engine, request)
-        return build_plain_response(_build_claims(engine, grant, client, get_unix_time(engine)))
+        grant, provider, client = _resolve_access_token(engine, request)
+        return build_plain_response(_build_claims(engine, grant, provider, client, get_unix_time(engine)))
     except OAuthError as error:
         challenge_header = f'Bearer error="{error.error}",error_description="{error.description}"'
         return error.to_response(authenticate=challenge_header)
 
 
-def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCClient]:
-    """Return the grant and client of the request's access token. Raise OAuthError if the token is invalid."""
+def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Grant, OIDCProvider, OIDCClient]:
+    """Return the grant, provider and client of the request's access token. Raise OAuthError if it is invalid."""
     name = request.fields["name"]
     grant = grants.find_grant(engine, ACCESS_TOKEN, request.token) or _find_vault_grant(engine, request.token)
     provider = find_provider(engine, name)
@@ -179,7 +181,7 @@ def _resolve_access_token(engine: IdentityEngine, request: Request) -> tuple[Gra
         or not provider.allows_client(grant.client_id)
     ):
         raise OAuthError("invalid_token", "access token is malformed, expired or from another provider", 401)
-    return grant, name_and_client[1]
+    return grant, provider, name_and_client[1]
 
 
 def _find_vault_grant(engine: IdentityEngine, token: str) -> Grant | None:

@@ -6,7 +6,7 @@ import hashlib
 import pytest
 
 from strongroom_node.engines.identity.oidc import providers
-from strongroom_node.sdk.parsing.encoding import encode_base64url
+from strongroom_node.sdk.parsing.encoding import decode_base64, encode_base64url
 
 pytestmark = pytest.mark.integration
 
@@ -245,6 +245,18 @@ async def test_disabled_entity_gets_neither_tokens_nor_userinfo(app):
     await app.harness.node.request("update", f"identity/entity/id/{app.harness.ann_id}", disabled=True)
     assert (await app.tokens(code))[1]["error"] == "access_denied"
     assert (await app.claims(access_token))[1]["error"] == "access_denied"
+
+
+async def test_withdrawn_scope_adds_no_claims_for_an_earlier_code_or_access_token(app):
+    await app.harness.write("scope/hr", template='{"salary": 1}')
+    await app.harness.write("provider/p", scopes_supported="hr")
+    access_token = (await app.tokens(await app.code(scope="openid hr")))[1]["access_token"]
+    code = await app.code(scope="openid hr")
+    assert "salary" in (await app.claims(access_token))[1]
+    await app.harness.write("provider/p", scopes_supported=[])
+    assert (await app.claims(access_token))[1].keys() == {"sub"}
+    id_token = (await app.tokens(code))[1]["id_token"]
+    assert b"salary" not in decode_base64(id_token.split(".")[1])
 
 
 async def test_scope_that_the_provider_does_not_support_adds_no_claims(app):
