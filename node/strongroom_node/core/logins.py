@@ -9,10 +9,11 @@ from msgspec.structs import replace
 from strongroom_node.core.components import Components
 from strongroom_node.core.external_groups import get_login_role, select_groups_to_leave
 from strongroom_node.core.mounts.router import Route
-from strongroom_node.identity.memberships import GroupUpdate, plan_update
+from strongroom_node.identity import alias_metadata
+from strongroom_node.identity.memberships import plan_update
 from strongroom_node.identity.mfa.factors import Factors, parse_request_headers
 from strongroom_node.identity.mfa.passkeys.challenges import ChallengeScope, Purpose
-from strongroom_node.identity.mfa.pending import PendingLogin, PendingLogins
+from strongroom_node.identity.mfa.pending import DeferredUpdates, PendingLogin, PendingLogins
 from strongroom_node.identity.mfa.records import Enforcement
 from strongroom_node.identity.mfa.self_enrollment import store_new_secrets
 from strongroom_node.identity.mfa.services.service import ServiceEnvironment
@@ -43,7 +44,7 @@ INLINE_MFA_REQUIRED: Final = (
 
 
 class LoginProcessor:
-    """Completes logins in this order: entity lookup, MFA, memberships, mount TTL limits, token creation."""
+    """Completes logins in this order: entity lookup, MFA, memberships and metadata, TTL limits, token creation."""
 
     def __init__(self, components: Components) -> None:
         self._components = components
@@ -62,11 +63,11 @@ class LoginProcessor:
         if request.inline_entry is not None:
             raise BadRequest("requests with inline authentication cannot generate tokens")
         record_indexes = self._get_record_indexes(mount, login.records)
-        entity_id, update = await self._resolve_entity(login, route)
+        entity_id, updates = await self._resolve_entity(login, route)
         # The generation is read before any further wait, so that an offboarding during the login invalidates its token.
         generation = self._components.identity.resolve(entity_id).generation if entity_id else 0
         login = _apply_display_name_and_ip_binding(login, mount, request.remote_address)
-        enforcements = await self._find_enforcements(mount, entity_id, update)
+        enforcements = await self._find_enforcements(mount, entity_id, updates)
         if enforcements and not entity_id:
             raise PermissionDenied  # MFA cannot be verified without an entity
         factors = parse_request_headers(request.headers) if enforcements else {}
@@ -86,7 +87,8 @@ class LoginProcessor:
                 record_indexes=record_indexes,
                 entity_generation=generation,
                 enforcements=enforcements,
-                group_update=update,
+                group_update=updates.groups,
+                metadata_update=updates.metadata,
             )
             constraints = await self.mfa_validator.describe_requirement(enforcements, entity_id)
             response.auth = Auth(mfa_requirement={"mfa_request_id": request_id, "mfa_constraints": constraints})
@@ -94,7 +96,7 @@ class LoginProcessor:
             return
         if enforcements:
             try:
-                user = LoginUser(self._require_identity(entity_id, mount, update), request.remote_address)
+                user = LoginUser(self._require_identity(entity_id, mount, updates), request.remote_address)
                 await self.mfa_validator.validate(enforcements, user, factors)
             except PermissionDenied:
                 raise PermissionDenied from None  # as in Vault, only a two-phase login gives the reasons
@@ -102,7 +104,7 @@ class LoginProcessor:
             if not self._components.identity.is_current(entity_id, generation):  # it may change during an MFA push
                 raise PermissionDenied
             require_unchanged(record_indexes, self._get_record_indexes(mount, record_indexes))
-        await self._apply_group_update(mount, entity_id, update)
+        await self._apply_updates(mount, entity_id, updates)
         entry = await self._issue_token(
             login, entity_id, generation, mount, request.path, response, is_inline=request.is_inline_login
         )
@@ -120,10 +122,10 @@ class LoginProcessor:
         entity_id = pending_login.entity_id
         generation = pending_login.entity_generation
         scope = ChallengeScope(Purpose.LOGIN, login_id)
-        update = pending_login.group_update
-        context = self._require_identity(entity_id, mount, update)
+        updates = pending_login.updates
+        context = self._require_identity(entity_id, mount, updates)
         user = LoginUser(context, pending_login.address, scope, pending_login.new_secrets)
-        enforcements = await self._find_enforcements(mount, entity_id, update)
+        enforcements = await self._find_enforcements(mount, entity_id, updates)
         method_ids = await self.mfa_validator.validate(enforcements, user, factors)
         components.takeover_hold.catch_up.require_not_running()  # its state may lack the used passcode
         if await self._pending_logins.consume(login_id) is None:
@@ -133,7 +135,7 @@ class LoginProcessor:
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
         if new_secrets := {key: secret for key, secret in user.new_secrets.items() if key in method_ids}:
             await store_new_secrets(components.identity.mfa, user.identity.id, new_secrets)
-        await self._apply_group_update(mount, entity_id, update)
+        await self._apply_updates(mount, entity_id, updates)
         response = Response()
         await self._issue_token(pending_login.login, entity_id, generation, mount, pending_login.path, response)
         return response
@@ -144,7 +146,7 @@ class LoginProcessor:
         if not self._components.identity.is_current(pending_login.entity_id, pending_login.entity_generation):
             raise PermissionDenied
         require_unchanged(pending_login.record_indexes, self._get_record_indexes(mount, pending_login.record_indexes))
-        context = self._require_identity(pending_login.entity_id, mount, pending_login.group_update)
+        context = self._require_identity(pending_login.entity_id, mount, pending_login.updates)
         return LoginUser(context, pending_login.address)
 
     def _require_pending_login(self, login_id: str) -> tuple[PendingLogin, Mount]:
@@ -159,14 +161,14 @@ class LoginProcessor:
         view = self._components.scope.view(mount.storage_prefix)
         return {key: view.get_modify_index(key) for key in records}
 
-    async def _resolve_entity(self, login: Login, route: Route) -> tuple[str, GroupUpdate | None]:
+    async def _resolve_entity(self, login: Login, route: Route) -> tuple[str, DeferredUpdates]:
         """Return the caller's entity ID, creating the entity if needed; "" without an alias.
 
-        If MFA could still reject the login, its changes of membership are returned instead of written, because they
-        would apply to the caller's earlier tokens. Raises PermissionDenied.
+        If MFA could still reject the login, its changes of membership and metadata are returned instead of written,
+        because they would apply to the caller's earlier tokens. Raises PermissionDenied.
         """
         if not login.alias:
-            return "", None
+            return "", DeferredUpdates()
         identity = self._components.identity
         existing_aliases = (
             name for name in login.equivalent_aliases if identity.get_entity_by_alias(route.mount.accessor, name)
@@ -186,6 +188,7 @@ class LoginProcessor:
             custom_metadata=login.token.alias_custom_metadata,
             groups_to_leave=() if may_need_mfa else ids_to_leave,
             role=role,
+            defers_metadata=may_need_mfa,
         )
         if login.former_aliases:  # the alias with a former name may have been another caller's
             self._require_admission(route.mount, alias_name, ())
@@ -193,11 +196,19 @@ class LoginProcessor:
             note_failure("The credential is valid, but its entity is disabled.", f"Enable the entity {entity_id}.")
             raise PermissionDenied
         if not may_need_mfa:
-            return entity_id, None
-        return entity_id, plan_update(identity.view, route.mount.accessor, entity_id, login.groups, ids_to_leave, role)
+            return entity_id, DeferredUpdates()
+        accessor = route.mount.accessor
+        metadata = dict(login.alias_metadata) or None
+        custom_metadata = dict(login.token.alias_custom_metadata or {})
+        return entity_id, DeferredUpdates(
+            plan_update(identity.view, accessor, entity_id, login.groups, ids_to_leave, role),
+            alias_metadata.plan_update(identity.get_entity(entity_id), accessor, metadata, custom_metadata),
+        )
 
-    async def _apply_group_update(self, mount: Mount, entity_id: str, update: GroupUpdate | None) -> None:
-        if update is not None:
+    async def _apply_updates(self, mount: Mount, entity_id: str, updates: DeferredUpdates) -> None:
+        if updates.metadata is not None:
+            await self._components.identity.update_alias_metadata(entity_id, updates.metadata)
+        if (update := updates.groups) is not None:
             await self._components.identity.sync_external_groups(
                 mount, entity_id, update.names_to_join, groups_to_leave=update.ids_to_leave, role=update.role
             )
@@ -210,7 +221,7 @@ class LoginProcessor:
             )
             raise PermissionDenied("your identity provider has not provisioned this user")
 
-    async def _find_enforcements(self, mount: Mount, entity_id: str, update: GroupUpdate | None) -> list[Enforcement]:
+    async def _find_enforcements(self, mount: Mount, entity_id: str, updates: DeferredUpdates) -> list[Enforcement]:
         """Return the enforcements that match a login, by their targets and the entity's groups at the same moment.
 
         With earlier groups, an entity that moves from one enforced group to another could match neither enforcement.
@@ -219,27 +230,31 @@ class LoginProcessor:
         if not mfa.has_enforcements():
             return []
         for _ in range(_ENFORCEMENT_SCANS_MAX):
-            identity_ids = self._list_identity_ids(entity_id, mount, update)
+            identity_ids = self._list_identity_ids(entity_id, mount, updates)
             scan = await mfa.scan_enforcements(select=partial(matches_login, mount, identity_ids))
-            if identity_ids == self._list_identity_ids(entity_id, mount, update):
+            if identity_ids == self._list_identity_ids(entity_id, mount, updates):
                 return list(scan.finish().values())
         raise Unavailable("the entity's groups kept changing during the login; try again")
 
-    def _list_identity_ids(self, entity_id: str, mount: Mount, update: GroupUpdate | None) -> frozenset[str]:
+    def _list_identity_ids(self, entity_id: str, mount: Mount, updates: DeferredUpdates) -> frozenset[str]:
         """Return the IDs by which an enforcement can target an entity. Raise PermissionDenied unless it is active."""
         if not entity_id:
             return frozenset()
         entity = self._components.identity.resolve(entity_id)
         if not entity.is_active:
             raise PermissionDenied
-        context = self._require_identity(entity_id, mount, update)
+        context = self._require_identity(entity_id, mount, updates)
         return frozenset([context.id, *entity.merged_ids, *[group.id for group in context.groups]])
 
-    def _require_identity(self, entity_id: str, mount: Mount, update: GroupUpdate | None) -> IdentityContext:
+    def _require_identity(self, entity_id: str, mount: Mount, updates: DeferredUpdates) -> IdentityContext:
         context = self._components.identity.get_template_context(entity_id)
         if context is None:
             raise PermissionDenied
-        return context if update is None else self._components.identity.preview_groups(context, mount, update)
+        if updates.metadata is not None:  # a method's username_format may read it
+            context = alias_metadata.preview(context, updates.metadata)
+        if updates.groups is not None:
+            context = self._components.identity.preview_groups(context, mount, updates.groups)
+        return context
 
     async def _issue_token(
         self,

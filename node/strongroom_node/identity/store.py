@@ -4,13 +4,23 @@ import sys
 from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import structlog
 
 from strongroom_cluster.write_tracker import wait_for_seen_writes
-from strongroom_node.identity import alias_index, entities, groups, keys, memberships, offboarding, scim, scim_users
+from strongroom_node.identity import (
+    alias_index,
+    alias_metadata,
+    entities,
+    groups,
+    keys,
+    memberships,
+    offboarding,
+    scim,
+    scim_users,
+)
 from strongroom_node.identity.mfa.store import MFAStore
 from strongroom_node.identity.records import Alias, Entity, Group, decode_entity, decode_group
 from strongroom_node.policy.template import AliasContext, GroupContext, IdentityContext
@@ -80,6 +90,16 @@ def _reset_use(cache: dict[str, Any], entity_id: str) -> bool:
         return False
     cached.generation = -1
     return True
+
+
+class _AliasLogin(NamedTuple):
+    """What a login reports about its alias."""
+
+    exact_case_name: str
+    metadata: dict[str, str] | None
+    custom_metadata: dict[str, str]
+    previous_name: str
+    defers_metadata: bool
 
 
 class IdentityStore:
@@ -174,12 +194,14 @@ class IdentityStore:
         custom_metadata: Mapping[str, str] | None = None,
         groups_to_leave: Container[str] | None = None,
         role: str = "",
+        defers_metadata: bool = False,
     ) -> str:
         """Return the ID of the entity that has this alias on the mount, creating the entity if needed.
 
         An alias under one of `former_names` is renamed to `alias_name` if its last login had the same metadata, because
         equal metadata shows that it is the same user. `custom_metadata` is merged into the alias's custom metadata.
         `groups_to_leave` limits the removals from external groups to these IDs. New memberships record `role`.
+        An existing alias keeps its metadata with `defers_metadata`, or if its entity is disabled.
 
         Writes only if the alias is new, or its metadata or external groups have changed. A name that the user typed
         (`is_user_input`) is matched case-insensitively. For any other name, raises PermissionDenied if the auth method
@@ -196,12 +218,11 @@ class IdentityStore:
         alias = None if existing is None else existing.get_alias(mount.accessor)
         if alias is not None and alias_index.has_outdated_entry(self.view, alias):
             await self._reindex_alias(alias)
-        is_alias_unchanged = alias is not None and alias == _apply_login_to_alias(
-            alias, exact_case_name, new_metadata, custom_metadata
-        )
+        login = _AliasLogin(exact_case_name, new_metadata, dict(custom_metadata or {}), previous_name, defers_metadata)
         if (
             existing is not None
-            and is_alias_unchanged
+            and alias is not None
+            and alias == _apply_login_to_alias(existing, alias, login)
             and not self._has_group_changes(mount, existing.id, group_aliases, groups_to_leave)
         ):
             return existing.id
@@ -210,7 +231,7 @@ class IdentityStore:
                 scim_users.follow_previous_alias(tx, self.mfa, mount.accessor, alias_name, previous_name, self.now())
             else:
                 self._rename_alias(tx, mount, alias_name, former_names, new_metadata)
-            entity = self._record_login(tx, mount, alias_name, exact_case_name, new_metadata, custom_metadata)
+            entity = self._record_login(tx, mount, alias_name, login)
             if not entity.disabled:  # its login will be rejected
                 memberships.set_external_groups(tx, mount.accessor, entity.id, group_aliases, groups_to_leave, role)
         if not await tx.commit():
@@ -252,6 +273,15 @@ class IdentityStore:
         if not await tx.commit():
             await wait_for_seen_writes()
 
+    async def update_alias_metadata(self, entity_id: str, update: alias_metadata.MetadataUpdate) -> None:
+        """Write the metadata that `ensure_entity` has deferred. Ignore a deleted entity."""
+        if (entity := self.get_entity(entity_id)) is None:
+            return
+        with self.view.transaction() as tx:
+            alias_metadata.write(tx, entity.id, update, self.now())
+        if not await tx.commit():
+            await wait_for_seen_writes()
+
     def preview_groups(
         self, context: IdentityContext, mount: Mount, update: memberships.GroupUpdate
     ) -> IdentityContext:
@@ -290,16 +320,9 @@ class IdentityStore:
                 _log.info("alias renamed", mount=mount.path, alias=alias.id)
                 return
 
-    def _record_login(
-        self,
-        tx: Transaction,
-        mount: Mount,
-        name: str,
-        exact_case_name: str,
-        metadata: dict[str, str] | None,
-        custom_metadata: Mapping[str, str] | None,
-    ) -> Entity:
+    def _record_login(self, tx: Transaction, mount: Mount, name: str, login: _AliasLogin) -> Entity:
         now = self.now()
+        exact_case_name = login.exact_case_name
         entity = entities.get_by_alias(tx, mount.accessor, name)
         if entity is None:
             scim_users.require_unassigned_name(tx, mount.accessor, name)
@@ -315,7 +338,7 @@ class IdentityStore:
                 "login rejected: the name differs from an existing alias only in case", mount=mount.path, alias=alias.id
             )
             raise PermissionDenied("the name conflicts with an existing alias that differs only in case")
-        updated_alias = _apply_login_to_alias(alias, exact_case_name, metadata, custom_metadata)
+        updated_alias = _apply_login_to_alias(entity, alias, login)
         if updated_alias in entity.aliases:
             return entity
         return entities.put_alias(tx, entity, msgspec.structs.replace(updated_alias, updated=now), now)
@@ -509,12 +532,14 @@ def _build_group_context(group: Group) -> GroupContext:
     return GroupContext(id=group.id, name=group.name, metadata=group.metadata or {})
 
 
-def _apply_login_to_alias(
-    alias: Alias, exact_case_name: str, metadata: dict[str, str] | None, custom_metadata: Mapping[str, str] | None
-) -> Alias:
-    merged = {**(alias.custom_metadata or {}), **custom_metadata} if custom_metadata else alias.custom_metadata
-    exact_case_name = "" if alias.is_carried else exact_case_name  # or each change of case would cost a write
-    return msgspec.structs.replace(alias, metadata=metadata, custom_metadata=merged, exact_case_name=exact_case_name)
+def _apply_login_to_alias(entity: Entity, alias: Alias, login: _AliasLogin) -> Alias:
+    is_new = entity.get_alias(alias.mount_accessor) is None  # its entity is new too, and has no tokens
+    if is_new or not (login.defers_metadata or entity.disabled):
+        alias = alias_metadata.apply(alias, login.metadata, login.custom_metadata)
+    elif login.previous_name:  # without this mark, another caller's former claim could select the renamed alias
+        alias = alias_metadata.apply(alias, {**(alias.metadata or {}), PREVIOUS_ALIAS_KEY: login.previous_name}, None)
+    exact_case_name = "" if alias.is_carried else login.exact_case_name  # or each change of case would cost a write
+    return msgspec.structs.replace(alias, exact_case_name=exact_case_name)
 
 
 def _is_same_caller(alias: Alias, metadata: Mapping[str, str] | None) -> bool:

@@ -10,10 +10,11 @@ that way if its ID is useless without a passcode or a passkey. Any other login m
 import hashlib
 import math
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from strongroom_node.identity.alias_metadata import MetadataUpdate
 from strongroom_node.identity.keys import is_id
 from strongroom_node.identity.memberships import GroupUpdate
 from strongroom_node.identity.mfa import records
@@ -38,6 +39,15 @@ _GROUP_UPDATE: Final = "pending-group-update"
 Releases up to 0.7.0 would ignore it, and so skip the MFA and the denials of the new groups. The same key therefore has
 an impossible index in `record_indexes`, for which such an active node makes the caller log in again.
 """
+_METADATA_UPDATE: Final = "pending-metadata-update"
+"""The key of a login's `MetadataUpdate`, with the same guard: 0.8.0 would issue a token for the former metadata."""
+
+
+class DeferredUpdates(NamedTuple):
+    """The changes to an entity that wait until its login has passed MFA, because they apply to its earlier tokens."""
+
+    groups: GroupUpdate | None = None
+    metadata: MetadataUpdate | None = None
 
 
 class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,9 +73,12 @@ class PendingLogin(msgspec.Struct, frozen=True, kw_only=True):
         return str(self.auth["entity_id"])
 
     @property
-    def group_update(self) -> GroupUpdate | None:
-        """Return the changes of membership that wait for the validation."""
-        return GroupUpdate(*self.auth[_GROUP_UPDATE]) if _GROUP_UPDATE in self.auth else None
+    def updates(self) -> DeferredUpdates:
+        """Return the changes that wait for the validation."""
+        return DeferredUpdates(
+            GroupUpdate(*self.auth[_GROUP_UPDATE]) if _GROUP_UPDATE in self.auth else None,
+            MetadataUpdate(*self.auth[_METADATA_UPDATE]) if _METADATA_UPDATE in self.auth else None,
+        )
 
     @property
     def login(self) -> Login:
@@ -105,6 +118,7 @@ class PendingLogins:
         entity_generation: int = 0,
         enforcements: Iterable[records.Enforcement] = (),
         group_update: GroupUpdate | None = None,
+        metadata_update: MetadataUpdate | None = None,
     ) -> str:
         """Store a login that must still satisfy `enforcements`, and return its ID."""
         request_id, now = random_uuid(), self._now()
@@ -116,9 +130,10 @@ class PendingLogins:
             "token_type": login.token.type,
             "entity_id": entity_id,
         }
-        if group_update is not None:
-            auth[_GROUP_UPDATE] = group_update
-            record_indexes = {**record_indexes, _GROUP_UPDATE: -1}
+        for key, update in ((_GROUP_UPDATE, group_update), (_METADATA_UPDATE, metadata_update)):
+            if update is not None:
+                auth[key] = update
+                record_indexes = {**record_indexes, key: -1}
         pending = PendingLogin(
             auth=auth,
             path=path,
@@ -153,6 +168,7 @@ class PendingLogins:
         pending = self._find_login(self._view, login_id)[1]
         if pending is not None:
             pending.record_indexes.pop(_GROUP_UPDATE, None)
+            pending.record_indexes.pop(_METADATA_UPDATE, None)
         return pending
 
     async def add_new_secret(self, login_id: str, method_id: str, secret: TOTP) -> None:

@@ -59,6 +59,16 @@ async def test_new_user_claim_keeps_entities_and_readmits_no_offboarded_person(o
     assert (await okta.log_in("sub-bob", oid="bob")).entity_id == bob_user
 
 
+async def test_alias_that_was_renamed_before_mfa_cannot_be_taken_by_another_former_claim(okta, node):
+    ann = (await okta.log_in("sub-ann")).entity_id
+    await node.request("update", "auth/jwt/role/ci", **NEW_CLAIM_ROLE)
+    method_id = (await node.request("update", "identity/mfa/method/totp", issuer="test")).data["method_id"]
+    await node.request("update", "identity/mfa/login-enforcement/a", mfa_method_ids=method_id, identity_entity_ids=ann)
+    assert (await okta.log_in("sub-ann", oid="ann")).mfa_requirement
+    with pytest.raises(PermissionDenied, match="already has a new user claim"):
+        await okta.log_in("ann", oid="eve")
+
+
 async def test_unprovisioned_logins_are_rejected_while_any_client_demands_it(okta, entra, node):
     await okta.log_in("old")
     await okta.create_user("ann")
