@@ -6,7 +6,7 @@ from typing import Final
 from strongroom_node.sdk.fields import Ignored
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import LISTS, Operation, Request
-from strongroom_node.sdk.response import Response, build_warning_response
+from strongroom_node.sdk.response import WARNING_HEADER, Response, build_warning_response
 
 _LIST_PARAMETERS: Final = frozenset({"list", "scan", "after", "limit", "help"})
 _UNRECOGNIZED_WARNING: Final = "Endpoint ignored these unrecognized parameters: [{}]"
@@ -31,7 +31,11 @@ def warn_of_ignored_fields(request: Request, declaration: Path, response: Respon
         if isinstance(field, Ignored) and field.is_set(request.data.get(name))
     ]
     if response is None and not warnings:
-        return _warn_in_header(unrecognized_names, declaration)
+        return _warn_in_header([], unrecognized_names, declaration)
+    if response is not None and WARNING_HEADER in response.headers:
+        if not warnings and not unrecognized_names:
+            return response
+        return _warn_in_header([*response.warnings, *warnings], unrecognized_names, declaration)
     if unrecognized_names:
         warnings.append(_UNRECOGNIZED_WARNING.format(" ".join(unrecognized_names)))
     if replaced_names := sorted(request.data.keys() & declaration.captures):
@@ -57,13 +61,17 @@ def parse_unrecognized_fields(warnings: Iterable[str]) -> list[str]:
     return [name for names in lists for name in names.split()]
 
 
-def _warn_in_header(unrecognized_names: list[str], declaration: Path) -> Response | None:
+def _warn_in_header(warnings: list[str], unrecognized_names: list[str], declaration: Path) -> Response | None:
     """Return a 204, as Vault does for unknown fields, with a warning header that our CLI prints."""
     names = [name for name in unrecognized_names if len(name) <= _REPORTED_FIELD_NAME_LENGTH_MAX][:_REPORTED_FIELDS_MAX]
-    if not names:
-        return None
+    if names:
+        warnings = [*warnings, _describe_unrecognized_fields(names, declaration)]
+    return build_warning_response("; ".join(warnings)) if warnings else None
+
+
+def _describe_unrecognized_fields(names: list[str], declaration: Path) -> str:
     from difflib import get_close_matches  # noqa: PLC0415  -- only needed for unknown fields
 
     suggestions = [matches[0] for name in names if (matches := get_close_matches(name, declaration.fields, n=1))]
     hint = f"; did you mean {', '.join(suggestions)}?" if suggestions else ""
-    return build_warning_response(_UNRECOGNIZED_WARNING.format(" ".join(names)) + hint)
+    return _UNRECOGNIZED_WARNING.format(" ".join(names)) + hint

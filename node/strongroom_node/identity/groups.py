@@ -114,6 +114,11 @@ def has_member(view: StorageView, group_id: str, entity_id: str) -> bool:
     return keys.is_id(entity_id) and view.get_modify_index(f"{keys.GROUP_MEMBER}{group_id}/{entity_id}") > 0
 
 
+def has_members(source: IndexReader, group_id: str) -> bool:
+    """Return whether a group has a member entity or a member group."""
+    return any(source.list_page(f"{index}{group_id}/", limit=1) for index in (keys.GROUP_MEMBER, keys.GROUP_CHILD))
+
+
 def count_members(view: StorageView, group_id: str) -> int:
     """Return the number of a group's member entities."""
     size = view.get(keys.GROUP_SIZE + group_id)

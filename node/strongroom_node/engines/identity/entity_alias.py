@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.identity import responses
+from strongroom_node.engines.identity import access_warnings, responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     describe_alias,
@@ -64,12 +64,21 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
         if request.has("custom_metadata"):
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
+        warnings = []
         if current_owner is not None and current_owner.id != target.id:
-            scim.check_entity_change(tx, current_owner, entities.remove_alias(tx, current_owner, alias.id, now))
+            warnings += _remove_alias(tx, current_owner, alias.id, now)
         updated_target = entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
         scim.check_entity_change(tx, target, updated_target)
+        warnings += access_warnings.describe_entity_change(target, updated_target)
     await tx.commit()
-    return Response(data={"canonical_id": target.id, "id": alias.id})
+    return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
+
+
+def _remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> list[str]:
+    """Remove an alias from an entity, and return the warnings for the caller."""
+    after = entities.remove_alias(tx, entity, alias_id, now)
+    scim.check_entity_change(tx, entity, after)
+    return access_warnings.describe_entity_change(entity, after)
 
 
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Entity | None:
@@ -100,10 +109,9 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
     with engine.store.view.transaction() as tx:
         owner_id = tx.get(keys.ALIAS + alias_id) if keys.is_id(alias_id) else None
         entity = None if owner_id is None else entities.get(tx, owner_id.decode())
-        if entity is not None:
-            scim.check_entity_change(tx, entity, entities.remove_alias(tx, entity, alias_id, engine.store.now()))
+        warnings = [] if entity is None else _remove_alias(tx, entity, alias_id, engine.store.now())
     await tx.commit()
-    return None
+    return access_warnings.build_response(warnings)
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.identity import responses
+from strongroom_node.engines.identity import access_warnings, responses
 from strongroom_node.engines.identity.engine import (
     IdentityEngine,
     IdentityName,
@@ -127,11 +127,18 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
         base = before or groups.build_group(tx, now, changes.get("name", ""), group_type)
         after = msgspec.structs.replace(base, **changes, updated=now)
         groups.put(tx, before, after)
+        warnings = access_warnings.describe_group_change(tx, before, after)
+        if request.has("member_group_ids") and set(groups.list_children(tx, base.id)).difference(
+            request.fields["member_group_ids"]
+        ):
+            warnings.append(access_warnings.describe_removals(base, "member_group_ids"))
         has_more_groups = group_type == "internal" and _set_member_groups(engine, tx, request, base.id)
         if request.has("member_entity_ids"):
             member_changes = groups.compute_member_changes(tx, base.id, request.fields["member_entity_ids"])
             if member_changes and group_type == "external":
                 _check_external_removals(tx, request, base, member_changes)
+            elif any(not is_added for _, is_added in member_changes):
+                warnings.append(access_warnings.describe_removals(base, "member_entity_ids"))
             first_count = _count_first_batch(member_changes)
             groups.change_members(tx, base.id, member_changes[:first_count], engine.store.ancestors)
         changes_members = group_type == "internal" and bool(member_changes or request.get("member_group_ids"))
@@ -150,7 +157,9 @@ async def _write_group(engine: IdentityEngine, request: Request, find: _FindGrou
                 tx, base.id, member_changes[start : start + _PARTIAL_BATCH_SIZE], engine.store.ancestors
             )
         await tx.commit()
-    return None if before is not None else Response(data={"id": base.id, "name": base.name})
+    if before is None:
+        return Response(data={"id": base.id, "name": base.name})
+    return access_warnings.build_response(warnings)
 
 
 def _check_external_removals(
@@ -308,19 +317,17 @@ def _require_group(tx: Transaction, group_id: str) -> Group:
 
 async def delete_by_id(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a group by ID."""
-    await _delete_group(engine, request.fields["id"])
-    return None
+    return await _delete_group(engine, request.fields["id"])
 
 
 async def delete_by_name(engine: IdentityEngine, request: Request) -> Response | None:
     """Delete a group by name."""
     group = engine.store.get_group_by_name(request.fields["name"])
-    if group is not None:
-        await _delete_group(engine, group.id)
-    return None
+    return None if group is None else await _delete_group(engine, group.id)
 
 
-async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
+async def _delete_group(engine: IdentityEngine, group_id: str) -> Response | None:
+    warnings = access_warnings.describe_group_deletion(engine.store.view, engine.store.get_group(group_id))
     has_more = True
     while has_more:
         with engine.store.view.transaction() as tx:
@@ -333,6 +340,7 @@ async def _delete_group(engine: IdentityEngine, group_id: str) -> None:
             if group is not None and not has_more:
                 groups.delete(tx, group)
         await tx.commit()
+    return access_warnings.build_response(warnings)
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:

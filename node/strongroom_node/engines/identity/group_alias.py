@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from strongroom_node.engines.identity import responses
+from strongroom_node.engines.identity import access_warnings, responses
 from strongroom_node.engines.identity.engine import IdentityEngine, describe_alias, validate_name
 from strongroom_node.identity import entities, groups, keys
 from strongroom_node.identity.records import Group
@@ -54,12 +54,21 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             changes["name"] = name
         if mount is not None:
             changes.update(mount_accessor=accessor, mount_type=mount.type)
+        warnings = []
         if current_owner is not None and current_owner.id != target.id:
-            groups.put(tx, current_owner, msgspec.structs.replace(current_owner, alias=None, updated=now))
+            warnings += _remove_alias(tx, current_owner, now)
         after = msgspec.structs.replace(target, alias=msgspec.structs.replace(alias, **changes), updated=now)
         groups.put(tx, groups.get(tx, target.id), after)
+        warnings += access_warnings.describe_group_change(tx, target, after)
     await tx.commit()
-    return Response(data={"canonical_id": target.id, "id": alias.id})
+    return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
+
+
+def _remove_alias(tx: Transaction, group: Group, now: int) -> list[str]:
+    """Remove a group's alias, and return the warnings for the caller."""
+    after = msgspec.structs.replace(group, alias=None, updated=now)
+    groups.put(tx, group, after)
+    return access_warnings.describe_group_change(tx, group, after)
 
 
 def _find_current_owner(tx: Transaction, alias_id: str, accessor: str, name: str) -> Group | None:
@@ -91,10 +100,9 @@ async def delete(engine: IdentityEngine, request: Request) -> Response | None:
     with engine.store.view.transaction() as tx:
         owner_id = tx.get(keys.GROUP_ALIAS + alias_id) if keys.is_id(alias_id) else None
         group = None if owner_id is None else groups.get(tx, owner_id.decode())
-        if group is not None:
-            groups.put(tx, group, msgspec.structs.replace(group, alias=None, updated=engine.store.now()))
+        warnings = [] if group is None else _remove_alias(tx, group, engine.store.now())
     await tx.commit()
-    return None
+    return access_warnings.build_response(warnings)
 
 
 async def list_ids(engine: IdentityEngine, request: Request) -> Response | None:

@@ -8,10 +8,12 @@ from typing import Any, Final
 
 import msgspec
 
+from strongroom_node.engines.identity import access_warnings
 from strongroom_node.engines.identity.engine import IdentityEngine, normalize_policies, validate_metadata, validate_name
 from strongroom_node.identity import entities, groups, keys, scim
 from strongroom_node.identity.records import Alias, Entity, Group
 from strongroom_node.sdk.errors import BadRequest
+from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction
 
 _ERROR_CHARACTERS_MAX: Final = 200
@@ -89,7 +91,7 @@ def _reject_id_used_by_ancestor(engine: IdentityEngine, record_id: str, *prefixe
         raise BadRequest("the ID is already in use in a parent namespace")
 
 
-async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
+async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> Response | None:
     """Create or replace an entity and its aliases. Its group memberships are unchanged. Raises BadRequest."""
     entity_id, now = _require_id(fields["id"]), engine.store.now()
     changes = _parse_common_fields(fields, now)
@@ -105,9 +107,10 @@ async def put_entity(engine: IdentityEngine, fields: dict[str, Any]) -> None:
         scim.check_entity_change(tx, before, after)
         entities.put(tx, before, after)
     await tx.commit()
+    return access_warnings.build_response(access_warnings.describe_entity_change(before, after))
 
 
-async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
+async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> Response | None:
     """Create or replace a group and its alias. Its members are unchanged. Raises BadRequest."""
     group_id, now, group_type = _require_id(fields["id"]), engine.store.now(), fields.get("type", "internal")
     changes = _parse_common_fields(fields, now)
@@ -125,4 +128,6 @@ async def put_group(engine: IdentityEngine, fields: dict[str, Any]) -> None:
         after = msgspec.structs.replace(base, **changes, alias=aliases[0] if aliases else None)
         scim.check_group_change(tx, before, after)
         groups.put(tx, before, after)
+        warnings = access_warnings.describe_group_change(tx, before, after)
     await tx.commit()
+    return access_warnings.build_response(warnings)

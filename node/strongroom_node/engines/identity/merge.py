@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from strongroom_node.engines.identity import access_warnings
 from strongroom_node.engines.identity.engine import IdentityEngine
 from strongroom_node.identity import entities, groups, scim
 from strongroom_node.sdk.errors import BadRequest
@@ -50,9 +51,11 @@ async def merge(engine: IdentityEngine, request: Request) -> Response | None:
         engine.store.mfa.merge_entities(tx, target_id, merged_ids, keep_target_secrets=request.get("force", False))
         for entity in (target, *sources):
             scim.check_entity_change(tx, entity, None)
-        entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
+        merged = entities.merge(tx, target, sources, alias_ids_to_keep, engine.store.now())
     await tx.commit()
-    return None
+    return access_warnings.build_response(
+        [warning for entity in (target, *sources) for warning in access_warnings.describe_entity_change(entity, merged)]
+    )
 
 
 def enforce_tenant_limit(tx: Transaction, source_ids: list[str]) -> None:

@@ -146,14 +146,14 @@ async def _authorize_identity(components: Components, request: Request, kind: st
     return cast("IdentityEngine", components.router.get_route(components.mounts.all()["identity/"]).engine)
 
 
-async def import_entity(engine: "SystemEngine", request: Request) -> None:
+async def import_entity(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or replace an entity under a given ID."""
-    await imported.put_entity(await _authorize_identity(engine.components, request, "entity"), request.fields)
+    return await imported.put_entity(await _authorize_identity(engine.components, request, "entity"), request.fields)
 
 
-async def import_group(engine: "SystemEngine", request: Request) -> None:
+async def import_group(engine: "SystemEngine", request: Request) -> Response | None:
     """Create or replace a group under a given ID."""
-    await imported.put_group(await _authorize_identity(engine.components, request, "group"), request.fields)
+    return await imported.put_group(await _authorize_identity(engine.components, request, "group"), request.fields)
 
 
 _IDENTITY_FIELDS: Final[dict[str, Field]] = {

@@ -189,7 +189,7 @@ async def test_group_can_be_created_read_updated_listed_and_deleted(identity):
     data = await identity.body("read", f"entity/id/{entity}")
     assert data["group_ids"] == data["direct_group_ids"] == [created["id"]]
     changed = {"name": "gg", "policies": ["q"], "member_entity_ids": []}
-    assert await identity.request("update", f"group/id/{created['id']}", changed) is None
+    assert (await identity.request("update", f"group/id/{created['id']}", changed)).raw.status == 204
     data = await identity.body("read", "group/name/gg")
     assert (data["policies"], data["member_entity_ids"], data["modify_index"]) == (["q"], [], 2)
     assert (await identity.body("list", "group/id"))["key_info"][created["id"]]["name"] == "gg"

@@ -1,0 +1,79 @@
+"""Warnings for writes that take access away from an entity, or from the members of a group.
+
+Vault accepts these writes silently. The texts omit the names of entity aliases, because that of an AppRole is its
+role ID, and the audit log does not hash warnings.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from strongroom_node.identity import groups, keys
+from strongroom_node.identity.groups import IndexReader
+from strongroom_node.identity.records import Alias, Entity, Group
+from strongroom_node.sdk.response import Response, build_warning_response
+
+_WARNING_CHARACTERS_MAX: Final = 350
+"""Escaping can make a character ten bytes long, and nginx accepts 4 KiB of response headers by default."""
+
+
+def build_response(warnings: list[str]) -> Response | None:
+    """Return the response of a write that has no body, with its warnings in a header."""
+    text = "; ".join(warnings)
+    if len(text) > _WARNING_CHARACTERS_MAX:
+        text = f"{text[:_WARNING_CHARACTERS_MAX]}..."
+    return build_warning_response(text) if text else None
+
+
+def _has_alias(aliases: Iterable[Alias | None], alias: Alias) -> bool:
+    """Return whether one of `aliases` matches the logins that `alias` matches."""
+    name = keys.lowercase_name(alias.name)
+    return any(
+        each is not None and each.mount_accessor == alias.mount_accessor and keys.lowercase_name(each.name) == name
+        for each in aliases
+    )
+
+
+def describe_entity_change(before: Entity | None, after: Entity) -> list[str]:
+    """Return a warning for each alias whose logins no longer lead to an entity, or to the one it was merged into."""
+    if before is None:
+        return []
+    return [
+        f'logins under the former alias of the entity "{before.name}" on {alias.mount_accessor} no longer get '
+        "that entity's policies and groups"
+        for alias in before.aliases
+        if not _has_alias(after.aliases, alias)
+    ]
+
+
+def describe_group_change(source: IndexReader, before: Group | None, after: Group) -> list[str]:
+    """Return warnings about the alias and the policies that a group loses."""
+    if before is None:
+        return []
+    warnings = []
+    if before.alias is not None and not _has_alias([after.alias], before.alias):
+        warnings.append(
+            f'the group "{before.name}" no longer has the alias "{before.alias.name}" on '
+            f"{before.alias.mount_accessor}, so logins that report this name no longer grant its policies"
+        )
+    lost_policies = sorted(set(before.policies or ()).difference(after.policies or ()))
+    if lost_policies and _is_in_use(source, before):
+        warnings.append(
+            f'the members of the group "{before.name}" no longer get its policies {", ".join(lost_policies)}'
+        )
+    return warnings
+
+
+def describe_removals(group: Group, field: str) -> str:
+    """Return the warning for a list of members that omits current ones."""
+    return f'the members that {field} does not list have left the group "{group.name}"'
+
+
+def describe_group_deletion(source: IndexReader, group: Group | None) -> list[str]:
+    """Return a warning if a group that is about to be deleted has members or an alias."""
+    if group is None or not _is_in_use(source, group):
+        return []
+    return [f'the members of the deleted group "{group.name}" no longer get its policies, or those of its parents']
+
+
+def _is_in_use(source: IndexReader, group: Group) -> bool:
+    return group.alias is not None or groups.has_members(source, group.id)

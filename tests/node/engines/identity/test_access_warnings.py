@@ -1,0 +1,111 @@
+"""A write that takes access from an entity, or from the members of a group, returns a warning."""
+
+from types import SimpleNamespace
+
+import pytest
+from support.harness.node import running_node
+
+from strongroom_node.sdk.response import WARNING_HEADER
+
+LOST_GROUP_ALIAS = 'the group "admins" no longer has the alias "/admins"'
+LOST_ENTITY_ALIAS = 'the former alias of the entity "ann"'
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as node:
+        yield node
+
+
+@pytest.fixture
+async def ids(node):
+    async def create(path, **fields):
+        return (await node.request("update", f"identity/{path}", **fields)).data["id"]
+
+    ids = SimpleNamespace()
+    for path in ("first", "second"):
+        await node.request("update", f"sys/auth/{path}", type="userpass")
+        setattr(ids, path, (await node.request("read", f"sys/auth/{path}")).data["accessor"])
+    for name in ("ann", "bob", "carl"):
+        setattr(ids, name, await create("entity", name=name))
+    ids.ann_alias = await create("entity-alias", name="role-id", mount_accessor=ids.first, canonical_id=ids.ann)
+    ids.bob_alias = await create("entity-alias", name="bob", mount_accessor=ids.first, canonical_id=ids.bob)
+    for name in ("admins", "team", "unused"):
+        setattr(ids, name, await create("group", name=name, type="external", policies=["admin"]))
+    ids.admins_alias = await create("group-alias", name="/admins", mount_accessor=ids.first, canonical_id=ids.admins)
+    ids.team_alias = await create("group-alias", name="/team", mount_accessor=ids.first, canonical_id=ids.team)
+    await create("group", name="staff", policies=["a", "b"], member_entity_ids=[ids.ann], member_group_ids=[ids.team])
+    return vars(ids)
+
+
+async def send(node, ids, command):
+    """Send a request such as `update PATH FIELD=VALUE`, in which `{name}` stands for an ID. Return its warnings."""
+    operation, path, *pairs = command.format(**ids).split()
+    response = await node.request(operation, path, **dict(pair.split("=") for pair in pairs))
+    if response is not None and response.raw is not None:
+        assert response.raw.status == 204
+        return response.headers[WARNING_HEADER]
+    return "" if response is None else "; ".join(response.warnings)
+
+
+@pytest.mark.parametrize(
+    ("command", "warning"),
+    [
+        ("update identity/group-alias name=/new mount_accessor={first} canonical_id={admins}", LOST_GROUP_ALIAS),
+        ("update identity/group-alias name=/admins mount_accessor={second} canonical_id={admins}", LOST_GROUP_ALIAS),
+        ("update identity/group-alias/id/{admins_alias} canonical_id={unused}", LOST_GROUP_ALIAS),
+        ("update identity/group-alias/id/{team_alias} canonical_id={admins}", LOST_GROUP_ALIAS),
+        ("update identity/group-alias id={admins_alias} name=/new", LOST_GROUP_ALIAS),
+        ("update identity/group-alias/id/{admins_alias} mount_accessor={second}", LOST_GROUP_ALIAS),
+        ("delete identity/group-alias/id/{admins_alias}", LOST_GROUP_ALIAS),
+        ("update sys/import/group/{admins} name=admins type=external policies=admin", LOST_GROUP_ALIAS),
+        ("update identity/entity-alias name=role-id mount_accessor={first} canonical_id={carl}", LOST_ENTITY_ALIAS),
+        ("update identity/alias/id/{ann_alias} canonical_id={carl}", LOST_ENTITY_ALIAS),
+        ("update identity/entity-alias/id/{ann_alias} name=new", LOST_ENTITY_ALIAS),
+        ("update identity/entity-alias/id/{ann_alias} mount_accessor={second}", LOST_ENTITY_ALIAS),
+        ("delete identity/entity-alias/id/{ann_alias}", LOST_ENTITY_ALIAS),
+        ("update sys/import/entity/{ann} name=ann", LOST_ENTITY_ALIAS),
+        *(
+            (f"update identity/entity/merge {entities} conflicting_alias_ids_to_keep={{bob_alias}}", LOST_ENTITY_ALIAS)
+            for entities in ("from_entity_ids={ann} to_entity_id={bob}", "from_entity_ids={bob} to_entity_id={ann}")
+        ),
+        ("update identity/group name=Admins policies=team", 'group "admins" no longer get its policies admin'),
+        ("update identity/group/name/staff policies=b,c", 'group "staff" no longer get its policies a'),
+        ("update identity/group name=staff member_entity_ids={bob}", "member_entity_ids does not list have left"),
+        ("update identity/group name=staff member_group_ids={admins}", "member_group_ids does not list have left"),
+        ("delete identity/group/name/staff", 'the deleted group "staff"'),
+        ("delete identity/group/id/{admins}", 'the deleted group "admins"'),
+    ],
+)
+async def test_write_that_ends_access_returns_a_warning(node, ids, command, warning):
+    warnings = await send(node, ids, command)
+    assert warning in warnings
+    assert "role-id" not in warnings
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "update identity/group-alias name=/new mount_accessor={first} canonical_id={unused}",
+        "update identity/group-alias name=/Admins mount_accessor={first} canonical_id={admins}",
+        "update identity/entity-alias name=Role-ID mount_accessor={first} canonical_id={ann}",
+        "update identity/entity-alias name=ann mount_accessor={second} canonical_id={ann}",
+        "update identity/entity/merge from_entity_ids={ann} to_entity_id={carl}",
+        "update identity/group name=staff policies=B,a,c member_entity_ids={ann},{bob} member_group_ids={team},{admins}",
+        "update identity/group name=unused policies=other",
+        "delete identity/group/name/unused",
+    ],
+)
+async def test_write_that_ends_no_access_returns_no_warning(node, ids, command):
+    assert await send(node, ids, command) == ""
+
+
+async def test_warning_header_also_names_the_fields_that_had_no_effect(node, ids):
+    warnings = await send(node, ids, "update identity/group name=staff policies=b polices=a scim_client_id=x")
+    for text in ("no longer get its policies a", "did you mean policies?", "scim_client_id has no effect"):
+        assert text in warnings
+
+
+async def test_warning_header_is_bounded(node, ids):
+    await node.request("update", "identity/group/name/staff", policies=[f"policy-{index}" for index in range(500)])
+    assert len(await send(node, ids, "update identity/group name=staff policies=b")) < 400
