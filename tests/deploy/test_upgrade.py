@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
 
 COMMIT = RELEASE_COMMITS["0.6.0"]
 UPGRADE_PAGE = PAGE.with_name("upgrade.md")
+REFERENCE_PAGE = PROJECT / "docs/reference/upgrades.md"
 RELEASE_NOTES = PROJECT / "release-notes/0.7.0.md"
 WRITES_BETWEEN_STEPS = 20
 
@@ -52,6 +53,7 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
     check_release(nodes, is_packaged=False)
     with load.running():
         follow("Prepare")
+        follow("Hold the storage format", REFERENCE_PAGE)
         for switch in (forward, back, forward):
             pids = list_pids(nodes)
             with ThreadPoolExecutor() as pool:
@@ -61,7 +63,7 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
             follow("From a virtual environment to the package", RELEASE_NOTES)
             check_release(nodes, is_packaged=switch is forward)
             assert read_storage_format(workstation) == 6
-        follow("Complete the upgrade")
+        follow("Raise the storage format", REFERENCE_PAGE)
         wait_for(lambda: read_storage_format(workstation) > 6)
 
         change_root_ca(workstation, nodes, load)

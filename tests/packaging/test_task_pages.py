@@ -230,7 +230,7 @@ def test_gitlab_job_reads_a_secret_and_a_merge_request_is_rejected(tmp_path):
 def test_nginx_serves_the_certificate_that_the_agent_renews(tmp_path):
     nginx = package("nginx")
     *tutorial, clean_up = read_page("tutorials/private-ca")
-    create_role, agent = read_steps(PROJECT / "docs/operations/run.md", "Renew a certificate automatically for nginx")
+    create_role, agent = read_page("operations/agent-certificates")
     commands = agent.commands.replace("/etc/nginx/", "").replace("/run/", "").replace("nginx -s", "$NGINX -s")
     start_agent = Step("unset VAULT_TOKEN\n" + commands.replace("ttl=72h", "ttl=20s"))
     await_renewal = Step("""

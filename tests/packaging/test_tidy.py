@@ -193,10 +193,9 @@ def test_documents_link_to_headings_that_exist() -> None:
     assert not broken
 
 
-def test_readme_shows_make_demo_and_make_test_on_its_first_screen() -> None:
-    first_screen = "\n".join((PROJECT / "README.md").read_text().splitlines()[:24])
-    assert "make demo" in first_screen
-    assert "make test" in first_screen
+@pytest.mark.parametrize("text", ["**Status: ", "pip install", "strongroom server -dev", "make demo", "make test"])
+def test_readme_shows_its_status_and_first_commands_on_its_first_screen(text: str) -> None:
+    assert text in "\n".join((PROJECT / "README.md").read_text().splitlines()[:24])
 
 
 def test_help_lists_every_target() -> None:

@@ -79,7 +79,7 @@ SECTION_BY_QUESTION = {
     ),
     "dev, staging and prod environments for a team": "policies#dev-staging-and-production-environments",
     "run a single server that keeps its data": "tutorials/first-secret#run-a-single-server-that-keeps-its-data",
-    "renew a certificate automatically for nginx": "operations/run#renew-a-certificate-automatically-for-nginx",
+    "renew a certificate automatically for nginx": "operations/agent-certificates",
     "keep policies and configuration in Git": "policies#keep-policies-and-configuration-in-git",
     "maximum size of a secret": "reference/limits#maximum-size-of-a-secret",
 }

@@ -172,8 +172,9 @@ def _run_script(script: str, directory: Path, environment: Mapping[str, str]) ->
 
 def read_quick_start() -> tuple[str, Step]:
     """Return the README's install command, and the step that must then print the secret."""
-    install, use = read_steps(PROJECT / "README.md")
-    return install.commands, replace(use, output="... s3cret")
+    (step,) = read_steps(PROJECT / "README.md")
+    install, *use = step.commands.splitlines(keepends=True)
+    return install, Step("".join(use), "... s3cret")
 
 
 def list_anchors(document: Path) -> set[str]:

@@ -1,7 +1,6 @@
 // The behavior of a page: redirects, the search box, the menu on a phone, links to headings, and buttons that copy code.
 
 const RESULTS_MAX = 12;
-const RESULTS_PER_PAGE_MAX = 2;
 const EXCERPT_CHARACTERS = 170;
 
 const root = document.documentElement.dataset.root;
@@ -44,10 +43,7 @@ async function showResults() {
 	const search = await loadSearch();
 	const query = input.value.trim();
 	const links = [];
-	const pageCounts = new Map();
 	for (const { url, page, title, text } of search?.(query) ?? []) {
-		pageCounts.set(page, (pageCounts.get(page) ?? 0) + 1);
-		if (pageCounts.get(page) > RESULTS_PER_PAGE_MAX) continue;
 		const heading = create("b", {}, page === title ? page : `${page} › ${title}`);
 		if (links.push(create("a", { href: root + url }, heading, Excerpt(text, query))) === RESULTS_MAX) break;
 	}

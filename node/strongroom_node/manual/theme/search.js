@@ -41,6 +41,7 @@ var variable`;
 const SYNONYM_WEIGHT = 0.6;
 /** A page's other sections rank lower, so that the first results offer different pages. */
 const REPEATED_PAGE_WEIGHT = 0.5;
+const RESULTS_PER_PAGE_MAX = 2;
 const HEADING_WEIGHT = 6;
 const PAGE_TITLE_WEIGHT = 2;
 const PREFIX_WEIGHT = 0.5;
@@ -64,12 +65,13 @@ function splitTerms(text) {
 /** Return the sections of the matches, best first. A section that also matches as a task appears once. */
 function rank(matches) {
 	const compare = (a, b) => b.score - a.score;
-	const pages = new Set();
+	const countByPage = new Map();
 	const matchByURL = new Map();
 	for (const { section, score } of matches.sort(compare)) {
-		if (matchByURL.has(section.url)) continue;
-		matchByURL.set(section.url, { section, score: score * (pages.has(section.page) ? REPEATED_PAGE_WEIGHT : 1) });
-		pages.add(section.page);
+		const count = countByPage.get(section.page) ?? 0;
+		if (matchByURL.has(section.url) || count === RESULTS_PER_PAGE_MAX) continue;
+		matchByURL.set(section.url, { section, score: score * (count ? REPEATED_PAGE_WEIGHT : 1) });
+		countByPage.set(section.page, count + 1);
 	}
 	return [...matchByURL.values()].sort(compare).map((match) => match.section);
 }

@@ -1,0 +1,86 @@
+"""The pages for developers and for a new administrator run as printed, and have the effects that they promise."""
+
+import shlex
+import shutil
+
+import pytest
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_on_dev_server
+
+DOCS = PROJECT / "docs"
+
+pytestmark = [pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+
+
+def test_tutorials_link_to_the_install_command_of_the_readme():
+    install, _ = read_quick_start()
+    assert read_steps(DOCS / "operations/install.md", "Quick install with pip") == [Step(install)]
+    for page in (DOCS / "tutorials").glob("*.md"):
+        assert "install.md#quick-install-with-pip" in page.read_text(), page.name
+
+
+@pytest.mark.slow
+def test_developer_logs_in_at_the_prompt_and_the_token_is_invalid_after_logging_out(tmp_path):
+    log_in, *steps = read_steps(DOCS / "developers/log-in.md")
+    create_user = Step("""
+echo 'path "secret/data/shop/*" { capabilities = ["read"] }' | strongroom policy write shop -
+strongroom auth enable userpass
+strongroom write auth/userpass/users/ann password=correct-horse token_policies=shop
+unset VAULT_TOKEN
+""")
+    typist = "until grep -q hidden terminal.log; do sleep 0.2; done; echo correct-horse"
+    log_in = Step(f": > terminal.log\n({typist}) | script -qefc {shlex.quote(log_in.commands)} terminal.log\n")
+    check = Step("test -s ~/.vault-token\nstrongroom token lookup || true\n", "... Code: 403...")
+    run_on_dev_server([create_user, log_in, *steps, check], tmp_path)
+
+
+@pytest.mark.slow
+def test_files_return_unchanged_passwords_are_generated_and_the_secret_is_erased(tmp_path):
+    (tmp_path / "tls.key").write_text("-----BEGIN KEY-----\nabc\n-----END KEY-----\n")
+    (tmp_path / "keystore.p12").write_bytes(bytes(range(256)) * 8)
+    *steps, erase = read_steps(DOCS / "developers/secrets.md")
+    check_settings = Step(
+        "strongroom kv metadata get secret/shop/db\n", "... owner:shop ... 2160h ... max_versions 20 ..."
+    )
+    check = Step(
+        """
+strongroom kv get -field=password secret/shop/api | grep -cE '^[A-Za-z0-9+/]{32}$'
+grep -E '^[a-z0-9]{20}$' password | grep -c '[0-9].*[0-9]'
+strongroom kv list secret/shop/
+""",
+        "1 1 Keys ---- api keystore tls",
+    )
+    run_on_dev_server([*steps, check_settings, erase, check], tmp_path)
+    assert (tmp_path / "copy.key").read_bytes() == (tmp_path / "tls.key").read_bytes()
+    assert (tmp_path / "copy.p12").read_bytes() == (tmp_path / "keystore.p12").read_bytes()
+
+
+@pytest.mark.slow
+def test_application_reads_its_secret_with_curl_node_and_run_and_cannot_write_it(tmp_path):
+    if not shutil.which("node"):
+        pytest.skip("NOT TESTED: the page needs node")
+    (tmp_path / "deploy.sh").write_text('#!/bin/sh\nprintf %s "$DB_PASSWORD" > deployed\n')
+    (tmp_path / "deploy.sh").chmod(0o755)
+    create_role, *steps = read_steps(DOCS / "developers/any-language.md")
+    write = Step("strongroom kv put secret/shop/db password=other || true\n", "... permission denied ...")
+    run_on_dev_server([create_role, Step("unset VAULT_TOKEN\n"), *steps, write], tmp_path)
+    assert (tmp_path / "deployed").read_text() == "s3cret"
+
+
+@pytest.mark.slow
+def test_administrators_replace_the_root_token_and_a_user_gets_only_their_team(tmp_path):
+    for name in ("ann", "bob", "cleo", "new"):
+        (tmp_path / f"{name}-password").write_text(f"{name}-horse")
+    check = Step(
+        """
+print_token() { strongroom login -token-only -method=userpass username=$1 password=$2-horse; }
+VAULT_TOKEN=$root strongroom token lookup > /dev/null 2>&1 || echo revoked
+print_token cleo cleo > /dev/null 2>&1 || echo rejected
+VAULT_TOKEN=$(print_token bob bob) strongroom policy list
+export VAULT_TOKEN=$(print_token cleo new)
+strongroom token capabilities secret/data/shop/db
+strongroom token capabilities secret/data/billing/db
+""",
+        "revoked rejected admin default shop root create, delete, patch, read, update deny",
+    )
+    page = read_steps(DOCS / "operations/administrators.md")
+    run_on_dev_server([Step("root=$VAULT_TOKEN\n"), *page, check], tmp_path)
