@@ -1,10 +1,20 @@
 """The pages for developers and for a new administrator run as printed, and have the effects that they promise."""
 
+import os
 import shlex
 import shutil
 
 import pytest
-from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_on_dev_server
+from support.harness.manual import (
+    PROJECT,
+    TIMEOUT_SECONDS,
+    Step,
+    read_quick_start,
+    read_steps,
+    run_on_dev_server,
+    run_steps,
+)
+from support.servers.server import BINARY
 
 DOCS = PROJECT / "docs"
 
@@ -47,7 +57,7 @@ strongroom kv get -field=password secret/shop/api | grep -cE '^[A-Za-z0-9+/]{32}
 grep -E '^[a-z0-9]{20}$' password | grep -c '[0-9].*[0-9]'
 strongroom kv list secret/shop/
 """,
-        "1 1 Keys ---- api keystore tls",
+        "1 1 Keys ---- api keystore settings tls",
     )
     run_on_dev_server([*steps, check_settings, erase, check], tmp_path)
     assert (tmp_path / "copy.key").read_bytes() == (tmp_path / "tls.key").read_bytes()
@@ -55,7 +65,7 @@ strongroom kv list secret/shop/
 
 
 @pytest.mark.slow
-def test_application_reads_its_secret_with_curl_node_and_run_and_cannot_write_it(tmp_path):
+def test_application_reads_its_secret_with_curl_python_node_and_run_and_cannot_write_it(tmp_path):
     if not shutil.which("node"):
         pytest.skip("NOT TESTED: the page needs node")
     (tmp_path / "deploy.sh").write_text('#!/bin/sh\nprintf %s "$DB_PASSWORD" > deployed\n')
@@ -79,8 +89,57 @@ VAULT_TOKEN=$(print_token bob bob) strongroom policy list
 export VAULT_TOKEN=$(print_token cleo new)
 strongroom token capabilities secret/data/shop/db
 strongroom token capabilities secret/data/billing/db
+strongroom token capabilities secret/data/hr/db
 """,
-        "revoked rejected admin default shop root create, delete, patch, read, update deny",
+        "revoked rejected admin billing default shop root create, delete, patch, read, update read deny",
     )
-    page = read_steps(DOCS / "operations/administrators.md")
+    *create_users, create_group, list_users, reset = read_steps(DOCS / "operations/administrators.md")
+    first_login = Step("strongroom login -no-store -method=userpass username=cleo password=cleo-horse\n")
+    page = [*create_users, first_login, create_group, list_users.expect("... ann bob cleo ... accounting"), reset]
     run_on_dev_server([Step("root=$VAULT_TOKEN\n"), *page, check], tmp_path)
+
+
+@pytest.mark.slow
+def test_local_server_leaves_the_stored_token_and_forgets_its_data(tmp_path):
+    (tmp_path / ".vault-token").write_text("team-token")
+    start, run_tests, stop = read_steps(DOCS / "developers/local-development.md")
+    check = Step("strongroom kv get secret/shop/db || true\n", "No value found ...")
+    environment = {"PATH": os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])}
+    run_steps([start, run_tests, stop, start, check, stop], tmp_path, environment)
+    assert (tmp_path / ".vault-token").read_text() == "team-token"
+
+
+@pytest.mark.slow
+def test_rotated_key_replaces_only_its_own_value(tmp_path):
+    (tmp_path / "new-key").write_text("new")
+    store = Step("strongroom kv put secret/shop/stripe account=shop key=old\n")
+    check = Step(
+        """
+strongroom kv get -format=json secret/shop/stripe | jq -c .data.data
+strongroom kv find -path=secret/shop
+""",
+        '{"account":"shop","key":"new"} ... Updated ... secret/shop/stripe 2 ...',
+    )
+    run_on_dev_server([store, *read_steps(DOCS / "developers/rotation.md"), check], tmp_path)
+
+
+@pytest.mark.slow
+def test_created_token_is_revoked_and_a_login_from_another_network_is_rejected(tmp_path):
+    page = DOCS / "concepts/tokens-and-leases.md"
+    (create,) = read_steps(page, "Create and revoke a token")
+    log_in = "strongroom login -token-only -method=userpass username=ann password=correct-horse"
+    create_user = Step(f"""
+strongroom auth enable userpass
+strongroom write auth/userpass/users/ann password=correct-horse
+earlier=$({log_in})
+""")
+    check = Step(
+        f"""
+strongroom token lookup "$token" || true
+{log_in} || true
+VAULT_TOKEN=$earlier strongroom token lookup
+""",
+        "... bad token ... permission denied ... creation_ttl 768h ...",
+    )
+    restrict = read_steps(page, "Restrict a login to IP addresses")
+    run_on_dev_server([create.expect("... 1h ... [default shop] ..."), create_user, *restrict, check], tmp_path)
