@@ -46,7 +46,7 @@ def _run_diagnose(context: Context) -> int:
 def _print_findings(context: Context, findings: list[Any]) -> None:
     for finding in findings:
         component = finding.about
-        context.streams.print_line(f"[ {finding.status} ] {component}: {finding.text}")
+        context.streams.print_line(f"[ {finding.status:^7} ] {component}: {finding.text}")
         if suggested_fix := finding.repair:
             context.streams.print_line(f"              {suggested_fix}")
 
@@ -59,7 +59,8 @@ a fix. Run the command as the OS user that runs the server.
 
     $ vault operator diagnose -config=/etc/vault/vault.hcl
 
-Exit codes: 0 no problems, 1 errors, 2 warnings only, 3 no configuration given.""",
+Exit codes: 0 no problems, 1 errors, 2 warnings only, 3 no configuration given. An "info" line
+names a limitation, and does not change the exit code.""",
     _run_diagnose,
     flags=(
         FORMAT,

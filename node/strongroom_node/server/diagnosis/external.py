@@ -113,7 +113,7 @@ def check_seal(config: ServerConfig) -> Iterator[Finding]:
         )
     elif len(members) == 1 and members[0].seal.stores_keys:
         # Not a warning, because the configuration does not show whether the recovery keys unseal.
-        yield Finding("seal", FindingStatus.SUCCESS, _ONE_KEY_MESSAGE)
+        yield Finding("seal", FindingStatus.INFO, _ONE_KEY_MESSAGE)
 
 
 async def _check_seal_health(member: NamedSeal) -> Finding | None:

@@ -7,9 +7,13 @@ from strongroom_node.process.unit_hints import add_unit_hint
 
 
 class FindingStatus(StrEnum):
-    """The severity of a finding. A server starts despite warnings, but not despite failures."""
+    """The severity of a finding. A server starts despite warnings, but not despite failures.
+
+    An `INFO` is a limitation that is common or intended, so it does not change the exit code.
+    """
 
     SUCCESS = "success"
+    INFO = "info"
     WARNING = "warning"
     FAILURE = "failure"
 

@@ -25,6 +25,7 @@ _SESSION_ID_OFFSET: Final = 5 + 4 + 2 + 32
 
 def check_key_exchange(config: ServerConfig) -> Iterator[Finding]:
     """Report which listeners support X25519MLKEM768. Missing support is not a warning, because it is common."""
+    status = FindingStatus.INFO
     if X25519MLKEM768 in list_default_groups():
         text = "is available"
         if legacy_addresses := [
@@ -33,11 +34,13 @@ def check_key_exchange(config: ServerConfig) -> Iterator[Finding]:
             if listener.type == "tcp" and not listener.tls_disable and listener.tls_max_version != "tls13"
         ]:
             text += f", except at {', '.join(legacy_addresses)}, where tls_max_version excludes TLS 1.3"
+        else:
+            status = FindingStatus.SUCCESS
     elif ssl.OPENSSL_VERSION_INFO >= OPENSSL_VERSION_MIN:
         text = f"is not available: the configuration of {ssl.OPENSSL_VERSION} disables it"
     else:
         text = f"is not available: it needs a Python with OpenSSL 3.5 or later, and this one has {ssl.OPENSSL_VERSION}"
-    yield Finding("tls", FindingStatus.SUCCESS, f"post-quantum key exchange (X25519MLKEM768) {text}")
+    yield Finding("tls", status, f"post-quantum key exchange (X25519MLKEM768) {text}")
 
 
 def list_default_groups() -> list[int]:

@@ -20,6 +20,8 @@ from strongroom_node.storages.raft_settings import DATA_OWNER_FILE
 
 AUTOMATIC_RENEWAL_ADVICE = "Start the server and unseal it: it requests a new one automatically."
 
+PASSING = {"success", "info"}
+
 
 class Installation:
     """A directory with a correct configuration, into which a test can inject a fault."""
@@ -140,7 +142,9 @@ def break_seal(installation):
 )
 def test_injected_fault_is_reported_with_its_remedy(installation, inject_fault, status, about, text, repair):
     inject_fault(installation)
-    findings = [finding for finding in installation.diagnose() if finding.status != "success" and text in finding.text]
+    findings = [
+        finding for finding in installation.diagnose() if finding.status not in PASSING and text in finding.text
+    ]
     assert [(finding.status, finding.about.split()[0]) for finding in findings] == [(status, about)], findings
     assert repair in findings[0].repair
 
@@ -151,7 +155,7 @@ def test_one_seal_is_noted_and_a_failure_beside_a_working_seal_is_only_a_warning
 
     installation.rest += format_static_seals("main")
     ((status, text),) = list_seal_findings()
-    assert (status, "depend on this one key" in text) == ("success", True)
+    assert (status, "depend on this one key" in text) == ("info", True)
     break_seal(installation)
     ((status, text),) = list_seal_findings()
     assert (status, text.startswith('"transit" failed')) == ("warning", True)
@@ -185,7 +189,7 @@ def test_unreachable_database_is_reported_without_its_password(installation):
 
 def test_address_in_use_is_only_a_warning(installation):
     with socket.create_server(("127.0.0.1", installation.port)):
-        (warning,) = [finding for finding in installation.diagnose() if finding.status != "success"]
+        (warning,) = [finding for finding in installation.diagnose() if finding.status not in PASSING]
     assert (warning.about, warning.status) == (f"listener 127.0.0.1:{installation.port}", "warning")
     assert f"ss -ltnp 'sport = :{installation.port}'" in warning.repair
 
@@ -210,13 +214,15 @@ def test_automatically_renewed_certificate_is_reported_only_once_expired(install
     file.write_text(
         text.replace(f'tls_cert_file   = "{installation.directory}/crt.pem"', 'tls_pki_path = "pki/sign/node"')
     )
-    findings = [finding for finding in diagnose([str(file)], {}, ["machine", "updates"]) if finding.status != "success"]
+    findings = [
+        finding for finding in diagnose([str(file)], {}, ["machine", "updates"]) if finding.status not in PASSING
+    ]
     assert [finding.repair for finding in findings] == ([] if days != -1 else [AUTOMATIC_RENEWAL_ADVICE])
 
 
 def test_correct_configuration_passes_and_is_not_modified(installation):
     before = sorted(installation.directory.iterdir())
-    assert {finding.status for finding in installation.diagnose()} == {"success"}
+    assert {finding.status for finding in installation.diagnose()} <= PASSING
     assert set(installation.directory.iterdir()) - set(before) == {installation.directory / "server.hcl"}
 
 

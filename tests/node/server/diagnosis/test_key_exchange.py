@@ -79,7 +79,13 @@ def test_diagnosis_names_the_listeners_without_tls_1_3(monkeypatch):
         for version in ("tls12", "tls13")
     ]
     (finding,) = check_key_exchange(SimpleNamespace(listeners=listeners))
-    assert "is available, except at tls12:8200, where" in finding.text
+    assert (finding.status, "is available, except at tls12:8200, where" in finding.text) == ("info", True)
+
+
+@pytest.mark.parametrize(("groups", "status"), [([X25519MLKEM768], "success"), ([], "info")])
+def test_diagnosis_is_a_success_only_if_the_key_exchange_is_available(monkeypatch, groups, status):
+    monkeypatch.setattr(key_exchange, "list_default_groups", lambda: groups)
+    assert [finding.status for finding in check_key_exchange(SimpleNamespace(listeners=[]))] == [status]
 
 
 @pytest.mark.integration
