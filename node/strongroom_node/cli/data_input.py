@@ -21,6 +21,9 @@ _MANIFEST_WARNING: Final = (
     'WARNING! The fields of this Kubernetes manifest become the keys. To store its values, use "kv import".'
 )
 _SSH_KEY: Final = re.compile(r"(ssh|ecdsa|sk)-\S+ AAAA")
+_SOURCE_CODE_KEY: Final = re.compile(r"\w+_statements|policy|policy_document")
+_SOURCE_CODE_START: Final = re.compile(r'\s*(\{\s*"|\[\s*[{"]|path\s+"|(ALTER|CREATE|DROP|GRANT|REVOKE) [A-Z]+ )')
+"""The start of JSON, a policy or SQL."""
 _BASE64_HINT: Final = (
     "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
 )
@@ -134,8 +137,9 @@ def _decode_input_value(key: str, content: bytes, path: str, streams: Streams) -
     if "\x00" in value:
         remedy = "save text as UTF-8; send other data as base64."
         streams.print_stderr(_VALUE_WARNING.format(key=key, problem="contains a NUL byte", remedy=remedy))
-    # A trailing newline is normal for multiline values, such as PEM and policies, and for OpenSSH public keys.
-    if value.endswith("\n") and value.count("\n") == 1 and not _SSH_KEY.match(value):
+    # A trailing newline is normal for multiline values such as PEM, for OpenSSH public keys, and for source code.
+    is_document = _SSH_KEY.match(value) or _SOURCE_CODE_KEY.fullmatch(key) or _SOURCE_CODE_START.match(value)
+    if value.endswith("\n") and value.count("\n") == 1 and not is_document:
         remedy = f"tr -d '\\r\\n' < {path or 'FILE'} | strongroom ... {key}=-"
         streams.print_stderr(_VALUE_WARNING.format(key=key, problem="ends with a newline", remedy=remedy))
     return value

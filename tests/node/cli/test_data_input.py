@@ -115,6 +115,11 @@ def test_json_file_with_a_byte_order_mark_is_decoded(tmp_path: Path, encoding: s
         (b"-----BEGIN X-----\nYQ==\n-----END X-----\n", ""),
         (b"ssh-ed25519 AAAA ann@example\n", ""),
         (b"ssh-secret\n", "ends with a newline"),
+        (b"correct horse battery;\n", "ends with a newline"),
+        (b"{s3cret}\n", "ends with a newline"),
+        (b'CREATE ROLE "{{name}}" LOGIN;\n', ""),
+        (b'{"Version": "2012-10-17"}\n', ""),
+        (b'path "secret/*" { capabilities = ["read"] }\n', ""),
     ],
 )
 def test_invisible_characters_in_a_value_are_preserved_with_a_warning(
@@ -127,3 +132,10 @@ def test_invisible_characters_in_a_value_are_preserved_with_a_warning(
         assert parse_data([argument], streams) == {"k": content.decode()}
         stderr = streams.stderr.getvalue()  # type: ignore[attr-defined]  # it is a StringIO
         assert (f'WARNING! The value of "k" {warning}' in stderr) if warning else stderr == ""
+
+
+@pytest.mark.parametrize("key", ["creation_statements", "root_rotation_statements", "policy"])
+def test_final_newline_of_a_source_code_field_causes_no_warning(key: str) -> None:
+    stderr = io.StringIO()
+    streams = Streams(io.BytesIO(b"call grant_access()\n"), io.StringIO(), stderr)
+    assert (parse_data([f"{key}=-"], streams), stderr.getvalue()) == ({key: "call grant_access()\n"}, "")
