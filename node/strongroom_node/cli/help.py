@@ -21,6 +21,9 @@ def format_overview(program: str) -> str:
     return "\n".join(
         (
             f"Usage: {program} <command> [args]",
+            "\nStrongroom stores secrets, issues short-lived credentials and certificates, and encrypts data.",
+            f'To try it, run "{program} server -dev". Each command explains itself with -help.',
+            "That server has the manual at http://127.0.0.1:8200/ui/manual/",
             "\nCommon commands:",
             _format_listing(common_commands),
             "\nOther commands:",

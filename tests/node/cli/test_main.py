@@ -80,6 +80,11 @@ def test_help_flag_prints_the_usage_and_succeeds(strongroom, word: str) -> None:
     assert strongroom("kv", "get", "a", word).code == 0
 
 
+def test_overview_says_what_the_program_is_and_how_to_start(strongroom) -> None:
+    introduction = strongroom(program="strongroom").err.partition("Common commands:")[0]
+    assert re.search(r'(?s)stores secrets.*"strongroom server -dev".*/ui/manual/', introduction)
+
+
 def test_help_lists_the_options_of_the_command_first(strongroom) -> None:
     lines = strongroom("replication", "link", "-h").out.splitlines()
     assert [line for line in lines if line.endswith(" Options:")] == [
