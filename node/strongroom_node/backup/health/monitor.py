@@ -29,6 +29,9 @@ CHECK_INTERVAL_SECONDS: Final = 120.0
 
 CHECK_TIMEOUT_SECONDS: Final = 600.0
 
+REFRESH_TIMEOUT_SECONDS: Final = 20.0
+"""How long a request waits for a new check: well below the minute after which a client gives up."""
+
 IMMEDIATE_REPAIRS: Final = 3
 """Further repairs wait twice as long each, so that a defect that returns cannot fill the bucket with snapshots."""
 
@@ -68,6 +71,7 @@ class BackupMonitor:
         self._now = now
         self._health: dict[str, _ScheduleHealth] = {}
         self._check_requests: dict[str, asyncio.Event] = {}
+        self._awaited_checks: dict[str, asyncio.Event] = {}  # set when the schedule's next check has finished
         self._changed = asyncio.Event()
         schedules.watch(self._on_schedule_changed)
 
@@ -106,7 +110,19 @@ class BackupMonitor:
                     await self._changed.wait()
         finally:
             self._check_requests.clear()
+            self._awaited_checks.clear()
             self._health.clear()
+
+    async def refresh(self, name: str) -> bool:
+        """Wait for a check that starts after this call, and return False on a timeout. Callers share one check."""
+        if name not in self._check_requests:  # the schedule has no result yet that could be outdated
+            return True
+        finished = self._awaited_checks.setdefault(name, asyncio.Event())
+        self._check_requests[name].set()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(REFRESH_TIMEOUT_SECONDS):
+                await finished.wait()
+        return finished.is_set()
 
     async def check(self, name: str) -> None:
         """Check a schedule's backup now, and request a snapshot if it has a defect."""
@@ -175,11 +191,14 @@ class BackupMonitor:
         requested = self._check_requests[name]
         while self._schedules.get_schedule(name) is not None:
             requested.clear()
+            finished = self._awaited_checks.pop(name, asyncio.Event())
             await self.check(name)
+            finished.set()
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_SECONDS):
                     await requested.wait()
         del self._check_requests[name]
+        self._awaited_checks.pop(name, asyncio.Event()).set()
         self._health.pop(name, None)
 
     def _on_schedule_changed(self, name: str) -> None:

@@ -46,6 +46,10 @@ class AllowedDirectories:
         self._storage = storage.absolute()
         self._roots = tuple(Path(os.path.normpath(root)) for root in configured_roots if Path(root).is_absolute())
 
+    def is_in_storage(self, prefix: str) -> bool:
+        """Return whether a path prefix is inside the node's storage directory."""
+        return (self._storage / prefix).is_relative_to(self._storage)
+
     def resolve(self, prefix: str) -> ConfinedPath:
         """Resolve a path prefix. A relative prefix is under `snapshots/`. Raises DirectoryNotAllowed."""
         prefix_path = PurePosixPath(prefix)

@@ -74,6 +74,10 @@ class DestinationOpener:
         state = self._get_hold_state()
         return state is not None and not state.activated_at and (schedule.has_series or state.is_recovery)
 
+    def is_in_storage_directory(self, schedule: SnapshotSchedule) -> bool:
+        """Return whether a schedule's backups would be lost together with this node's storage directory."""
+        return schedule.bucket is None and self._directories.is_in_storage(schedule.path_prefix)
+
     def get_series(self, name: str) -> Series | None:
         """Return a schedule's series, or None if the cluster has not started one."""
         series_id = self._view.get(SERIES_KEY)

@@ -10,7 +10,7 @@ from strongroom_node.backup.snapshots.opener import PAUSED_MESSAGE
 from strongroom_node.backup.snapshots.schedule import compute_next_start
 from strongroom_node.backup.snapshots.verdict import BAD, GOOD
 from strongroom_node.sdk.errors import BadRequest
-from strongroom_node.sdk.fields import Duration, Text, Unsupported
+from strongroom_node.sdk.fields import Bool, Duration, Text, Unsupported
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Path, Where
 from strongroom_node.sdk.request import Request
@@ -61,14 +61,18 @@ async def delete_config(engine: "SystemEngine", request: Request) -> None:
 async def read_status(engine: "SystemEngine", request: Request) -> Response | None:
     """Return a schedule's latest result, its snapshot in progress and its next start time."""
     auto_snapshots = _get_auto_snapshots(engine)
+    services = require_snapshot_support(engine)
     name = str(request.get("name"))
+    is_check_late = request.get("check", False) and not await services.backup_monitor.refresh(name)
     schedule = auto_snapshots.get_schedule(name)
     if schedule is None:
         return None
     status = auto_snapshots.get_status(name)
     attempt = auto_snapshots.get_attempt(name)  # the snapshot in progress, if any
-    services = require_snapshot_support(engine)
     check = services.backup_monitor.get_check(name)
+    report = services.backup_monitor.build_report(name, schedule)
+    if is_check_late and report.result != BAD:
+        check = report = CheckResult(url=status.url, error="the listing of the backups has not finished in time")
     is_verdict_outdated = status.verified_result == GOOD and check.url == status.url and check.error
     snapshot = parse_snapshot_url(status.url)
     defect, defect_time = auto_snapshots.get_last_defect(name)
@@ -88,10 +92,11 @@ async def read_status(engine: "SystemEngine", request: Request) -> Response | No
             "verified_error": check.error if is_verdict_outdated else status.verified_error,
             "backup_name": "" if snapshot is None else snapshot.backup_name,
             "recovery_command": build_recovery_command(schedule, status.url),
+            "in_storage_directory": auto_snapshots.destinations.is_in_storage_directory(schedule),
             "last_defect": defect,
             "last_defect_time": _format_time(defect_time),
             "last_retention_error": retention_error,
-            **_describe_recovery(services.backup_monitor.build_report(name, schedule)),
+            **_describe_recovery(report),
             **_describe_archive(services.log_archives.get_status(name), check),
         },
         warnings=[f"expired backups were not deleted: {retention_error}"] if retention_error else [],
@@ -156,7 +161,7 @@ PATHS = (
     ),
     Path(
         "storage/raft/snapshot-auto/status/{name}",
-        fields=_NAME,
+        fields={**_NAME, "check": Bool("Check the stored backups now, instead of reporting the last check.")},
         read=read_status,
         sudo=True,
         where=Where.ACTIVE,

@@ -196,6 +196,30 @@ async def test_duties_refill_an_emptied_bucket_and_retry_long_before_the_archive
         await wait_until(lambda: read_metric(node, "check.failing") is None)
 
 
+async def test_status_with_check_is_not_good_if_the_bucket_hangs_or_was_just_emptied(tmp_path, monkeypatch):
+    bucket = MemoryObjectStore()
+    async with running_raft_node(tmp_path / "n0") as node:
+
+        async def read_result(**fields) -> str:
+            return (await node.request("read", f"{AUTO}/status/daily", **fields)).data["recovery_result"]
+
+        use_object_store(node, bucket, is_manual=False)
+        await node.request("update", f"{AUTO}/config/daily", **SCHEDULE, archive_interval=3600)
+        services = node.cluster.snapshot_services
+        schedule = services.auto_snapshots.get_schedule("daily")
+        await wait_until(lambda: services.backup_monitor.build_report("daily", schedule).result == "good")
+        assert await read_result(check=True) == "good"
+        with monkeypatch.context() as patch:
+            patch.setattr(monitor, "REFRESH_TIMEOUT_SECONDS", 0.05)
+            bucket.responsive.clear()
+            assert (await read_result(check=True), await read_result()) == ("not_verified", "good")
+            bucket.responsive.set()
+        assert await read_result(check=True) == "good"
+        bucket.is_full = True  # prevents the repair
+        bucket.objects.clear()
+        assert await read_result(check=True) == "bad"
+
+
 @pytest.mark.parametrize("event", ["shutdown", "leadership transfer", "seal", "restore"])
 @pytest.mark.smoke
 async def test_last_write_is_uploaded_before_the_node_stops_archiving(node, event):
