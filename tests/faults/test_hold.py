@@ -33,7 +33,7 @@ def test_takeover_hold_applies_on_every_node_until_the_cluster_is_activated_thro
         cluster.leader()
         for node in cluster.running():
             reply = node.request("DELETE", "team/sys/mounts/mq", token=cluster.token)
-            assert (reply.status, "sys/takeover/activate" in reply.errors) == (503, True)
+            assert (reply.status, "operator activate" in reply.errors) == (503, True)
             assert node.request("GET", "team/mq/creds/app", token=cluster.token).status == 200
             assert node.request("GET", "sys/seal-status").body["on_hold"]
         assert lease["data"]["username"] in rabbitmq.users

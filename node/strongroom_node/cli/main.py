@@ -19,6 +19,7 @@ EXIT_UNKNOWN_COMMAND = 127
 EXIT_INTERRUPTED = 130
 PROGRAM_NAMES = frozenset({"bao", "strongroom", "vault"})
 NO_ACTIVE_NODE_ERRORS = ("cannot reach a majority", "no active Vault instance found", "no node is active")
+SNAPSHOT_PATHS = ("/sys/storage/raft/snapshot", "/sys/drill/recovery", "/sys/undo/snapshot")
 SELF_EXPLANATORY_DENIALS = ("request was denied by", "this path requires MFA", "permission denied: MFA method")
 PASSKEY_REMEDY = "\nA passkey is confirmed in the browser. Omit -non-interactive, and pass other factors with -mfa."
 ARGUMENT_COUNT_ERRORS = ("Not enough arguments", "Too many arguments", "Incorrect arguments")
@@ -176,11 +177,7 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
     client_cache = ClientCache()
     try:
         parsed = parse_flags(flags, words, invocation.environment, forwards_arguments=command.forwards_arguments)
-        if parsed.unparsed:
-            streams.print_stderr(
-                "Command flags must be provided before positional arguments. "
-                f"The following arguments will not be parsed as flags: [{','.join(parsed.unparsed)}]",
-            )
+        _warn_of_unparsed_flags(streams, parsed.unparsed)
         context = Context(program, parsed.arguments, parsed.flags, streams, invocation.environment, client_cache)
         _check_usage(command, context)
         return command.run(context)
@@ -191,6 +188,8 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
             streams.print_stderr(str(error))
         if error.status == 403 and not any(fragment in str(error) for fragment in SELF_EXPLANATORY_DENIALS):
             _explain_permission_denied(match.name, command, context, error)
+        elif error.status == 404 and any(path in str(error) for path in SNAPSHOT_PATHS):
+            _explain_unsupported_snapshots(context)
         elif remedy := _suggest_remedy(str(error), program, match, command):
             streams.print_stderr(remedy)
         return error.code
@@ -199,6 +198,14 @@ def _run_command(match: CommandMatch, command: Command, invocation: Invocation) 
         return 2
     finally:
         client_cache.stop_reusing_connections()
+
+
+def _warn_of_unparsed_flags(streams: Streams, words: Sequence[str]) -> None:
+    if words:
+        streams.print_stderr(
+            "Command flags must be provided before positional arguments. "
+            f"The following arguments will not be parsed as flags: [{','.join(words)}]",
+        )
 
 
 def _explain_permission_denied(name: str, command: Command, context: Context, error: CommandFailed) -> None:
@@ -226,6 +233,13 @@ def _explain_permission_denied(name: str, command: Command, context: Context, er
         if not command.starts_program:
             print_note(f'To print the required policy: "{program} {name} -output-policy{path} ..."')
         print_note(f'To check whether the token has expired: "{program} token lookup"')
+
+
+def _explain_unsupported_snapshots(context: Context) -> None:
+    from strongroom_node.cli.backups.storage_hint import explain_unsupported_snapshots
+
+    if hint := explain_unsupported_snapshots(context):
+        context.streams.print_stderr(hint)
 
 
 def _suggest_remedy(reason: str, program: str, match: CommandMatch, command: Command) -> str:

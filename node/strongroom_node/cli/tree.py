@@ -157,10 +157,25 @@ _RAFT = CommandGroup(
         "verify": _create_leaf("raft_verify:VERIFY", "Compares the stores of all nodes"),
     },
 )
-_OPERATOR = CommandGroup(
-    "Perform operator-specific tasks",
-    "Operates a cluster: keys, seals, leadership and storage.",
+_BACKUP = CommandGroup(
+    "Schedule backups, take one now, and check them",
+    "Backs up the whole cluster to a directory or a bucket, with every write between two snapshots. Start with"
+    ' "schedule", and check with "status".\n\nAfter a loss, "operator recover" rebuilds the data from the backups, and'
+    ' "operator activate" returns the cluster to production. "kv undo" brings back single secrets.',
     {
+        "delete": _create_leaf("backup_schedule:DELETE", "Deletes a schedule, but not its backups"),
+        "list": _create_leaf("backup_status:LIST", "Lists the schedules"),
+        "now": _create_leaf("backup_now:NOW", "Backs up everything that has been written so far"),
+        "schedule": _create_leaf("backup_schedule:SCHEDULE", "Creates or changes a schedule"),
+        "status": _create_leaf("backup_status:STATUS", "Shows whether the backups are good, and up to when"),
+    },
+)
+_OPERATOR = CommandGroup(
+    "Initialize, unseal, back up and recover a cluster",
+    "Operates a cluster: keys, seals, backups, leadership and storage.",
+    {
+        "activate": _create_leaf("activate:ACTIVATE", "Ends the hold after a recovery or a takeover"),
+        "backup": _BACKUP,
         "change-seal": _create_leaf("change_seal:CHANGE_SEAL", "Moves an unsealed cluster to another seal"),
         "diagnose": _create_leaf("diagnose:DIAGNOSE", "Checks for problems that prevent a server from starting"),
         "drill": _create_leaf("drill:DRILL", "Rehearses a failover or a recovery, and measures it"),

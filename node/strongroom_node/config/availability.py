@@ -133,7 +133,7 @@ REPLACEMENTS: Final = {
     "request_limiter": _OVERLOAD,
     "sentinel": "use the parameter constraints and control groups of ACL policies",
     "service": 'move it to service_registration "consul"',
-    "snapshot_interval": "set snapshot_threshold; for backups, configure sys/storage/raft/snapshot-auto",
+    "snapshot_interval": "set snapshot_threshold; for backups, run operator backup schedule",
     "stackdriver_": _SINKS,
     "tls_acme_": "let an ACME client write tls_cert_file and set tls_auto_reload, or use tls_pki_path",
     "tls_prefer_server_cipher_suites": "restrict the suites with tls_cipher_suites",

@@ -194,7 +194,7 @@ class TakeoverHold:
         while (state := self.get_state()) is not None and self.is_on_hold():
             _log.warning(
                 f"cluster is on hold after a {state.origin}: no credential of the old cluster is revoked or rotated",
-                advice="shut down the old cluster permanently, then write to sys/takeover/activate",
+                advice="shut down the old cluster permanently, then run `strongroom operator activate`",
             )
             await asyncio.sleep(WARNING_INTERVAL_SECONDS)
 

@@ -13,8 +13,13 @@ UNSEAL: Final = '"strongroom operator unseal -address=NODE_ADDRESS" (needs no to
 
 SAVE_SNAPSHOT: Final = '"strongroom operator raft snapshot save FILE" (needs read on sys/storage/raft/snapshot)'
 READ_SCHEDULE_STATUS: Final = (
-    '"strongroom read sys/storage/raft/snapshot-auto/status/NAME"'
-    " (needs read and sudo on sys/storage/raft/snapshot-auto/status/NAME)"
+    '"strongroom operator backup status NAME" (needs read and sudo on sys/storage/raft/snapshot-auto/config/NAME;'
+    " read and sudo on sys/storage/raft/snapshot-auto/status/NAME; read and sudo on sys/drill/recovery)"
+)
+SCHEDULE_BACKUPS: Final = (
+    '"strongroom operator backup schedule NAME -to=DIRECTORY_OR_BUCKET"'
+    " (needs create, read, update and sudo on sys/storage/raft/snapshot-auto/config/NAME;"
+    " read and sudo on sys/storage/raft/snapshot-auto/status/NAME; read and sudo on sys/drill/recovery)"
 )
 DRILL_RECOVERY: Final = (
     '"strongroom operator drill recovery -config=server.hcl -schedule=NAME -from=SOURCE -yes"'

@@ -46,6 +46,7 @@ class Destination:
         storage = self.config.storage
         if storage is None or storage.type not in TRANSFERS:
             raise ConfigInvalid(f"the new storage must be one of {', '.join(sorted(TRANSFERS))}")
+        self.storage_type = storage.type
         self._transfer = TRANSFERS[storage.type]
         self._is_database = storage.type in DATABASE_CREDENTIAL_VARIABLES
         self._directory = "" if self._is_database else storage.path

@@ -61,6 +61,7 @@ class RecoveryResult:
     report: dict[str, Any]
     scratch_space: DiskSpace
     storage_space: DiskSpace
+    storage_type: str
     unseal_threshold: int
     has_used_recovery_keys: bool
 
@@ -78,6 +79,7 @@ def recover(options: RecoveryOptions, config_paths: Sequence[str], *, write_targ
                 report=state.report,
                 scratch_space=state.scratch_space,
                 storage_space=destination.estimate_space(state.store),
+                storage_type=destination.storage_type,
                 unseal_threshold=stored_keys.share_config.threshold if stored_keys.is_shamir else 0,
                 has_used_recovery_keys=options.use_recovery_keys,
             )

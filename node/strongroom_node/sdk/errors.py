@@ -137,7 +137,7 @@ class ClusterOnHold(Unavailable):
 
     def __init__(self, *messages: str, origin: str = "takeover or recovery") -> None:
         reason = f"this cluster is on hold after a {origin}, and does not modify external systems"
-        super().__init__(*(messages or (f"{reason} until an operator writes to sys/takeover/activate",)))
+        super().__init__(*(messages or (f"{reason} until `strongroom operator activate` ends the hold",)))
 
 
 class NoActiveNode(Unavailable):

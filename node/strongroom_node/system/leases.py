@@ -104,7 +104,7 @@ async def revoke_prefix(engine: "SystemEngine", request: Request) -> Response | 
 
 
 def _build_queued_response(engine: "SystemEngine") -> Response:
-    warning = "this cluster is on hold: secrets in external systems are revoked after sys/takeover/activate"
+    warning = "this cluster is on hold: secrets in external systems are revoked after `operator activate`"
     return Response(warnings=[warning] if engine.components.takeover_hold.is_on_hold() else [], status=202)
 
 

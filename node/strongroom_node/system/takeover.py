@@ -111,7 +111,7 @@ def _find_mount(engine: "SystemEngine", request: Request) -> tuple[Mount, str]:
     if mount is None:
         raise BadRequest(f'no mount has the path "{path}"')
     if relative_path == "sys/":
-        raise BadRequest("secret sync and webhooks start only with the whole cluster, at sys/takeover/activate")
+        raise BadRequest("secret sync and webhooks start only with the whole cluster: run `operator activate`")
     return mount, path
 
 

@@ -72,6 +72,7 @@ class TakeoverResult:
     unaccepted_omissions: list[str]
     scratch_space: DiskSpace
     storage_space: DiskSpace
+    storage_type: str
     source_seal: str
     target_seal: str
     shares: ShareConfig
@@ -157,13 +158,13 @@ def _run_steps(
             lambda phase, fraction: options.on_progress(phase, int(fraction * total), total),
             boot=True,
         )
+        scratch_bytes = scratch.measure_bytes() + FREE_BYTES_MIN
         result = TakeoverResult(
             report=document,
             unaccepted_omissions=unaccepted_omissions,
-            scratch_space=DiskSpace(
-                str(scratch.path.parent), scratch.measure_bytes() + FREE_BYTES_MIN, scratch_free_bytes
-            ),
+            scratch_space=DiskSpace(str(scratch.path.parent), scratch_bytes, scratch_free_bytes),
             storage_space=destination.estimate_space(state),
+            storage_type=destination.storage_type,
             source_seal=keys.seal.type,
             target_seal=seal.kind,
             shares=keys.share_config,

@@ -42,7 +42,7 @@ async def mount_plugin(node, prefix="", **declarations):
 async def expect_hold(node, operation, path, **fields):
     status, messages = map_error_to_status(await node.expect_error(operation, path, **fields))
     assert status == 503
-    assert "sys/takeover/activate" in messages[0]
+    assert "operator activate" in messages[0]
 
 
 async def test_lease_creation_renewal_and_forced_revocation_are_rejected_during_the_takeover_hold(
@@ -74,7 +74,7 @@ async def test_takeover_hold_defers_a_revocation_until_activation_without_counti
     elif cause != "expiry":
         path = "revoke" if cause == "revoke" else "revoke-prefix/db"
         response = await node.request("update", f"{prefix}sys/leases/{path}", lease_id=lease_id, sync=True)
-        assert (response.status, "sys/takeover/activate" in response.warnings[0]) == (202, True)
+        assert (response.status, "operator activate" in response.warnings[0]) == (202, True)
     for _ in range(12 if cause == "expiry" else 1):
         await run_all_work(node, 3601 if cause == "expiry" else 1)
     assert accounts.existing == {lease_id}

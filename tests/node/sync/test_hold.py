@@ -11,7 +11,7 @@ async def test_changes_stay_queued_during_the_takeover_hold(synced, node, store)
     await synced.write("app", n=2)
     await synced.write("new", n=3)
     response = await node.request("update", f"{synced.path}/associations/set", mount="kv", secret_name="new")
-    assert "sys/takeover/activate" in response.warnings[0]
+    assert "operator activate" in response.warnings[0]
     await synced.settle(3600)
     assert store.read_values() == before
     await activate(node)

@@ -92,7 +92,13 @@ def test_text_report_groups_omissions_and_names_the_next_steps(command, storage,
     assert "    unknown/19\n    ... and 3 more" in out
     assert re.search(rf"MB for the new storage in {tmp_path}/data, where .*B are free\n.*remaining ones \(22\)", out)
     code, out, _ = command("-yes", *(f"-omit=unknown/{number:02}" for number in range(23)))
-    assert (code, "Unseal it with 2 of the old unseal keys" in out, "sys/takeover/activate" in out) == (0, True, True)
+    assert (code, "Unseal it with 2 of the old unseal keys" in out, "operator activate" in out) == (0, True, True)
+
+
+def test_plan_recommends_raft_only_for_a_new_node_with_file_storage(command, tmp_path):
+    assert re.search(r'"file" storage, which has no snapshots.*configure "raft"', command()[2])
+    code, _, err = command(new=f'"raft" {{ path = "{tmp_path}/data" }}', seal='cluster_addr = "https://127.0.0.1:1"')
+    assert (code, "no snapshots" in err) == (2, False)
 
 
 def test_text_report_shortens_a_reason_that_names_many_rules(storage, tmp_path):

@@ -10,6 +10,7 @@ from strongroom_client.common.durations import SECOND
 from strongroom_client.errors import APIError, ClientError
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.backups.api import MARKER_PATH
 from strongroom_node.cli.command import Command
 from strongroom_node.cli.commands import recovery_drill
 from strongroom_node.cli.context import Context
@@ -97,7 +98,7 @@ def _run_drill(context: Context) -> int:
     try:
         client = context.create_client().with_settings(wrap_ttl="")
         if client.is_dry_run:
-            path = recovery_drill.MARKER_PATH if is_recovery else API_PATH
+            path = MARKER_PATH if is_recovery else API_PATH
             context.call("", "POST", path, request)  # a dry run prints the request instead of sending it
         return (
             recovery_drill.run_recovery_drill(context, client)

@@ -11,6 +11,7 @@ from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.recovery import describe_backups, describe_plan, describe_report, describe_success
 from strongroom_node.cli.formats.table import escape_controls
+from strongroom_node.cli.formats.takeover import list_storage_warnings
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.times import parse_time_flag
 
@@ -31,6 +32,8 @@ def _run_recover(context: Context) -> int:
     is_table = context.format == "table"
     _print_report(context, result.report, describe_report(result.report))
     is_confirmed = flags.get_bool("yes")
+    for warning in list_storage_warnings(result.storage_type, is_written=is_confirmed):
+        context.streams.print_stderr(warning)
     print_note = context.streams.print_line if is_table else context.streams.print_stderr
     for line in describe_success(result, duration) if is_confirmed else describe_plan(result, duration):
         print_note(line)
@@ -127,6 +130,8 @@ Recover an earlier state. Later revocations are repeated, and the other later ch
 
     $ vault operator recover -config=server.hcl -from=/backup -to-time=2030-01-02T09:14:00Z -yes
 
+Then start the server, unseal it with the old keys, and run "operator activate". Old tokens still work.
+
 Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the storage is still empty.""",
     _run_recover,
     flags=(
@@ -140,7 +145,7 @@ Exit codes: 0 written or listed, 2 plan printed, 1 error. After 1 or 2, the stor
         ),
         Flag(
             "from",
-            "A schedule's path_prefix: a directory, or an s3://, az:// or gs:// address with that cloud's usual "
+            "A schedule's destination: a directory, or an s3://, az:// or gs:// address with that cloud's usual "
             "environment variables. Or one snapshot file.",
         ),
         Flag("list", "List the backups in -from, and recover nothing.", kind="bool"),

@@ -11,6 +11,7 @@ from strongroom_client.errors import ClientError
 from strongroom_client.request import WARNING_HEADER
 from strongroom_client.response import Body
 from strongroom_client.sync_client import SyncClient
+from strongroom_node.cli.backups.api import DRILL_PATH, MARKER_PATH, STATUS_PATH, list_names
 from strongroom_node.cli.commands.offline_run import EXIT_FAILED, OfflineRun, import_server_module
 from strongroom_node.cli.context import Context
 from strongroom_node.cli.drill.recovery_report import (
@@ -24,11 +25,6 @@ from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
 from strongroom_node.cli.progress import ProgressLine
-
-RESULT_PATH: Final = "sys/drill/recovery"
-MARKER_PATH: Final = "sys/drill/recovery/marker"
-_SCHEDULES_PATH: Final = "sys/storage/raft/snapshot-auto/config"
-_STATUS_PATH: Final = "sys/storage/raft/snapshot-auto/status/"
 
 POLICY: Final = """path "sys/drill/recovery*" {
   capabilities = ["update", "sudo"]
@@ -90,7 +86,7 @@ class RecoveryDrill:
         result = {name: report[name] for name in _RESULT_FIELDS}
         problems = [problem[:_PROBLEM_CHARACTERS_MAX] for problem in report["problems"][:_PROBLEMS_MAX]]
         try:
-            response = self._client.call("POST", RESULT_PATH, {**result, "id": marker_id, "problems": problems})
+            response = self._client.call("POST", DRILL_PATH, {**result, "id": marker_id, "problems": problems})
             if warning := response.headers.get(WARNING_HEADER):
                 report["warnings"].append(warning)
         except ClientError as client_error:
@@ -104,7 +100,8 @@ class RecoveryDrill:
         if not archives:
             subject = f'the schedule "{name}"' if (name := flags.get_string("schedule")) else "any schedule"
             raise CommandFailed(
-                f"Drill rejected: no log was archived by {subject}. Set archive_log=true, and check its status."
+                f"Drill rejected: no log was archived by {subject}."
+                f' See "{self._context.program} operator backup status".'
             )
         matches = [archive for archive in archives if archive.address.removeprefix("file://") == source.rstrip("/")]
         candidates = matches or archives
@@ -114,9 +111,8 @@ class RecoveryDrill:
         return candidates[0]
 
     def _list_archives(self) -> list[_Archive]:
-        response = self._client.call("GET", _SCHEDULES_PATH, query={"list": "true"}, not_found_ok=True)
         archives = []
-        for name in response.data()["keys"] if response.status == 200 else ():
+        for name in list_names(self._context):
             if self._context.flags.get_string("schedule") not in {"", name}:
                 continue
             status = self._read_status(name)
@@ -126,7 +122,7 @@ class RecoveryDrill:
         return archives
 
     def _read_status(self, schedule: str) -> Body:
-        return self._client.call("GET", _STATUS_PATH + schedule).data()
+        return self._client.call("GET", STATUS_PATH + schedule).data()
 
     def _choose_keys(self) -> tuple[dict[str, Any], list[str]]:
         """Return the seal of each key to try, or None for key shares, and the cluster's other keys."""

@@ -20,6 +20,7 @@ from strongroom_node.cli.formats.table import format_table
 from strongroom_node.cli.output import print_value, print_warnings
 from strongroom_node.cli.progress import ProgressLine, format_bytes, track_upload
 
+SNAPSHOT_PATH: Final = "sys/storage/raft/snapshot"
 CHUNK_BYTES: Final = 256 * 1024
 TRANSFER_TIMEOUT_SECONDS: Final = 3600.0
 """How long the server may take to check a snapshot, restore it, and send it to the other nodes."""
@@ -45,8 +46,12 @@ def _require_path(context: Context, missing_message: str = "Output file name is 
 
 
 def _save_snapshot(context: Context) -> int:
+    save_snapshot_file(context, _require_path(context))
+    return OK
+
+
+def save_snapshot_file(context: Context, path: str) -> None:
     """Stream the snapshot to a temporary file and verify it before renaming, so that no backup is ever partial."""
-    path = _require_path(context)
     partial_path = f"{path}.incomplete"
     try:
         with ProgressLine(context.streams.stderr) as progress:
@@ -66,12 +71,11 @@ def _save_snapshot(context: Context) -> int:
     except (ClientError, OSError) as error:
         reason = f"open {path}: {(error.strerror or '').lower()}" if isinstance(error, OSError) else str(error)
         raise CommandFailed(f"Error taking the snapshot: {reason}") from error
-    return OK
 
 
 def _download_snapshot(context: Context, partial_path: str, progress: ProgressLine) -> None:
     progress.show_elapsed_time("Waiting for the server")
-    with context.create_client().open("GET", "sys/storage/raft/snapshot") as response:
+    with context.create_client().open("GET", SNAPSHOT_PATH) as response:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(partial_path)  # noqa: PTH108
         descriptor = os.open(partial_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -207,7 +211,9 @@ SAVE: Final = Command(
     "[options] FILE",
     """Saves all data to a file, encrypted as it is stored. The file is verified before it is renamed to FILE.
 
-    $ vault operator raft snapshot save backup.snap""",
+    $ vault operator raft snapshot save backup.snap
+
+To schedule backups, see "operator backup".""",
     _save_snapshot,
     flags=(FORMAT,),
     arguments_max=UNLIMITED,

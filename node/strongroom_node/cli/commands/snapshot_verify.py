@@ -22,7 +22,7 @@ EXIT_NOT_VERIFIED: Final = 2
 _LOCAL_STEP_COUNT: Final = 3
 """The progress steps of a local verification: reading, decrypting and checking versions. `-boot` adds one."""
 
-_API_PATH: Final = "sys/storage/raft/snapshot-verify"
+VERIFY_PATH: Final = "sys/storage/raft/snapshot-verify"
 
 
 def _verify_snapshot(context: Context) -> int:
@@ -37,10 +37,10 @@ def _verify_snapshot(context: Context) -> int:
     if flags.get_bool("output-curl-string") or flags.get_bool("output-policy"):
         if is_local:
             raise UsageFailed("With -config or -unseal-keys, the command sends no request")
-        context.create_client().open("PUT", _API_PATH)  # raises DryRun; the file need not exist
+        context.create_client().open("PUT", VERIFY_PATH)  # raises DryRun; the file need not exist
     try:
         with open(path, "rb") as file, ProgressLine(context.streams.stderr) as progress:  # noqa: PTH123
-            verdict = (_verify_locally if is_local else _verify_on_server)(context, file, progress)
+            verdict = (_verify_locally if is_local else verify_on_server)(context, file, progress)
     except OSError as error:
         raise CommandFailed(f"Error opening snapshot file: open {path}: {(error.strerror or '').lower()}") from error
     if context.format != "table":
@@ -51,11 +51,12 @@ def _verify_snapshot(context: Context) -> int:
     return {"good": OK, "bad": EXIT_BAD_SNAPSHOT}.get(verdict["result"], EXIT_NOT_VERIFIED)
 
 
-def _verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
+def verify_on_server(context: Context, file: BinaryIO, progress: ProgressLine) -> dict[str, Any]:
+    """Upload a snapshot, and return the server's verdict. Raises CommandFailed."""
     upload: Any = track_upload(file, progress, "The server is verifying")
     client = context.create_client()
     try:
-        with client.open("PUT", _API_PATH, upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS) as response:
+        with client.open("PUT", VERIFY_PATH, upload, timeout_seconds=TRANSFER_TIMEOUT_SECONDS) as response:
             verdict: dict[str, Any] = json.loads(b"".join(iter_chunks(lambda: response.read(CHUNK_BYTES))))["data"]
     except ClientError as error:
         hint = "To verify without a server, use -config or -unseal-keys."

@@ -125,7 +125,7 @@ def build_status_rows(status: Body) -> list[tuple[str, str]]:
     if status.get("removed_from_cluster"):
         rows.append(("Removed From Cluster", "true"))
     if status.get("on_hold"):  # converted from a Vault backup, and not yet activated by an operator
-        rows.append(("On Hold", "true (no carried credential is changed until sys/takeover/activate)"))
+        rows.append(("On Hold", "true (no carried credential is changed until operator activate)"))
     rows.append(("HA Enabled", format_cell("ha_enabled")))
     if status.get("ha_enabled") and not status.get("sealed"):
         rows += _build_ha_rows(status) + _build_quorum_rows(status)

@@ -4,17 +4,15 @@ import re
 import time
 from typing import Final
 
-from strongroom_client.decoding import decode_document
 from strongroom_client.response import Body
 from strongroom_node.cli.command import UNLIMITED, Command
+from strongroom_node.cli.commands.credential_input import parse_settings
 from strongroom_node.cli.commands.plans import YES, confirm_plan, report_success
 from strongroom_node.cli.context import Context
-from strongroom_node.cli.data_input import parse_data
 from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.output import print_map, print_response_warnings, print_value
 from strongroom_node.cli.progress import ProgressLine
-from strongroom_node.cli.streams import read_file
 
 API_PATH: Final = "sys/sync/destinations"
 TYPES: Final = ("aws-sm", "azure-kv", "gcp-sm")
@@ -86,47 +84,12 @@ def _read_destination(context: Context) -> int:
 
 def _write_destination(context: Context) -> int:
     destination = parse_destination(context.arguments[0])
-    arguments = context.arguments[1:]
-    if sum(argument == "-" or argument.endswith("=-") for argument in arguments) > 1:
-        raise UsageFailed("Standard input can be read only once; use KEY=@FILE for the other values")
-    pairs = [argument.partition("=") for argument in arguments]
-    fields = {
-        key: _read_credential(context, key, value)
-        for key, equals, value in pairs
-        if equals and key in CREDENTIAL_FIELDS
-    }
-    other_arguments = [argument for argument in arguments if argument.partition("=")[0] not in fields]
-    body = parse_data(other_arguments, context.streams) | fields
+    body = parse_settings(context, context.arguments[1:], CREDENTIAL_FIELDS)
     if context.flags.is_provided("tag"):
         body["custom_tags"] = context.flags.get_pairs("tag")
     response = context.call(f"Error writing {destination}", "PUT", f"{API_PATH}/{destination}", body)
     print_response_warnings(context, response)
     return report_success(context, f"Wrote the sync destination {destination}.", response.data())
-
-
-def _read_credential(context: Context, key: str, source: str) -> str:
-    """Read a credential from a file, standard input or a prompt. Raises UsageFailed.
-
-    An empty `source` returns "", which removes the stored credential.
-    """
-    streams = context.streams
-    if not source:
-        return ""
-    if source == "-":
-        can_prompt = streams.stdin.isatty() and not context.flags.get_bool("non-interactive")
-        value = streams.prompt_hidden(f"{key} (will be hidden): ") if can_prompt else streams.read_text()
-    elif source.startswith("@"):
-        try:
-            value = decode_document(read_file(source[1:]), source[1:])
-        except ValueError as error:
-            raise UsageFailed(f"Error reading {key}: {error}") from error
-    else:
-        raise UsageFailed(
-            f"Other users can see {key} in the process list. Use {key}=@FILE, or {key}=- for standard input"
-        )
-    if not value.strip():
-        raise UsageFailed(f"{key} is empty. To use the node's own identity, pass {key}= without a value")
-    return value.strip()
 
 
 def _delete_destination(context: Context) -> int:

@@ -10,7 +10,12 @@ from strongroom_node.cli.context import Context
 from strongroom_node.cli.errors import OK, PENDING, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
-from strongroom_node.cli.formats.takeover import describe_catch_up, describe_plan, describe_success
+from strongroom_node.cli.formats.takeover import (
+    describe_catch_up,
+    describe_plan,
+    describe_success,
+    list_storage_warnings,
+)
 
 _STEPS: Final = ("Reading", "Converting", "Decrypting", "Checking versions", "Starting mounts", "Writing")
 
@@ -29,6 +34,8 @@ def _run_takeover(context: Context) -> int:
     is_confirmed = flags.get_bool("yes")
     if is_confirmed and result.unaccepted_omissions:
         raise consent.build_consent_error(result.unaccepted_omissions)
+    for warning in list_storage_warnings(result.storage_type, is_written=is_confirmed):
+        context.streams.print_stderr(warning)
     consent.print_notes(
         context, describe_success(result, duration) if is_confirmed else describe_plan(result, duration)
     )
@@ -97,7 +104,7 @@ Exit codes: 0 written, 2 plan printed, 1 error. After 1 or 2, the storage is unc
         Flag("catch-up", "Update the running cluster on hold instead of an empty storage.", kind="bool"),
         Flag(
             "config",
-            "The configuration of the first new node. Its storage must be empty.",
+            "The configuration of the first new node. Its storage must be empty. Prefer raft: file has no backups.",
             kind="strings",
             completion="files",
         ),

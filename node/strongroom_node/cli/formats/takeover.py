@@ -75,6 +75,20 @@ def describe_space(noun: str, result: Any, duration: str) -> Iterator[str]:
         yield line
 
 
+def list_storage_warnings(storage_type: str, *, is_written: bool) -> list[str]:
+    """Return a warning if the storage that a takeover or a recovery fills cannot be backed up while it runs."""
+    if storage_type != "file":
+        return []
+    remedy = (
+        'move it to "raft" with operator migrate' if is_written else 'configure "raft", which works on one node too'
+    )
+    warning = (
+        'WARNING! The new node has "file" storage, which has no snapshots and no scheduled backups: you must stop the'
+        f" server to copy its directory. To back up a running server, {remedy}."
+    )
+    return [warning]
+
+
 def describe_activation(duration: str, unseal_instruction: str) -> Iterator[str]:
     """Yield the steps from a written storage to an activated cluster."""
     yield ""
@@ -82,7 +96,8 @@ def describe_activation(duration: str, unseal_instruction: str) -> Iterator[str]
     yield f"  1. Start the server. {unseal_instruction}"
     yield "  2. Join the other nodes, and test with real clients. Until activation, no old credential is changed."
     yield "  3. Unless this is a rehearsal, stop the old cluster permanently, and run:"
-    yield "     strongroom write -f sys/takeover/activate"
+    yield "     strongroom operator activate -yes"
+    yield "  4. Check or schedule the new cluster's backups: strongroom operator backup status"
 
 
 def describe_handback(result: Any, duration: str) -> Iterator[str]:

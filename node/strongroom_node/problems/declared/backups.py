@@ -123,10 +123,7 @@ BACKUP_MISSING: Final = ProblemType(
     "backup_missing",
     "warning",
     "The cluster has no recent backup",
-    f'Save a snapshot now with {commands.SAVE_SNAPSHOT}. Schedule them with "strongroom write'
-    " sys/storage/raft/snapshot-auto/config/NAME interval=24h retain=7 storage_type=local path_prefix=daily"
-    ' local_max_space=10GB" (needs create, update and sudo on sys/storage/raft/snapshot-auto/config/NAME), and copy'
-    " them to another machine.",
+    f"Schedule backups with {commands.SCHEDULE_BACKUPS}, or save a snapshot now with {commands.SAVE_SNAPSHOT}.",
     Alert(
         "StrongroomBackupMissing",
         "no backup was saved in the last 36 hours",

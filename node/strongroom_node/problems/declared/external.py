@@ -103,8 +103,8 @@ ON_HOLD: Final = ProblemType(
     "on_hold",
     "warning",
     "The cluster is on hold after a takeover or recovery, so expired credentials are not revoked",
-    'Only if it serves production and the old cluster is stopped for good, run "strongroom write -f'
-    ' sys/takeover/activate" (needs create, update and sudo on sys/takeover/activate). This cannot be undone.',
+    'Only if it serves production and the old cluster is stopped for good, run "strongroom operator activate'
+    ' -yes" (needs create, update and sudo on sys/takeover/activate). This cannot be undone.',
     Alert(
         "StrongroomOnHold",
         "the cluster is still on hold after a takeover or recovery: expired credentials are not revoked",

@@ -52,7 +52,7 @@ def describe_changes(before: ClusterModes | None, after: ClusterModes) -> Iterat
     if after.is_on_hold:
         yield (
             "The snapshot was saved on hold, so the cluster issues, revokes and rotates no external credential until"
-            " you write to sys/takeover/activate."
+            " you run `operator activate`."
         )
         if any(schedule.has_series for schedule in after.schedules.values()):
             yield "Until then, it uploads no backup."

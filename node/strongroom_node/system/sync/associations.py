@@ -249,7 +249,7 @@ async def _wait_for_sync_result(
     if association.status is SyncStatus.PENDING and components.sync.get_config().disabled:
         warnings.append('sync is disabled in sys/sync/config; the change stays queued until "sync resume"')
     if association.status is SyncStatus.PENDING and components.takeover_hold.is_on_hold():
-        warnings.append("this cluster is on hold; the change stays queued until sys/takeover/activate")
+        warnings.append("this cluster is on hold; the change stays queued until `operator activate`")
     return _build_response(destination_key, _describe_association(components, association), warnings)
 
 

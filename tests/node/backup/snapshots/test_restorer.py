@@ -87,7 +87,7 @@ async def test_restore_warns_if_it_starts_or_ends_the_takeover_hold(node):
     held = await save_snapshot(node)
     await node.request("update", "sys/takeover/activate")
     activated = await save_snapshot(node)
-    assert "until you write to sys/takeover/activate" in await restore_and_get_warning(node, held)
+    assert "until you run `operator activate`" in await restore_and_get_warning(node, held)
     assert "has ended the hold" in await restore_and_get_warning(node, activated)
 
 
