@@ -20,7 +20,6 @@ from demo import SERVES, print_detail, print_line, print_step, run_cli
 
 ARCHIVE_INTERVAL_SECONDS = 1
 LOAD_SECONDS = 3.5
-SCHEDULE = "sys/storage/raft/snapshot-auto/{}/daily"
 
 STANZAS = """
 enable_multiseal = true
@@ -57,11 +56,8 @@ def start_cluster(nodes: Nodes) -> str:
 
 def start_archive(nodes: Nodes, token: str, bucket: Path) -> None:
     """Schedule snapshots with a log archive, and wait for the first snapshot."""
-    address = nodes.active().address
-    fields = ("interval=24h", "storage_type=local", f"path_prefix={bucket}", "local_max_space=1GB", "archive_log=true")
-    run_cli(address, token, "write", SCHEDULE.format("config"), *fields, f"archive_interval={ARCHIVE_INTERVAL_SECONDS}")
-    client = hvac.Client(url=address, token=token)
-    nodes.wait(lambda: client.read(SCHEDULE.format("status"))["data"]["verified_result"] == "good", "a snapshot exists")
+    flags = (f"-to={bucket}", f"-archive-interval={ARCHIVE_INTERVAL_SECONDS}s")
+    print_detail(run_cli(nodes.active().address, token, "operator", "backup", "schedule", "daily", *flags))
 
 
 def destroy_under_load(nodes: Nodes, token: str, key_file: Path) -> tuple[Load, float]:
@@ -96,7 +92,7 @@ def recover_cluster(nodes: Nodes, token: str, bucket: Path) -> float:
     for node in others:
         nodes.start(node)
     nodes.wait(lambda: all(node.health() in SERVES for node in nodes.nodes), "the other nodes have joined")
-    run_cli(first.address, token, "write", "-f", "sys/takeover/activate")
+    run_cli(first.address, token, "operator", "activate", "-yes")
     return seconds
 
 

@@ -218,7 +218,7 @@ def show_hold(client: hvac.Client, user: DatabaseUser | None) -> None:
 
 
 def activate(client: hvac.Client, user: DatabaseUser | None) -> None:
-    run_cli(client.url, client.token, "write", "-f", "sys/takeover/activate")
+    run_cli(client.url, client.token, "operator", "activate", "-yes")
     confirm("the state is active", is_true=client.read("sys/takeover")["data"]["state"] == "active")
     if user is not None:
         wait_until(lambda: not user.can_log_in(), "the queued revocation has run")

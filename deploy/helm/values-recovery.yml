@@ -5,7 +5,7 @@
 # For a running cluster, use `helm upgrade`, replace the pods one at a time, and run `vault operator change-seal`.
 #
 # In vault-0, log in, start the archive, and create recovery keys that can replace both seals:
-#   vault write sys/storage/raft/snapshot-auto/config/daily interval=24h retain=7 archive_log=true storage_type=aws-s3 aws_s3_bucket=vault-backup aws_s3_region=eu-west-1 path_prefix=prod
+#   vault operator backup schedule daily -to=s3://vault-backup/prod aws_s3_region=eu-west-1
 #   vault write sys/rotate/recovery/init secret_shares=5 secret_threshold=3 recovery_unseal=true
 # Prove it. /tmp needs room for a copy of the data.
 #   vault operator drill recovery -config=/tmp/storageconfig.hcl -config=/vault/userconfig/vault-recovery/recovery.hcl -from=s3://vault-backup/prod -yes
