@@ -54,7 +54,7 @@ resource "vault_jwt_auth_backend_role" "application" {
     repository    = each.value.app.repository
     repository_id = each.value.app.repository_id # GitHub reassigns names
     ref           = "refs/heads/${each.value.app.branches[each.value.environment]}"
-    event_name    = "push,workflow_dispatch,schedule,release" # a fork's pull_request_target has the same ref
+    event_name    = "push,workflow_dispatch,schedule" # a fork's pull_request_target has the same ref
   }
   token_policies = [vault_policy.application[each.key].name]
   token_ttl      = 600

@@ -2,8 +2,9 @@
 # are its members, so that a person in two teams is not an object that both teams change.
 
 locals {
-  # These equal the levels of the web UI's policy form, KV_LEVELS in ui/pages/policies/rules.js.
-  read_sections  = { data = ["read"], metadata = ["read", "list"], delete = [], undelete = [] }
+  # These equal the levels of the web UI's policy form, KV_LEVELS in ui/pages/policies/rules.js. An empty list
+  # overrides a member's wider rules, such as secret/*.
+  read_sections  = { data = ["read"], metadata = ["read", "list"], delete = [], undelete = [], destroy = [] }
   write_sections = merge(local.read_sections, { data = ["create", "read", "update", "patch"] })
   delete_sections = merge(local.write_sections, {
     data     = concat(local.write_sections.data, ["delete"])
@@ -54,11 +55,22 @@ data "vault_auth_backend" "sso" {
   path  = local.mounts.sso
 }
 
+# An external group keeps its members when its alias moves to another mount, and no login can remove them after that.
+# So a change of this resource replaces the groups. Its creation, in a state that lacks it, replaces nothing.
+resource "terraform_data" "sso_mount" {
+  count = length(data.vault_auth_backend.sso)
+  input = data.vault_auth_backend.sso[0].accessor
+}
+
 resource "vault_identity_group" "sso" {
   for_each          = local.sso_groups
   name              = "sso.${each.key}"
   type              = "external"
   external_policies = true # a provider's group can have only one group here, so operators may add policies to it
+
+  lifecycle {
+    replace_triggered_by = [terraform_data.sso_mount]
+  }
 }
 
 resource "vault_identity_group_alias" "sso" {
@@ -66,6 +78,10 @@ resource "vault_identity_group_alias" "sso" {
   name           = each.key
   mount_accessor = data.vault_auth_backend.sso[0].accessor
   canonical_id   = vault_identity_group.sso[each.key].id
+
+  lifecycle {
+    replace_triggered_by = [vault_identity_group.sso[each.key].id] # the server deletes the alias with its group
+  }
 }
 
 data "vault_auth_backend" "userpass" {
@@ -74,7 +90,8 @@ data "vault_auth_backend" "userpass" {
 }
 
 # Entities are only read. If the module managed them, an apply would enable an offboarded person again.
-data "vault_identity_entity" "user" {
+# No condition can test for a missing entity. But Terraform prints the next line with the provider's error.
+data "vault_identity_entity" "user" { # No entity? Use "Add a person" in the web UI, or have the user log in once.
   for_each             = local.users
   alias_name           = each.key
   alias_mount_accessor = data.vault_auth_backend.userpass[0].accessor

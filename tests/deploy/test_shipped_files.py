@@ -28,10 +28,11 @@ FILES_BY_TEST = {
         systemd/strongroom-backup.service systemd/strongroom-backup.sh systemd/strongroom-backup.timer
     """,
     "interop/terraform/test_example.py": "terraform/former_example.tf",
-    "interop/terraform/test_teams.py": """
-        terraform/main.tf terraform/people.tf terraform/applications.tf
-        terraform/declaration/main.tf terraform/declaration/checks.tf
+    "interop/terraform/test_teams.py": "terraform/main.tf terraform/people.tf terraform/applications.tf",
+    "interop/terraform/test_teams_file.py": """
+        terraform/declaration/main.tf terraform/declaration/checks.tf terraform/declaration/yaml.tf
     """,
+    "packaging/test_tutorials.py": "terraform/.gitignore",
 }
 """Markdown files need no entry: the tests of the manual and the runbooks find them."""
 

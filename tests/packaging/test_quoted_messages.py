@@ -25,6 +25,7 @@ FOREIGN_MESSAGES = {
     "SSL handshake failure": "HAProxy",
     "Access denied": "MySQL",
     "Watchdog timeout": "systemd",
+    "no Identity Entity found": "the Vault provider for Terraform",
 }
 CODE = re.compile(
     r"""

@@ -9,16 +9,17 @@ locals {
 
   # A name has no wildcard, slash or template, which would widen a policy. It has no dot, which separates the parts of
   # a policy's name, and no capital, because the server ignores case there. The provider splits a claim at commas.
+  # A control character comes from a backslash in double quotes, as in "CORP\admins".
   formats = {
     name            = { pattern = "[a-z0-9]+([_-][a-z0-9]+)*", hint = "lower-case letters and digits, joined by - or _" }
     mount           = { pattern = "\\w[\\w.-]*(/\\w[\\w.-]*)*", hint = "a path without wildcards or a final slash" }
     users           = { pattern = "[a-z0-9_][a-z0-9_.@-]*", hint = "a username in lower case" }
-    groups          = { pattern = "\\S(.*\\S)?", hint = "the group's name at the provider" }
+    groups          = { pattern = "[^\\s\\p{Cc}]([^\\p{Cc}]*[^\\s\\p{Cc}])?", hint = "the group's name at the provider, in single quotes if it has a backslash" }
     service_account = { pattern = "[a-z0-9][a-z0-9.-]*", hint = "the name of one service account" }
     namespaces      = { pattern = "[a-z0-9][a-z0-9-]*", hint = "the name of one namespace" }
     repository      = { pattern = "[\\w.-]+/[\\w.-]+", hint = "OWNER/NAME" }
     repository_id   = { pattern = "[0-9]+", hint = "the repository's numeric ID" }
-    branches        = { pattern = "[^\\s,*]+", hint = "the name of one branch" }
+    branches        = { pattern = "[^\\s\\p{Cc},*]+", hint = "the name of one branch" }
   }
 
   # The maps that have fixed keys.
@@ -117,22 +118,10 @@ locals {
     ]
   ]
 
-  # yamldecode silently keeps the last of two equal keys, so a second team could replace the first. It also turns the
-  # key `no` into "false". In both cases, a key's last word is more frequent in the text than in the result.
-  text_without_comments = replace("${var.text}\n", "/(^|\\s)#.*/", "\n")
-  json_without_escapes  = replace(jsonencode(local.document), "/\\\\u00../", " ")
-  written_keys          = { for match in regexall("([\\w-]+)[\"']? *:\\s", local.text_without_comments) : match[0] => 1... }
-  decoded_keys          = { for match in regexall("([\\w-]+)\"? *:", local.json_without_escapes) : match[0] => 1... }
-  collision_errors = [
-    [
-      for key, occurrences in local.written_keys : "key \"${key}\" is repeated, is below a repeated key, or needs quotes"
-      if length(occurrences) > length(try(local.decoded_keys[key], []))
-    ],
-    [
-      for spellings in { for member in local.members : lower(member.name) => member.name... if member.kind == "groups" } :
-      "groups ${jsonencode(distinct(spellings))} differ only in case" if length(distinct(spellings)) > 1
-    ],
+  case_errors = [
+    for spellings in { for member in local.members : lower(member.name) => member.name... if member.kind == "groups" } :
+    "groups ${jsonencode(distinct(spellings))} differ only in case" if length(distinct(spellings)) > 1
   ]
 
-  errors = flatten([local.shape_errors, local.choice_errors, local.format_errors, local.collision_errors])
+  errors = flatten([local.yaml_errors, local.shape_errors, local.choice_errors, local.format_errors, local.case_errors])
 }

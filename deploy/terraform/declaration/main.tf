@@ -17,7 +17,9 @@ locals {
     github     = "github-actions"
   }
 
-  document     = yamldecode(var.text)
+  # Some unquoted names, such as the key null or the value .inf, would fail here without the advice that yaml.tf gives.
+  needs_quotes = !can(jsonencode(yamldecode(var.text))) && length(local.retyping_errors) > 0
+  document     = yamldecode(local.needs_quotes ? "{environments: [], teams: {}}" : var.text)
   environments = try(sort(local.document.environments), [])
   mounts       = try(merge(local.default_mounts, local.document.mounts), local.default_mounts)
   teams        = try(merge({}, local.document.teams), {})

@@ -4,39 +4,31 @@ import json
 import re
 import shutil
 import subprocess
-import time
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import product
 from uuid import uuid4
 
 import pytest
 import yaml
-from joserfc import jwt
-from support.fakes.kubernetes import REVIEWER, FakeCluster, public_pem, running_cluster_api, signing_key
-from support.harness.clusters.cluster import PATIENT, Cluster, Node, running_cluster
+from support.fakes.kubernetes import REVIEWER
+from support.harness.clusters.teams import (
+    DELETE,
+    FIRST_TEAM,
+    JOB_CLAIMS,
+    PEOPLE_ROLE,
+    READ,
+    SECOND_TEAM,
+    SECRET,
+    USERS,
+    WRITE,
+    running_company,
+    sign_jwt,
+)
 from support.harness.manual import PROJECT
-from support.servers.terraform import Terraform
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(600)]
 
-MODULE = PROJECT / "deploy/terraform"
-(FIRST_TEAM,) = re.findall(r"(?s)```yaml\n(.*?)```", (PROJECT / "docs/reference/teams.md").read_text())
-SECOND_TEAM = """
-  pay-eu:
-    groups:
-      R&D Europe: {dev: write, prod: delete}
-      /pay-leads: {staging: read}
-    users:
-      bob: {staging: delete, prod: read}
-    apps:
-      invoices: {login: approle, environments: [prod]}
-      invoices-old: {login: approle, environments: [prod]}
-"""
 
-READ = {"read", "read metadata", "list"}
-WRITE = READ | {"create", "update", "patch"}
-DELETE = WRITE | {"delete", "delete version", "undelete", "undo", "copy"}
 FORM_LEVELS = {"Read": READ, "Read and write": WRITE, "Read, write and delete": DELETE, "Deny": set()}
 PEOPLE = {
     "ann": {"pay/dev": WRITE},
@@ -48,98 +40,14 @@ PEOPLE = {
     "/pay/contractors": {},
 }
 """The expected operations of each user, and of a member of each list of groups."""
-USERS = ("ann", "bob")
-APPROLES = ("pay.invoices.dev", "pay.invoices.prod", "pay-eu.invoices.prod", "pay-eu.invoices-old.prod")
+WIDE_POLICY = 'path "secret/*" { capabilities = ["create", "read", "update", "patch", "delete", "list"] }\n'
 ENVIRONMENTS = [f"{team}/{name}" for team in ("pay", "pay-eu") for name in ("dev", "staging", "prod", "prod-old")]
-JOB_CLAIMS = {"repository": "shop/pay", "repository_id": "74", "ref": "refs/heads/main", "event_name": "push"}
-SECRET = {"data": {"key": "stored-value"}}
-
-
-@dataclass
-class Company:
-    """A server with the mounts that the module expects, and a working directory with the module."""
-
-    cluster: Cluster
-    node: Node
-    kubernetes: FakeCluster
-    terraform: Terraform
-
-    def write(self, path: str, **fields):
-        return self.cluster.root(self.node, "POST", path, fields)
-
-    def read(self, path: str):
-        return self.cluster.root(self.node, "GET", path).data
-
-    def apply(self, text: str) -> list[tuple[str, str]]:
-        """Apply a teams file, and return the action and the address of each change."""
-        (self.terraform.directory / "teams.yaml").write_text(text)
-        events = map(json.loads, self.terraform.run("apply", "-auto-approve", "-json").splitlines())
-        changes = [event["change"] for event in events if event["type"] == "planned_change"]
-        return [(change["action"], change["resource"]["addr"]) for change in changes]
-
-    def log_in(self, path: str, **fields) -> str:
-        return self.write(f"auth/{path}", **fields).body["auth"]["client_token"]
-
-    def log_in_person(self, name: str) -> str:
-        if name in USERS:
-            return self.log_in(f"userpass/login/{name}", password="correct-horse")
-        return self.log_in("oidc/login", role="people", jwt=sign_jwt(sub=name, groups=name.split(",")))
-
-    def log_in_applications(self) -> dict[str, str]:
-        job = sign_jwt(**JOB_CLAIMS)
-        tokens = {"pay.deploy.prod": self.log_in("github-actions/login", role="pay.deploy.prod", jwt=job)}
-        for role, namespace in (("pay.checkout.dev", "pay-dev"), ("pay.checkout.prod", "pay")):
-            account = self.kubernetes.token(namespace, "checkout", uid=namespace, aud=["vault"])
-            tokens[role] = self.log_in("kubernetes/login", role=role, jwt=account)
-        for role in APPROLES:
-            secret_id = self.write(f"auth/apps/role/{role}/secret-id").data["secret_id"]
-            tokens[role] = self.log_in("apps/login", secret_id=secret_id, **self.read(f"auth/apps/role/{role}/role-id"))
-        return tokens
-
-    def is_allowed(self, token: str, method: str, path: str, body=None) -> bool:
-        headers = {"Content-Type": "application/merge-patch+json"} if method == "PATCH" else {}
-        response = self.node.request(method, path, body, token, headers)
-        assert response.status in {200, 204, 403}, (method, path, response)
-        return response.status != 403
-
-    def try_operations(self, token: str, path: str) -> set[str]:
-        """Store a secret, try every KV operation on it and its folder, and return those that succeed."""
-        self.cluster.root(self.node, "DELETE", f"secret/metadata/{path}")  # copying deleted versions needs more access
-        former = self.write(f"secret/data/{path}", data={"key": "former-value"}).data
-        versions = {"versions": [self.write(f"secret/data/{path}", **SECRET).data["version"]]}
-        source = f"secret/{path}"
-        requests = {
-            "read": ("GET", f"secret/data/{path}"),
-            "read metadata": ("GET", f"secret/metadata/{path}"),
-            "read subkeys": ("GET", f"secret/subkeys/{path}"),
-            "list": ("LIST", f"secret/metadata/{path.rpartition('/')[0]}/"),
-            "undo": ("POST", "sys/undo", {"path": source, "to": former["created_time"]}),
-            "copy": ("POST", "sys/move", {"from": source, "to": f"{source}-{uuid4()}", "copy": True}),
-            "create": ("POST", f"secret/data/{path}-{uuid4()}", SECRET),
-            "update": ("POST", f"secret/data/{path}", SECRET),
-            "patch": ("PATCH", f"secret/data/{path}", SECRET),
-            "write metadata": ("POST", f"secret/metadata/{path}", {"max_versions": 9}),
-            "patch metadata": ("PATCH", f"secret/metadata/{path}", {"max_versions": 9}),
-            "delete": ("DELETE", f"secret/data/{path}"),
-            "delete version": ("POST", f"secret/delete/{path}", versions),
-            "undelete": ("POST", f"secret/undelete/{path}", versions),
-            "destroy": ("POST", f"secret/destroy/{path}", versions),
-            "move": ("POST", "sys/move", {"from": source, "to": f"{source}-{uuid4()}"}),
-            "delete metadata": ("DELETE", f"secret/metadata/{path}"),
-        }
-        return {name for name, request in requests.items() if self.is_allowed(token, *request)}
 
 
 def combine_levels(levels: dict[str, set[str]]) -> dict[str, set[str]]:
     """Return one token's operations by folder. The tools are granted globally, and here they only read and write."""
     tools = {"undo", "copy"} if DELETE in levels.values() else set()
     return {folder: level | tools if level == WRITE else level for folder, level in levels.items()}
-
-
-def sign_jwt(**claims) -> str:
-    now = int(time.time())
-    claims |= {"aud": "strongroom", "iat": now, "exp": now + 600}
-    return jwt.encode({"alg": "RS256"}, claims, signing_key("issuer"))
 
 
 def build_form_rules(choices: Iterable[tuple[str, str]]) -> list[str]:
@@ -165,26 +73,7 @@ def parse_rules(policy: str) -> dict[str, list[str]]:
 
 @pytest.fixture(scope="module")
 def company(tmp_path_factory, offline_environment):
-    directory = shutil.copytree(MODULE, tmp_path_factory.mktemp("teams") / "module")
-    with (
-        running_cluster(tmp_path_factory.mktemp("server"), 1, environment=offline_environment | PATIENT) as cluster,
-        running_cluster_api() as kubernetes,
-    ):
-        node = cluster.leader()
-        provider = {"VAULT_ADDR": node.address, "VAULT_TOKEN": cluster.token, "VAULT_MAX_RETRIES": "0"}
-        company = Company(cluster, node, kubernetes, Terraform.initialize(directory, offline_environment | provider))
-        company.write("sys/mounts/secret", type="kv", options={"version": "2"})
-        for path in ("oidc", "github-actions"):
-            company.write(f"sys/auth/{path}", type="jwt")
-            company.write(f"auth/{path}/config", jwt_validation_pubkeys=[public_pem("issuer")])
-        claims = {"user_claim": "sub", "groups_claim": "groups", "bound_audiences": ["strongroom"]}
-        company.write("auth/oidc/role/people", role_type="jwt", **claims)
-        company.write("sys/auth/kubernetes", type="kubernetes")
-        company.write("auth/kubernetes/config", kubernetes_host=kubernetes.address, token_reviewer_jwt=REVIEWER)
-        company.write("sys/auth/userpass", type="userpass")
-        for name in USERS:
-            company.write(f"auth/userpass/users/{name}", password="correct-horse")
-            company.log_in_person(name)
+    with running_company(tmp_path_factory.mktemp("teams"), offline_environment) as company:
         yield company
 
 
@@ -246,6 +135,51 @@ def test_form_level_of_a_subfolder_replaces_that_of_its_parent(company, wider, n
     levels = {"pay/prod-old": FORM_LEVELS[wider], "pay/prod": FORM_LEVELS[narrower], "pay-eu/prod": set()}
     for folder, expected in combine_levels(levels).items():
         assert company.try_operations(token, f"{folder}/invoices") == expected, folder
+
+
+@pytest.mark.usefixtures("two_teams")
+def test_levels_override_a_wider_rule_of_another_policy(company):
+    company.write("sys/policies/acl/wide", policy=WIDE_POLICY)
+    company.write("auth/oidc/role/wide", token_policies=["wide"], **PEOPLE_ROLE)
+    token = company.log_in("oidc/login", role="wide", jwt=sign_jwt(sub="/pay", groups=["/pay"]))
+    assert "destroy" in company.try_operations(token, "pay-eu/prod/invoices")
+    for folder, expected in combine_levels(PEOPLE["/pay"]).items():
+        assert company.try_operations(token, f"{folder}/invoices") == expected | {"read subkeys"}, folder
+
+    company.write("sys/policies/acl/wide", policy='path "secret/destroy/pay/prod/*" { capabilities = ["update"] }')
+    assert company.try_operations(token, "pay/prod/invoices") == READ | {"destroy"}
+
+
+@pytest.mark.parametrize("level", [name for name in FORM_LEVELS if name != "Deny"])
+def test_form_level_overrides_a_wider_rule(company, level):
+    company.write("sys/policies/acl/form", policy=WIDE_POLICY + build_form_rules([("secret/pay/", level)])[0])
+    token = company.log_in("token/create", policies=["form"])
+    assert company.try_operations(token, "pay/prod/invoices") == FORM_LEVELS[level] | {"read subkeys"}
+
+
+@pytest.mark.usefixtures("two_teams")
+def test_github_role_lists_only_events_that_run_on_a_branch(company):
+    events = company.read("auth/github-actions/role/pay.deploy.prod")["bound_claims"]["event_name"]
+    assert events == ["push", "workflow_dispatch", "schedule"]
+    for event in events:
+        company.log_in(
+            "github-actions/login", role="pay.deploy.prod", jwt=sign_jwt(**JOB_CLAIMS | {"event_name": event})
+        )
+
+
+def test_quoted_branch_is_bound_as_written(company):
+    company.apply(FIRST_TEAM.replace("prod: main", 'prod: "1.10"') + SECOND_TEAM)
+    for branch, status in (("1.10", 200), ("1.1", 400)):
+        body = {"role": "pay.deploy.prod", "jwt": sign_jwt(**JOB_CLAIMS | {"ref": f"refs/heads/{branch}"})}
+        assert company.node.request("POST", "auth/github-actions/login", body).status == status
+
+
+def test_plan_says_how_to_create_the_entity_of_a_new_user(company):
+    company.write("auth/userpass/users/carol", password="correct-horse")
+    (company.terraform.directory / "new-user.yaml").write_text(FIRST_TEAM.replace("ann:", "carol:"))
+    error = company.terraform.run_failing("plan", "-var=file=new-user.yaml")
+    assert 'user["carol"]' in error
+    assert 'Use "Add a person" in the web UI, or have the user log in once' in error
 
 
 @pytest.mark.usefixtures("two_teams")
@@ -322,73 +256,8 @@ def test_last_user_or_group_that_leaves_a_shared_level_loses_access(company):
     assert not any(company.try_operations(token, path) for path, token in tokens.items())
 
 
-@pytest.mark.usefixtures("two_teams")
-def test_imported_external_group_keeps_its_policies(company):
-    group_id = company.write("identity/group", name="support", type="external", policies=["support"]).data["id"]
-    accessor = company.read("sys/auth/oidc")["accessor"]
-    alias = company.write("identity/group-alias", name="/support", mount_accessor=accessor, canonical_id=group_id)
-    text = FIRST_TEAM + SECOND_TEAM + "  support: {groups: {/support: {dev: read}}}"
-    (company.terraform.directory / "teams.yaml").write_text(text)
-    company.terraform.run("import", 'vault_identity_group.sso["/support"]', group_id)
-    company.terraform.run("import", 'vault_identity_group_alias.sso["/support"]', alias.data["id"])
-    company.apply(text)
-    token = company.write("auth/token/lookup", token=company.log_in_person("/support")).data
-    assert set(token["identity_policies"]) == {"support", "team.support.dev.read"}
-
-
 def test_invalid_file_fails_the_plan_of_the_whole_module(company):
     (company.terraform.directory / "invalid.yaml").write_text(FIRST_TEAM.replace("prod: read", "prod: admin"))
     events = company.terraform.record_events("plan", "-var=file=invalid.yaml")
     (error,) = [event["diagnostic"]["detail"] for event in events if event["@level"] == "error"]
     assert 'teams.pay.groups./pay: unknown level "admin"' in error
-
-
-@pytest.fixture(scope="module")
-def declaration(tmp_path_factory, offline_environment):
-    """The part of the module that checks the file. It plans quickly, because it starts no provider."""
-    directory = shutil.copytree(MODULE / "declaration", tmp_path_factory.mktemp("declaration") / "module")
-    return Terraform.initialize(directory, offline_environment)
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "message"),
-    [
-        ("teams:", "team:", 'unknown key "team"'),
-        ("teams:", "mounts: {vk: a}\nteams:", 'unknown key "vk"'),
-        ("teams:", "mounts: {kv: +}\nteams:", 'invalid value "+"'),
-        ("teams:", "mounts: [kv]\nteams:", '"mounts" must be a map'),
-        ("teams:", "teams:\n  empty:", "teams.empty: must be a map"),
-        ("users:", "people:", 'unknown key "people"'),
-        ("engines:", "branches:", 'unknown key "branches"'),
-        ("repository_id: 74, ", "", 'missing key "repository_id"'),
-        ("login: github", "login: gitlab", 'unknown login "gitlab"'),
-        ("database, pki", "transit", 'unknown engine "transit"'),
-        ("prod: read", "prod: [read]", "unknown level"),
-        ("prod: read", "prod: null", 'unknown level "null"'),
-        ("prod: read", "live: read", 'unknown environment "live"'),
-        ("prod: main", "live: main", 'unknown environment "live"'),
-        ("prod: pay}", "live: pay}", 'unknown environment "live"'),
-        ("[dev, prod]", "[live]", 'unknown environment "live"'),
-        ("[dev, prod]", "prod", '"environments" must be a list'),
-        ("ann: {dev: write}", "- ann", '"users" must be a map'),
-        ("ann: {dev: write}", "ann: write", "ann: must map environments to levels"),
-        *[
-            (" pay:", f" {name}:", f"invalid value {name}")
-            for name in map(json.dumps, ("pay*", "+", "pay/dev", "pay.eu", "Pay", "{{x}}", 'a"b', "pay\n", ""))
-        ],
-        ("staging, prod]", "staging, prod, +]", 'invalid value "+"'),
-        ("invoices:", "invoices*:", 'invalid value "invoices*"'),
-        ("account: checkout", "account: '*'", 'invalid value "*"'),
-        ("pay-dev", "pay-*", 'invalid value "pay-*"'),
-        ("prod: main", "prod: 'main,x'", 'invalid value "main,x"'),
-        ("74", "'74,75'", 'invalid value "74,75"'),
-        ("/pay-leads", "/Pay", "differ only in case"),
-        ("teams:", "teams:\n  pay: {}", 'key "pay" is repeated'),
-        ("prod: read", "prod: read, prod: delete", 'key "prod" is repeated'),
-        (" pay:", " no:", 'key "no"'),
-    ],
-)
-def test_mistake_fails_the_plan_with_its_name(declaration, old, new, message):
-    declaration.variables["text"] = FIRST_TEAM.replace(old, new)
-    (error,) = [event["diagnostic"] for event in declaration.record_events("plan") if event["@level"] == "error"]
-    assert message in error["detail"]

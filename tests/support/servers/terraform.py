@@ -65,6 +65,12 @@ class Terraform:
         assert result.returncode == 0, f"terraform {' '.join(arguments)}:\n{_describe_failure(result)}"
         return result.stdout
 
+    def run_failing(self, *arguments: str) -> str:
+        """Run a command that must fail, and return its errors as an operator sees them, on one line."""
+        result = self._execute(arguments)
+        assert result.returncode == 1, result.stdout
+        return " ".join(result.stderr.split())
+
     def record_events(self, *arguments: str) -> list[dict[str, Any]]:
         """Run a command that may fail, and return its JSON events."""
         return [json.loads(line) for line in self._execute((*arguments, "-json")).stdout.splitlines()]

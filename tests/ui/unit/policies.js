@@ -26,10 +26,16 @@ export function builtRulesFollowTheMountsVersion(assertEqual) {
 		"v2/metadata/a/* read list",
 		"v2/delete/a/*",
 		"v2/undelete/a/*",
+		"v2/destroy/a/*",
 	]);
-	assertEqual(build("v2/a", "Read"), ["v2/data/a read", "v2/metadata/a read", "v2/delete/a", "v2/undelete/a"]);
-	assertEqual(build("v2/a", "Read and write").slice(2), ["v2/delete/a", "v2/undelete/a"]);
-	assertEqual(build("v2/a/", "Read, write and delete").slice(4), ["sys/move update", "sys/undo update"]);
+	const overrides = ["v2/delete/a", "v2/undelete/a", "v2/destroy/a"];
+	assertEqual(build("v2/a", "Read"), ["v2/data/a read", "v2/metadata/a read", ...overrides]);
+	assertEqual(build("v2/a", "Read and write").slice(2), overrides);
+	assertEqual(build("v2/a/", "Read, write and delete").slice(4), [
+		"v2/destroy/a/*",
+		"sys/move update",
+		"sys/undo update",
+	]);
 	assertEqual(build("v1/a/", "Read, write and delete"), ["v1/a/* create read update delete list"]);
 	assertEqual(build("v1/a/", "Read"), ["v1/a/* read list"]);
 	assertEqual(build("pki/issue/web", "Read"), ["pki/issue/web update"]);

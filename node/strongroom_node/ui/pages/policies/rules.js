@@ -10,9 +10,9 @@ export const CAPABILITIES = ["create", "read", "update", "patch", "delete", "lis
 export const KV_SECTIONS = ["data", "metadata", "delete", "undelete", "destroy", "subkeys"];
 const KV_ROOTS = [...KV_SECTIONS, "config"];
 
-// Only the most specific rule applies, so each level names every section that any level grants. Otherwise a subfolder
-// would inherit the rest from its parent's level. Unlike deny, an empty list lets another policy grant the same path.
-const READ = { data: ["read"], metadata: ["read", "list"], delete: [], undelete: [] };
+// Only the most specific rule applies, so each level names every section that can change a secret. Otherwise a folder
+// would inherit the rest from a wider rule. Unlike deny, an empty list lets another policy grant the same path.
+const READ = { data: ["read"], metadata: ["read", "list"], delete: [], undelete: [], destroy: [] };
 const WRITE = { ...READ, data: ["create", "read", "update", "patch"] };
 /**
  * The levels of access to key/value secrets: capabilities by section for version 2, and `plain` for version 1. `tools`
