@@ -100,11 +100,18 @@ def test_postgresql_credentials_tutorial_runs_as_printed(tmp_path):
 
 @pytest.mark.interop
 def test_first_week_tutorial_runs_as_printed(tmp_path):
-    environment = configure_terraform(tmp_path) | build_environment("psql", "openssl", debian="postgres")
+    environment = configure_terraform(tmp_path) | build_environment("psql", "openssl", "git", debian="postgres")
     environment["PATH"] = os.pathsep.join([str(find_program("vault", "terraform").parent), environment["PATH"]])
-    environment |= {"CHECKOUT": str(PROJECT), "PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
+    environment |= {"PGUSER": ADMIN, "PGPASSWORD": ADMIN_PASSWORD}
     with running_postgres() as postgres:
-        run_steps(read_steps(TUTORIALS / "first-week.md"), tmp_path, environment, {"5432": postgres.port})
+        *steps, clean_up = read_steps(TUTORIALS / "first-week.md")
+        list_login_methods = Step("env -u VAULT_TOKEN strongroom read sys/internal/ui/mounts\n", "... userpass/ ...")
+        commit = Step("git init -q access\ngit -C access add .\ngit -C access ls-files > committed\n")
+        run_steps([*steps, list_login_methods, commit, clean_up], tmp_path, environment, {"5432": postgres.port})
+    assert "ends with a newline" not in (tmp_path / "transcript.log").read_text()
+    committed = set((tmp_path / "committed").read_text().split())
+    assert {"main.tf", "teams.yaml", ".terraform.lock.hcl"} <= committed
+    assert not [name for name in committed if "tfstate" in name or name.startswith(".terraform/")]
 
 
 def test_first_week_tutorial_starts_an_application_within_ten_commands():
