@@ -92,7 +92,7 @@ export const PROVIDERS = {
 		issuer: "https://token.actions.githubusercontent.com",
 		issuerHelp: "For GitHub Enterprise Server, it is https://HOST/_services/token.",
 		idHelp: "This prints it: gh api repos/OWNER/NAME --jq .id",
-		branchHelp: "Leave it empty to allow every branch and tag.",
+		branchHelp: "Leave it empty to allow every branch and tag. The job of a release runs on a tag.",
 		// A branch is not enough: pull_request_target, issue_comment and workflow_run have the base or default branch as ref.
 		eventClaim: "event_name",
 		trustedEvents: ["push", "workflow_dispatch", "schedule", "release"],
