@@ -1,5 +1,5 @@
 # Two nodes on one PostgreSQL. Generate the seal's key and the first password once, start, and log in:
-#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) > strongroom.env)
+#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' "$(openssl rand -hex 32)" "$(openssl rand -hex 16)" > strongroom.env)
 #   docker compose --env-file strongroom.env -f deploy/compose/postgresql.yml up -d
 #   VAULT_ADDR=http://127.0.0.1:8200 vault login -method=userpass username=admin
 # Change the database's password in both places before you store real secrets.

@@ -1,5 +1,5 @@
 # Three nodes and a load balancer on one machine. Generate the seal's key and the first password once, start, and log in:
-#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) > strongroom.env)
+#   (umask 077; set -C; printf 'SEAL_KEY=%s\nADMIN_PASSWORD=%s\n' "$(openssl rand -hex 32)" "$(openssl rand -hex 16)" > strongroom.env)
 #   docker compose --env-file strongroom.env -f deploy/compose/raft.yml up -d
 #   VAULT_ADDR=http://127.0.0.1:8200 vault login -method=userpass username=admin
 x-secrets: &secrets

@@ -1,6 +1,6 @@
 # Three nodes on one PostgreSQL database, for the hashicorp/vault chart. Their disks hold only local copies.
 #   kubectl create secret generic vault-database --from-literal=url='postgres://vault:PASSWORD@HOST:5432/vault?sslmode=verify-full'
-#   kubectl create secret generic vault-keys --from-literal=seal-key=$(openssl rand -hex 32) --from-literal=admin-password=$(openssl rand -hex 16)
+#   kubectl create secret generic vault-keys --from-literal=seal-key="$(openssl rand -hex 32)" --from-literal=admin-password="$(openssl rand -hex 16)"
 #   helm install vault hashicorp/vault -f values-postgresql.yml
 # Configure TLS and memory as in values-raft.yml.
 global:

@@ -1,6 +1,6 @@
 # Three nodes with Raft storage, for the hashicorp/vault chart:
 #   kubectl create secret generic vault-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
-#   kubectl create secret generic vault-keys --from-literal=seal-key=$(openssl rand -hex 32) --from-literal=admin-password=$(openssl rand -hex 16)
+#   kubectl create secret generic vault-keys --from-literal=seal-key="$(openssl rand -hex 32)" --from-literal=admin-password="$(openssl rand -hex 16)"
 #   helm install vault hashicorp/vault -f values-raft.yml
 # The certificate needs SANs for vault, vault-active, 127.0.0.1 and each pod (vault-0.vault-internal and so on). Do not use
 # *.vault-internal: OpenSSL rejects a wildcard before a single label, so the pods could not join.

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from strongroom_client.decoding import decode_document, decode_value
@@ -27,9 +28,22 @@ _SOURCE_CODE_START: Final = re.compile(r'\s*(\{\s*"|\[\s*[{"]|path\s+"|(ALTER|CR
 _BASE64_HINT: Final = (
     "{reason}. Save text as UTF-8; send other data as base64: base64 -w0 {file} | strongroom ... {key}=-"
 )
+_BASE64_LINE: Final = re.compile(r"(?![\da-fA-F]+$)(?:[A-Za-z\d+/]{64}|[A-Za-z\d+/]{76})", re.ASCII)
+"""`openssl base64` wraps its output after 64 characters, and `base64` after 76."""
+_BASE64_CONTINUATION: Final = re.compile(
+    r"(?:[A-Za-z\d+/]{4}){0,18}(?:[A-Za-z\d+/]{4}|[A-Za-z\d+/]{2}[AEIMQUYcgkosw048]=|[A-Za-z\d+/][AQgw]==)", re.ASCII
+)
+"""One more line. The bits before the padding are zero."""
+_SPLIT_VALUE_MESSAGE: Final = (
+    'the value of "{key}" looks like base64 that the shell split into several arguments. Quote it: {key}="$(...)"'
+)
+_BASE64_FIELD: Final = re.compile(r".+/(encrypt/[^/]+/plaintext|(sign|verify|hmac|hash)(/[^/]+){0,2}/input)")
+"""Matches `PATH/FIELD` for the data of a transit operation. No other field of these routes looks like base64."""
 
 
-def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = False) -> dict[str, Any]:
+def parse_data(
+    arguments: Sequence[str], streams: Streams, *, is_secret: bool = False, api_path: str = ""
+) -> dict[str, Any]:
     r"""Parse `k=v`, `k=@file`, `k=-`, `k=\@text`, `@file.json` and `-` into a dict. A repeated key yields a list.
 
     With `is_secret`, `@file` and `-` may also be `.env`, YAML or PEM.
@@ -37,6 +51,7 @@ def parse_data(arguments: Sequence[str], streams: Streams, *, is_secret: bool = 
     Invisible characters in a value from a file cause a warning on standard error. Raises UsageFailed with Vault's
     wording, which quotes the argument but never a file's contents.
     """
+    _check_split_base64(arguments, streams, api_path)
     data: dict[str, Any] = {}
     stdin_arguments = [argument for argument in arguments if argument == "-" or argument.partition("=")[2] == "-"]
     for argument in filter(None, arguments):  # a script's "$MORE" may expand to an empty string
@@ -56,6 +71,22 @@ def parse_strings(arguments: Sequence[str], streams: Streams) -> dict[str, str]:
         if not isinstance(value, str):
             raise UsageFailed(f'{_PARSE_ERROR}: the value of "{key}" is not a string')
     return data
+
+
+def _check_split_base64(arguments: Sequence[str], streams: Streams, api_path: str) -> None:
+    """Detect an unquoted `key=$(base64 FILE)`, of which only the first line would be the value.
+
+    A padded last line reads as a key with an empty value, which the caller may have meant: `token=... Tag=`. That
+    only causes a warning, unless the route has no such field. Raises UsageFailed otherwise.
+    """
+    for argument, following in pairwise(arguments):
+        key, _, value = argument.partition("=")
+        if not (_BASE64_LINE.fullmatch(value) and _BASE64_CONTINUATION.fullmatch(following)):
+            continue
+        message = _SPLIT_VALUE_MESSAGE.format(key=escape_controls(key))
+        if "=" not in following or _BASE64_FIELD.fullmatch(f"{api_path}/{key}"):
+            raise UsageFailed(f"{_PARSE_ERROR}: {message}")
+        streams.print_stderr(f"WARNING! The data may be incomplete: {message}")
 
 
 def _add_argument(data: dict[str, Any], argument: str, streams: Streams, *, is_secret: bool) -> None:

@@ -1,4 +1,6 @@
+import base64
 import io
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,56 @@ def parse_arguments(*arguments: str, stdin: bytes = b"") -> dict[str, object]:
 
 def test_key_value_pairs_are_parsed_and_repeated_keys_become_lists() -> None:
     assert parse_arguments("a=b", "c=", "d=e=f", "a=2", "", "a=3") == {"a": ["b", "2", "3"], "c": "", "d": "e=f"}
+
+
+def split_base64(length: int, width: int = 76) -> list[str]:
+    return textwrap.wrap(base64.b64encode((b"Card 4111 of Ann, " * 20)[:length]).decode(), width)
+
+
+@pytest.mark.parametrize("width", [64, 76])
+@pytest.mark.parametrize("length", [58, 59, 60, 100, 101, 200])
+@pytest.mark.parametrize(("path", "key"), [("transit/encrypt/orders", "plaintext"), ("a/b/sign/k/sha2-256", "input")])
+def test_split_base64_for_transit_is_rejected_without_showing_it(path: str, key: str, width: int, length: int) -> None:
+    streams = Streams(io.BytesIO(), io.StringIO(), io.StringIO())
+    first, *rest = split_base64(length, width)
+    with pytest.raises(UsageFailed, match=f'Quote it: {key}="') as raised:
+        parse_data([f"{key}={first}", *rest], streams, api_path=path)
+    assert not [line for line in (first, *rest) if line.rstrip("=") in str(raised.value)]
+    quoted = "\n".join([first, *rest])
+    assert parse_data([f"{key}={quoted}"], streams, api_path=path) == {key: quoted}
+
+
+def test_write_sends_no_truncated_plaintext(strongroom, vault: FakeVault) -> None:
+    first, last = split_base64(59)
+    outcome = strongroom("write", "transit/encrypt/orders", f"plaintext={first}", last)
+    assert (outcome.code, vault.requests) == (1, [])
+    assert "Quote it" in outcome.err
+
+
+def test_split_base64_that_is_no_key_value_pair_is_rejected_on_every_path_without_showing_it() -> None:
+    first, *rest = split_base64(200)
+    with pytest.raises(UsageFailed, match='Quote it: file="') as raised:
+        parse_arguments(f"file={first}", *rest)
+    assert rest[0] not in str(raised.value)
+
+
+@pytest.mark.parametrize("path", ["", "secret/app", "secret/encrypted/app"])
+@pytest.mark.parametrize("following", ["Tag=", "KEY=", "options=", "a/b+c/0=", "pw==", split_base64(59)[1]])
+def test_argument_that_may_be_a_key_or_a_last_line_is_accepted_with_a_warning(path: str, following: str) -> None:
+    stderr = io.StringIO()
+    value = split_base64(59)[0]
+    data = parse_data([f"plaintext={value}", following], Streams(io.BytesIO(), io.StringIO(), stderr), api_path=path)
+    assert data == dict([("plaintext", value), following.split("=", 1)])
+    assert stderr.getvalue().startswith('WARNING! The data may be incomplete: the value of "plaintext"')
+    assert following not in stderr.getvalue()
+
+
+@pytest.mark.parametrize(("value", "key"), [("xY" * 32, "context"), ("a1" * 32, "KEY"), ("xY" * 33, "KEY")])
+def test_other_key_with_an_empty_value_may_follow_a_long_value_without_a_warning(value: str, key: str) -> None:
+    stderr = io.StringIO()
+    streams = Streams(io.BytesIO(), io.StringIO(), stderr)
+    data = parse_data([f"plaintext={value}", f"{key}="], streams, api_path="transit/encrypt/orders")
+    assert (data, stderr.getvalue()) == ({"plaintext": value, key: ""}, "")
 
 
 def test_values_are_read_from_files_and_stdin(tmp_path: Path) -> None:
