@@ -2,6 +2,7 @@
 
 import getpass
 import os
+import pwd
 import re
 import shutil
 import subprocess
@@ -13,7 +14,7 @@ from typing import Any
 
 import hvac
 import pytest
-from support.harness.manual import PROJECT, read_steps, run_steps
+from support.harness.manual import PROJECT, Step, find_step, read_steps, run_on_dev_server, run_steps
 from support.servers import debian
 from support.servers.server import BINARY, Server
 
@@ -149,6 +150,54 @@ def test_openssh_accepts_signed_user_and_host_certificates(write: Write, folder:
     assert "ID vault-token-" in accepted
     assert "Permission denied" in host.log_in(write("issue/user", key_type="ec", valid_principals="somebody-else"))
     assert "Host key verification failed" in host.log_in(issued, "h.example.org")
+
+
+def install_ssh_wrapper(directory: Path) -> None:
+    """Write `bin/ssh`, which reaches a piped sshd for every host, and types `tty` into its session.
+
+    The real `ssh` ignores HOME, so the wrapper names the user's key.
+    """
+    sshd = debian.package("sshd")
+    new_key(directory / "host", "ed25519")
+    launcher = ""
+    if IS_ROOT:  # `nobody` cannot log in, so sshd gets a user database of its own
+        shutil.chown(directory / "host", USER)
+        (directory / "passwd").write_text(f"ubuntu:x:{pwd.getpwnam(USER).pw_uid}:65534::/:/bin/sh\n")
+        # Without the group `tty`, sshd gives a terminal to the user's own group, which needs no privilege.
+        (directory / "group").write_text("nogroup:x:65534:\n")
+        mounts = " && ".join(f"mount --bind {directory}/{name} /etc/{name}" for name in ("passwd", "group"))
+        launcher = f"""unshare --mount sh -c '{mounts} && exec "$@"' sh {DROP}"""
+    (directory / "sshd.conf").write_text(
+        f"HostKey {directory}/host\nTrustedUserCAKeys {directory}/trusted.pub\nAuthorizedKeysFile none\n"
+        "StrictModes no\nPasswordAuthentication no\nPidFile none\nPermitUserRC no\n"
+    )
+    libraries = f"env LD_LIBRARY_PATH={sshd.environment.get('LD_LIBRARY_PATH', '')}"
+    (directory / "ssh.conf").write_text(
+        f"ProxyCommand {launcher}{libraries} {sshd.program} -i -e -f {directory}/sshd.conf\n"
+        f"IdentityFile {directory}/.ssh/id_ed25519\nIdentityAgent none\nUserKnownHostsFile {directory}/known\n"
+        "StrictHostKeyChecking accept-new\nBatchMode yes\nRequestTTY force\n"
+    )
+    (directory / "bin").mkdir()
+    (directory / "bin/ssh").write_text(f"#!/bin/sh\necho 'tty; exit' | {SSH} -F {directory}/ssh.conf \"$@\"\n")
+    (directory / "bin/ssh").chmod(0o755)
+
+
+@pytest.mark.integration
+def test_documented_certificates_open_a_terminal(folder: Path) -> None:
+    page = PROJECT / "docs/reference/engines/ssh.md"
+    install_ssh_wrapper(folder)
+    (folder / ".ssh").mkdir()
+    new_key(folder / ".ssh/id_ed25519", "ed25519")
+    user = {} if IS_ROOT else {"ubuntu": USER}
+    steps = [
+        Step("PATH=$PWD/bin:$PATH\n"),
+        find_step(page, "secrets enable").substitute(user),
+        find_step(page, "/public_key").substitute({"/etc/ssh/": ""}),
+        Step("ssh ubuntu@web-1 || true\n", "... Permission denied ...").substitute(user),
+        find_step(page, "strongroom ssh").substitute(user).expect("... /dev/pts/..."),
+        find_step(page, "signed_key").substitute(user).expect("... /dev/pts/..."),
+    ]
+    run_on_dev_server(steps, folder, {"no_proxy": "127.0.0.1"})
 
 
 def test_sshd_accepts_logins_throughout_the_documented_rotation(

@@ -1,7 +1,6 @@
 """The commands of each incident and task page run as printed, and have the effect that the page promises."""
 
 import os
-import shlex
 
 import pytest
 import trustme
@@ -85,9 +84,7 @@ def read_runbook(alert: str) -> list[Step]:
 
 
 def enter_share(step: Step) -> Step:
-    """Run a key holder's step on a terminal, and type the key at its prompt."""
-    typist = "until grep -q hidden terminal.log; do sleep 0.2; done; cat share"
-    return Step(f": > terminal.log\n({typist}) | script -qefc {shlex.quote(step.commands)} terminal.log\n")
+    return step.type_at_prompt(step.commands.strip(), '"$(cat share)"')
 
 
 def test_leaked_secret_is_replaced_and_the_token_revoked(tmp_path):

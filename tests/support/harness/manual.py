@@ -7,6 +7,7 @@ substitutes a placeholder or an external host.
 
 import os
 import re
+import shlex
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -22,6 +23,7 @@ PROJECT = Path(__file__).resolve().parents[3]
 TIMEOUT_SECONDS = 240
 """Reached only if a wait loop of the page never ends."""
 SEPARATOR = "=== end of step ==="
+UNKNOWN_FIELD_WARNING = "ignored these unrecognized parameters"
 PORT = re.compile(r"\b(82[0-3][01]|8250|5432)\b")
 
 
@@ -55,9 +57,30 @@ class Step:
         assert self.output == "...", f"the page shows the output of:\n{self.commands}"
         return replace(self, output=output)
 
+    def match_only(self, *parts: str) -> Self:
+        """Require only these parts of the page's output, whose other parts are sample values such as times."""
+        output = "...".join(["", *parts, ""])
+        assert matches_output(output, self.output), f"the page does not show {parts}"
+        return replace(self, output=output)
+
+    def type_at_prompt(self, command_end: str, *secrets: str) -> Self:
+        """Run one command on a terminal, once for each secret. A secret is a shell word, such as `"$(cat key)"`."""
+        (line,) = re.findall(rf"(?m)^(.*{re.escape(command_end)})(?: +#.*)?$", self.commands)
+        runs = "".join(
+            f": > terminal.log\n(until grep -qE 'hidden|Script done' terminal.log; do sleep 0.2; done; echo {secret}) |"
+            f" script -qefc {shlex.quote(line)} terminal.log\n"
+            for secret in secrets
+        )
+        return replace(self, commands=re.sub(rf"(?m)^{re.escape(line)}(?: +#.*)?\n", lambda _: runs, self.commands))
+
 
 executed_blocks: set[Block] = set()
 """The examples that `run_steps` has run successfully in the current test."""
+
+
+def list_pages() -> list[Path]:
+    """Return the README and the pages of the manual. The runbooks have their own tests in `tests/deploy`."""
+    return [PROJECT / "README.md", *sorted((PROJECT / "docs").rglob("*.md"))]
 
 
 def read_blocks(page: Path) -> list[Block]:
@@ -89,9 +112,10 @@ def read_steps(page: Path, heading: str = "") -> list[Step]:
 
 
 def find_step(page: Path, fragment: str) -> Step:
-    """Return the only `sh` or `console` example of a page whose commands contain the fragment."""
+    """Return the only example of a page whose commands contain the fragment. That of a `python` block is its code."""
     blocks = read_blocks(page)
     steps = [_parse_console(block) for block in blocks if block.language == "console"]
+    steps += [Step(block.text, source=block) for block in blocks if block.language == "python"]
     if any(block.language == "sh" for block in blocks):
         steps += read_steps(page)
     matches = [step for step in steps if fragment in step.commands]
@@ -106,8 +130,8 @@ def _parse_console(block: Block) -> Step:
 
 def run_steps(
     steps: Sequence[Step], directory: Path, environment: Mapping[str, str], ports: Mapping[str, int] | None = None
-) -> None:
-    """Run the steps in one shell, and fail if a command fails or its output differs from the page.
+) -> list[str]:
+    """Run the steps in one shell, and return the output of each. Fail if it differs from the page, or a command fails.
 
     `ports` maps printed ports to those of servers that already run. Every other port is replaced by a free one.
     """
@@ -121,7 +145,9 @@ def run_steps(
     outputs = _run_script(script, directory, clean_environment(directory, environment)).split(SEPARATOR)
     for step, output in zip(steps, outputs[:-1], strict=True):
         assert matches_output(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
+        assert UNKNOWN_FIELD_WARNING not in output or UNKNOWN_FIELD_WARNING in step.output, f"{step.commands}{output}"
     executed_blocks.update(step.source for step in steps if step.source)
+    return outputs[:-1]
 
 
 def run_on_dev_server(
@@ -129,15 +155,21 @@ def run_on_dev_server(
     directory: Path,
     environment: Mapping[str, str] | None = None,
     ports: Mapping[str, int] | None = None,
-) -> None:
+    configuration: Path | None = None,
+) -> list[str]:
     """Run the steps of a reference page, which assumes a running server and a root token.
 
     Both the server and the shell get the variables of `environment`.
     """
-    with running_dev(environment) as server:
+    with running_dev(environment, configuration=configuration) as server:
         path = os.pathsep.join([str(BINARY.parent), os.environ["PATH"]])
         variables = {"PATH": path, **(environment or {}), "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
-        run_steps(steps, directory, variables, ports)
+        return run_steps(steps, directory, variables, ports)
+
+
+def read_printed_field(output: str, name: str) -> str:
+    """Return a field's value in the last table of a step's output that has it."""
+    return re.findall(rf"(?m)^{re.escape(name)} +(\S+)", output)[-1]
 
 
 def drop_progress(output: str) -> str:

@@ -112,7 +112,7 @@ RULES = (
     Rule("pages", ANY, "ui"),
     Rule("replays", ANY, "compat/test_conformance.py"),
     Rule("install", SLOW, "packaging/test_install.py packaging/test_client_package.py packaging/test_plugins.py"),
-    Rule("tutorials", SLOW, "packaging/test_tutorials.py packaging/test_task_pages.py"),
+    Rule("tutorials", SLOW, "examples packaging/test_tutorials.py packaging/test_task_pages.py"),
     Rule("new_cluster", SLOW, "deploy/test_new_cluster.py deploy/test_upgrade.py deploy/test_incidents.py"),
     Rule("package", SLOW, "deploy/test_package.py deploy/test_container.py"),
     Rule("deploy", SLOW, "deploy"),

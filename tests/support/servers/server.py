@@ -100,11 +100,14 @@ def create_offline_environment() -> Iterator[dict[str, str]]:
 
 
 @contextmanager
-def running_dev(environment: Mapping[str, str] | None = None, binary: Path = BINARY) -> Iterator[Server]:
+def running_dev(
+    environment: Mapping[str, str] | None = None, binary: Path = BINARY, configuration: Path | None = None
+) -> Iterator[Server]:
     """Run an unsealed in-memory server with the root token `root` until the block exits."""
+    flags = [f"-config={configuration}"] if configuration else []
     with (
         tempfile.TemporaryDirectory(prefix="strongroom-test-") as folder,
-        _running([f"{binary}", *DEV_ARGUMENTS.split()], Path(folder), environment) as server,
+        _running([f"{binary}", *DEV_ARGUMENTS.split(), *flags], Path(folder), environment) as server,
     ):
         yield server
 
