@@ -29,6 +29,7 @@ from support.servers.hosts.network import running_network
 from support.servers.hosts.shell import list_commands
 from support.servers.server import BINARY
 
+RECOVER_PAGE = PAGE.with_name("recover.md")
 TIMEOUT_SECONDS = 1800
 """A busy machine needs minutes to install the packages."""
 
@@ -155,7 +156,9 @@ def test_haproxy_promtool_and_shellcheck_accept_the_files(tmp_path, flags):
 @pytest.mark.timeout(TIMEOUT_SECONDS)
 def test_recover_page_replaces_one_lost_host_and_then_all():
     install, generate, start, log_in, _, drill = read_steps(PAGE)
-    replace, install_first, recover, install_others, activate, _ = read_steps(PAGE.with_name("recover.md"))
+    (replace,) = read_steps(RECOVER_PAGE, "Replace a node")
+    install_first, recover, install_others = read_steps(RECOVER_PAGE, "All nodes are gone")
+    (activate,) = read_steps(RECOVER_PAGE, "Activate the cluster")
     with running_network() as network:
         workstation = network.boot(WORKSTATION, packages=["haproxy"])
         nodes = [network.boot(name) for name in NODES]

@@ -1,13 +1,28 @@
-"""Every example of the manual is a fenced block that names its language."""
+"""No example of the manual escapes the tests by accident."""
+
+import re
 
 import pytest
-from support.harness.manual import PROJECT, read_blocks
+from support.harness.manual import list_pages, read_blocks
 
 pytestmark = pytest.mark.pinned_table
 
-PAGES = [PROJECT / "README.md", *sorted((PROJECT / "docs").rglob("*.md"))]
+OTHER_LANGUAGES = {"conf", "haproxy", "hcl", "json", "ldif", "nginx", "text", "toml", "yaml"}
+"""Configuration files and output. A block in any of `COMMAND_LANGUAGES` is an example that a test must run."""
+COMMAND_LANGUAGES = {"console", "python", "sh"}
 
 
-def test_no_example_is_indented_instead_of_fenced():
-    indented = [f"{page}:{block.line}" for page in PAGES for block in read_blocks(page) if block.language is None]
-    assert not indented, "Fence these examples and name their language, or no test can run them"
+def test_every_example_is_fenced_and_names_its_language():
+    unlabeled = [
+        f"{page}:{block.line}"
+        for page in list_pages()
+        for block in read_blocks(page)
+        if block.language not in COMMAND_LANGUAGES | OTHER_LANGUAGES
+        and not (block.language == "" and page.parent.name == "design")  # a diagram
+    ]
+    assert not unlabeled, "Fence these blocks and name a known language, or no test can run them"
+
+
+def test_no_command_is_labeled_as_text():
+    blocks = [block for page in list_pages() for block in read_blocks(page) if block.language in {"", "text"}]
+    assert not [f"{block.page}:{block.line}" for block in blocks if re.match(r"\$ |strongroom ", block.text)]

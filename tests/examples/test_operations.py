@@ -1,0 +1,181 @@
+"""The examples of the operations pages run on real nodes with Raft and TLS."""
+
+import pytest
+import trustme
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, find_step, read_steps, run_steps
+
+pytestmark = [pytest.mark.slow, pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+
+PAGES = PROJECT / "docs/operations"
+COMPROMISED_NODE = PROJECT / "docs/troubleshooting/compromised-node.md"
+# A node restarts whenever it exits, as under systemd. `ssh` stands in for the restart of the unit on a host.
+DEFINE_FUNCTIONS = Step("""
+export SSL_CERT_FILE=$PWD/ca.pem VAULT_CACERT=$PWD/ca.pem no_proxy=$no_proxy,127.0.0.2,127.0.0.3 PATH=$PWD/bin:$PATH
+retry() { until "$@" > /dev/null 2>&1; do sleep 0.3; done; }
+configure() {  # name, IP address, more settings
+mkdir "$1"
+cat > "$1.hcl" <<END
+storage "raft" {
+  path    = "$PWD/$1"
+  node_id = "$1"
+}
+listener "tcp" {
+  address         = "$2:8210"
+  cluster_address = "$2:8211"
+  tls_cert_file   = "$PWD/tls.pem"
+  tls_key_file    = "$PWD/tls.pem"
+}
+api_addr     = "https://$2:8210"
+cluster_addr = "https://$2:8211"
+${3-}
+END
+}
+start() {
+  configure "$@"
+  while :; do strongroom server -config="$1.hcl" & echo $! > "$2.pid"; wait $! || true; done >> "$1.log" 2>&1 &
+  retry curl -fsS --cacert ca.pem "https://$2:8210/v1/sys/init"
+}
+mkdir bin
+cat > bin/ssh <<'END'
+#!/bin/bash
+test "${*:2}" = 'systemctl restart strongroom' || exit 1
+file=${1#root@}.pid
+pid=$(cat "$file")
+kill "$pid"
+while test "$(cat "$file")" = "$pid"; do sleep 0.1; done
+echo "$1" >> restarts
+END
+chmod +x bin/ssh
+openssl rand -hex 32 > seal.key
+SEAL=$(printf 'seal "static" {\\n current_key_id = "1"\\n current_key = "file://%s"\\n}' "$PWD/seal.key")
+export VAULT_ADDR=https://127.0.0.1:8210
+print_key() { tr -d '\\r' < "$2" | awk -v key="$1:" '$0 ~ "Key " key && !seen++ { print $NF }'; }
+print_root_token() { awk '/^Initial Root Token/ { print $NF }' transcript.log; }
+""")
+STORE_SECRET = Step("""
+retry strongroom secrets enable -path=secret kv-v2
+strongroom kv put secret/team/db password=s3cret
+""")
+PRINT_SECRET = "until strongroom kv get -field=password secret/team/db 2> /dev/null; do sleep 0.3; done\n"
+REQUIRE_SECRET = Step(PRINT_SECRET, "s3cret")
+
+
+@pytest.fixture(autouse=True)
+def _certificates(tmp_path):
+    ca = trustme.CA()
+    ca.cert_pem.write_to_path(tmp_path / "ca.pem")
+    certificate = ca.issue_cert("127.0.0.1", "127.0.0.2", "127.0.0.3")
+    certificate.private_key_and_cert_chain_pem.write_to_path(tmp_path / "tls.pem")
+
+
+def list_keys(file: str) -> list[str]:
+    """Return shell words for the first three keys that a command has printed to the file."""
+    return [f'"$(print_key {number} {file})"' for number in (1, 2, 3)]
+
+
+def test_shamir_node_is_initialized_rekeyed_twice_and_unsealed_with_the_latest_keys(tmp_path):
+    start = find_step(PAGES / "configure.md", "strongroom server").substitute(
+        {"/etc/strongroom/server.hcl": "one.hcl > one.log 2>&1 &\nretry strongroom read sys/init"}
+    )
+    initialize = find_step(PAGES / "initialize.md", "-key-shares=5").substitute(
+        {"one.example.com:8200": "127.0.0.1:8210"}
+    )
+    rotation = PAGES / "key-rotation.md"
+    save_keys = Step("cp terminal.log keys\n")
+    unseal = find_step(PAGES / "recover.md", "operator unseal").substitute({"two.example.com:8200": "127.0.0.1:8210"})
+    steps = [
+        *(DEFINE_FUNCTIONS, Step("configure one 127.0.0.1\n"), start),
+        initialize.type_at_prompt("operator unseal", *list_keys("transcript.log")),
+        *(Step("export VAULT_TOKEN=$(print_root_token)\n"), STORE_SECRET),
+        find_step(rotation, "operator rotate").expect("... Key Term 2 ..."),
+        find_step(rotation, "rekey -init").type_at_prompt("operator rekey", *list_keys("transcript.log")),
+        save_keys,
+        find_step(COMPROMISED_NODE, "rekey -init").type_at_prompt("operator rekey", *list_keys("keys")),
+        *(save_keys, Step("strongroom operator seal\n")),
+        *(unseal.type_at_prompt(":8210", *list_keys("keys")), REQUIRE_SECRET),
+    ]
+    run_steps(steps, tmp_path, {})
+
+
+def test_cluster_grows_is_verified_restarted_and_shrinks(tmp_path):
+    page = PAGES / "nodes.md"
+    join = find_step(page, "raft join").substitute({"one.example.com:8200": "127.0.0.1:8210"})
+    await_health = Step("""
+until test "$(strongroom operator raft autopilot state -format=json | jq '.FailureTolerance // .failure_tolerance')" = 1; do sleep 1; done
+""")
+    restart = PAGES / "rolling-restart.md"
+    count_restarts = Step("sort restarts\nrm restarts\n", "root@127.0.0.1 root@127.0.0.2 root@127.0.0.3")
+    steps = [
+        *(DEFINE_FUNCTIONS, Step('start one 127.0.0.1 "$SEAL"\n')),
+        find_step(PAGES / "initialize.md", "init -recovery-shares").expect("... Recovery Key 5: ..."),
+        *(Step("export VAULT_TOKEN=$(print_root_token)\n"), STORE_SECRET),
+        *(Step('start two 127.0.0.2 "$SEAL"\nVAULT_ADDR=https://127.0.0.2:8210\n'), join),
+        *(Step('start three 127.0.0.3 "$SEAL"\nVAULT_ADDR=https://127.0.0.3:8210\n'), join),
+        *(Step("VAULT_ADDR=https://127.0.0.1:8210\n"), await_health),
+        find_step(page, "list-peers").expect("... leader true ... follower true ... follower true ..."),
+        find_step(PAGES / "health.md", "operator members").expect("... https://127.0.0.3:8210 ..."),
+        find_step(PAGES / "corruption.md", "raft verify").expect("... match ... match ... match ..."),
+        *(find_step(restart, "-yes -- ssh root@{host} systemctl restart"), count_restarts),
+        *(find_step(restart, "-ignore-blocker"), count_restarts, REQUIRE_SECRET),
+        find_step(page, "set-config"),
+        Step("strongroom operator raft autopilot get-config\n", "... Cleanup Dead Servers true ... Min Quorum 3 ..."),
+        Step("strongroom operator raft autopilot set-config -cleanup-dead-servers=false -min-quorum=0\n"),
+        find_step(page, "remove-peer").substitute({"NODE": "three"}),
+        Step(
+            "until strongroom operator raft list-peers > peers; do sleep 1; done 2> /dev/null; grep -c :8211 peers\n",
+            "2",
+        ),
+    ]
+    run_steps(steps, tmp_path, {})
+
+
+def test_sites_are_relinked_switch_over_and_fail_back_after_a_disaster(tmp_path):
+    page = PAGES / "site-failover.md"
+    link = Step("""
+export EAST=https://127.0.0.1:8210 WEST=https://127.0.0.2:8210
+PRIMARY=$EAST SECONDARY=$WEST
+start east 127.0.0.1 "$SEAL"
+start west 127.0.0.2 "$SEAL"
+strongroom operator init -address=$EAST -recovery-shares=1 -recovery-threshold=1 -format=json > east.json
+strongroom operator init -address=$WEST -recovery-shares=1 -recovery-threshold=1 -format=json > west.json
+export VAULT_TOKEN=$(jq -r .root_token east.json)
+retry strongroom secrets enable -path=secret kv-v2
+VAULT_SECONDARY_TOKEN=$(jq -r .root_token west.json) strongroom replication link -secondary=$WEST -yes west
+""")
+    use_failover_token = Step("""
+root=$VAULT_TOKEN
+VAULT_TOKEN=$(awk '$1 == "token" { print $2 }' transcript.log)
+""")
+    (switchover,) = read_steps(page, "Switchover")
+    switchover = switchover.expect("... No write was lost.")
+    exchange = Step('read EAST WEST <<< "$WEST $EAST"\n')
+    (generate,) = read_steps(page, "Without a token")
+    generate = generate.type_at_prompt(
+        "=$WEST -dr-token", """"$(jq -r '.recovery_keys_b64[0]' west.json)\""""
+    ).substitute(
+        {
+            "=ENCODED_TOKEN": """="$(tr -d '\\r' < terminal.log | awk '$1 == "Encoded" { print $3 }')\"""",
+            "=OTP": """="$(awk '$1 == "OTP" && NF == 2 && !seen++ { print $2 }' transcript.log)" > dr-token""",
+        }
+    )
+    lose_write = Step("""
+kill -STOP "$(cat 127.0.0.2.pid)"
+VAULT_TOKEN=$root strongroom kv put secret/team/lost password=lost
+kill -STOP "$(cat 127.0.0.1.pid)"
+kill -KILL "$(cat 127.0.0.2.pid)"
+retry strongroom replication status -address=$WEST
+prepared=$VAULT_TOKEN
+VAULT_TOKEN=$(cat dr-token)
+""")
+    fenced, report, relink, find_snapshot = read_steps(page, "Failback")
+    steps = [
+        *(DEFINE_FUNCTIONS, link, *read_steps(COMPROMISED_NODE, "With a second site")),
+        *(Step("strongroom kv put secret/team/db password=s3cret\n"), *read_steps(page, "Prepare"), use_failover_token),
+        *(switchover, exchange, switchover, exchange, generate, lose_write, *read_steps(page, "Disaster")),
+        *(Step('VAULT_TOKEN=$prepared\nkill -KILL "$(cat 127.0.0.1.pid)"\nretry strongroom status\n'), fenced),
+        report.expect("... secret/team/lost written ..."),
+        relink.substitute({"/etc/strongroom": "$PWD"}),
+        find_snapshot.expect("... former data is in the snapshot ..."),
+        *(Step("VAULT_ADDR=$WEST VAULT_TOKEN=$root\n"), REQUIRE_SECRET),
+    ]
+    run_steps(steps, tmp_path, {})
