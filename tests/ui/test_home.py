@@ -1,20 +1,49 @@
 """The home page of operators and of users, and the search box."""
 
+from datetime import UTC, datetime, timedelta
+
 from playwright.sync_api import expect
 from support.harness.clients.browser import API, unique
+
+
+def format_days_ago(days):
+    return f"{datetime.now(UTC) - timedelta(days):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def test_short_lived_certificates_cause_a_warning_only_when_their_renewal_is_late(open_tab, api):
+    tenant = api.create_namespace()
+    mount = tenant.mount("pki")
+    tenant.write(f"{mount}/root/generate/internal", common_name="Root", key_type="ec", ttl="120h")
+    tenant.write(f"{mount}/roles/web", allow_any_name=True, key_type="ec", allow_backdating=True)
+    for number in range(260):  # they expire first, and fill more than one page of the inventory
+        tenant.write(f"{mount}/issue/web", common_name=f"new{number}.test", ttl="2h")
+    tenant.write(f"{mount}/issue/web", common_name="late.test", ttl="3h", not_before=format_days_ago(5))
+    tab = open_tab(bypass_csp=True)
+    tab.log_in(api.token, f"?namespace={tenant.namespace}")
+    expect(tab.page.locator(".home-tasks li")).to_have_text(["1 certificate expires within a weeklate.test"])
+    tab.click("1 certificate expires within a week")
+    expect(tab.page.locator("tbody tr").first).to_contain_text("new")
+    expect(tab.page.locator("td .badge")).to_have_count(0)
+    tab.page.get_by_label("Find by name").fill("late.test")
+    expect(tab.page.locator("td .badge.danger")).to_have_count(1)
+    tab.check_accessibility()
+    tab.go(f"{mount}/issuers/?namespace={tenant.namespace}")
+    expect(tab.page.get_by_role("row").filter(has_text="Root")).to_contain_text("in 5 days")
+    expect(tab.page.locator("td .badge time")).to_have_count(0)
 
 
 def test_operator_sees_an_expiring_ca_and_a_user_sees_only_usable_credentials(open_tab, api):
     tenant = unique("tenant")
     api.write(f"sys/namespaces/{tenant}")
     api.write(f"{tenant}/sys/mounts/ca", type="pki")
-    api.write(f"{tenant}/ca/root/generate/internal", common_name="<b>Root", key_type="ec", ttl="120h")
+    old_root = {"key_type": "ec", "ttl": "120h", "not_before_duration": "8760h"}
+    api.write(f"{tenant}/ca/root/generate/internal", common_name="<b>Root", **old_root)
     api.write_many([f"{tenant}/ca/roles/{name}" for name in ("web", "web-admin", "mail")], allow_any_name=True)
     tab = open_tab(bypass_csp=True)
     api.write(f"sys/mounts/{tenant}-ca", type="pki")
-    api.write(f"{tenant}-ca/root/generate/internal", common_name="Issuer", key_type="ec", ttl="120h")
-    api.write(f"{tenant}-ca/roles/web", allow_any_name=True, key_type="ec")
-    api.write(f"{tenant}-ca/issue/web", common_name="leaf", ttl="1m")
+    api.write(f"{tenant}-ca/root/generate/internal", common_name="Issuer", **old_root)
+    api.write(f"{tenant}-ca/roles/web", allow_any_name=True, key_type="ec", allow_backdating=True)
+    api.write(f"{tenant}-ca/issue/web", common_name="leaf", ttl="1h", not_before=format_days_ago(2))
     tab.log_in(api.token, f"?namespace={tenant}")
     expect(tab.page.locator(".home-tasks li")).to_contain_text(["1 certificate expires within a week<b>Root"])
     expect(tab.page.locator("main")).not_to_contain_text("audit device")

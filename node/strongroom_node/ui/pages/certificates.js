@@ -4,7 +4,7 @@ import { catalog } from "../catalog.js";
 import { Empty, Page } from "../components/page.js";
 import { h } from "../render.js";
 import { link } from "../router.js";
-import { DAY_MS } from "./pki/common.js";
+import { DAY_MS } from "./pki/expiry.js";
 import { openInventory } from "./pki/inventory.js";
 
 const PERIOD_DAYS = [7, 30, 90, 365];

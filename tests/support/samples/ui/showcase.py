@@ -1,6 +1,7 @@
 """More data for `make screenshot`, which would make the tests of the whole UI too slow: people, traffic and operations."""
 
 import math
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -91,7 +92,9 @@ def create_showcase(api: API, directory: Path, key_vault: dict[str, str]) -> tup
         developer.send("GET", f"secret/data/{path}")
     api.write("sys/mounts/pki-legacy", type="pki", description="The previous CA")
     api.write("pki-legacy/root/generate/internal", common_name="Example Legacy Root", key_type="ec", ttl="744h")
-    api.write("pki/issue/web", common_name="api.example.com", ttl="120h")
+    issued_at = f"{datetime.now(UTC) - timedelta(days=85):%Y-%m-%dT%H:%M:%SZ}"  # so that its renewal is due
+    api.write("pki/roles/web", **api.read("pki/roles/web") | {"allow_backdating": True})
+    api.write("pki/issue/web", common_name="api.example.com", ttl="120h", not_before=issued_at)
     _create_integrations(api, directory / "plugins", key_vault)
     return administrator, developer
 

@@ -6,14 +6,16 @@ import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { loadSeals, RECOVERY_DRILL } from "../backups/recovery.js";
 import { isClustered } from "../cluster/monitor.js";
+import { DAY_MS, isRenewalDue, URGENT_DAYS } from "../pki/expiry.js";
 import { isHealthShown } from "../problems/monitor.js";
 import { PROBLEMS_PATH } from "../registry.js";
 
-export const CERTIFICATE_DAYS = 7;
 const SCHEDULES = "sys/storage/raft/snapshot-auto/config/";
 const SCHEDULE_STATUS = "sys/storage/raft/snapshot-auto/status/";
 /** Each schedule and PKI mount costs requests whenever the page opens. */
 const ITEMS_MAX = 20;
+const INVENTORY_PAGE_ROWS = 250; // the server parses each certificate
+const INVENTORY_PAGES_MAX = 8;
 
 async function loadBackups(signal) {
 	if (!(await isClustered())) return undefined;
@@ -25,17 +27,32 @@ async function loadBackups(signal) {
 	return { count: keys.length, statuses: statuses.filter(Boolean) };
 }
 
+/** Short-lived certificates that are not due yet can fill the first pages, and must not hide one that is. */
+async function findDueCertificates(mount, signal) {
+	const end = new Date(Date.now() + URGENT_DAYS * DAY_MS).toISOString().replace(/\.\d+/, "");
+	const query = { ends_before: end, unreplaced: true, limit: INVENTORY_PAGE_ROWS };
+	const isDue = ([, certificate]) =>
+		!certificate.revoked && isRenewalDue(certificate.not_before, certificate.not_after, URGENT_DAYS);
+	const entries = [];
+	let after;
+	for (let count = 0; count < INVENTORY_PAGES_MAX; count++) {
+		const inventory = await read(`${mount}inventory`, { ...query, after }, signal, PREVIEW);
+		entries.push(...Object.entries(inventory?.key_info ?? {}).filter(isDue));
+		after = inventory?.after;
+		if (!after) break;
+	}
+	return { entries, hasMore: Boolean(after) };
+}
+
 async function loadMountCertificates(mount, signal) {
-	const end = new Date(Date.now() + CERTIFICATE_DAYS * 86_400_000).toISOString().replace(/\.\d+/, "");
-	const inventory = await read(`${mount}inventory`, { ends_before: end, unreplaced: true }, signal, PREVIEW);
-	const entries = Object.entries(inventory?.key_info ?? {}).filter(([, certificate]) => !certificate.revoked);
+	const { entries, hasMore } = await findDueCertificates(mount, signal);
 	// An expiring issuer is among the problems, but only operators of the root namespace see those.
 	const mayRepeatProblem = entries.length > 0 && isHealthShown() && catalog.can(PROBLEMS_PATH, "read");
 	const issuers = mayRepeatProblem ? (await list(`${mount}issuers`, {}, signal, PREVIEW)).key_info : {};
 	const serials = Object.values(issuers).map((issuer) => issuer.serial_number);
 	return {
 		expiring: entries.filter(([serial]) => !serials.includes(serial)).map(([, certificate]) => certificate),
-		hasMore: Boolean(inventory?.after),
+		hasMore,
 	};
 }
 

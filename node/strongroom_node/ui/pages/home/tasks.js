@@ -3,8 +3,8 @@
 import { Icon } from "../../components/basics.js";
 import { formatNames, pluralize } from "../../format.js";
 import { h } from "../../render.js";
+import { URGENT_DAYS } from "../pki/expiry.js";
 import { findLink } from "../problems/links.js";
-import { CERTIFICATE_DAYS } from "./facts.js";
 import { Panel } from "./panel.js";
 
 function* listApprovalTasks({ requests }) {
@@ -27,7 +27,7 @@ function* listCertificateTasks({ expiring, isPartial }) {
 		title: `${isPartial ? "At least " : ""}${count} within a week`,
 		text: formatNames(expiring.map((certificate) => certificate.common_name || certificate.names[0])),
 		page: "certificates",
-		query: { days: CERTIFICATE_DAYS },
+		query: { days: URGENT_DAYS },
 	};
 }
 

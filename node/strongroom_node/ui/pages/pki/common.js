@@ -8,11 +8,12 @@ import { Time } from "../../components/page.js";
 import { Moment, Value } from "../../components/record.js";
 import { Properties } from "../../components/table.js";
 import { h } from "../../render.js";
+import { isRenewalDue, URGENT_DAYS } from "./expiry.js";
 import { parseCertificate } from "./x509.js";
 
-export const DAY_MS = 86_400_000;
 export const SETUP_STEPS = ["Certificate authority", "Role", "First certificate"];
 const ROLES_MAX = 1000;
+const SOON_DAYS = 30;
 
 /** Return the issuers of a mount, with their parsed certificates. Every token may read them. */
 export async function loadIssuers(mountPath, signal) {
@@ -39,10 +40,10 @@ export async function loadUsableRoles(mountPath, signal) {
 export const formatCertificateName = ({ commonName, names, subject, serial }) =>
 	commonName || names[0] || subject || serial;
 
-/** Draw the time of expiry, in a color that says how soon it is. */
-export function Expiry(time) {
-	const days = (Date.parse(time) - Date.now()) / DAY_MS;
-	return days < 30 ? Badge(days < 7 ? "danger" : "warning", Time(time)) : Time(time);
+/** Draw the time of expiry, in a color that says how urgent a renewal is. */
+export function Expiry(/** @type {string} */ notBefore, /** @type {string} */ notAfter) {
+	if (isRenewalDue(notBefore, notAfter, URGENT_DAYS)) return Badge("danger", Time(notAfter));
+	return isRenewalDue(notBefore, notAfter, SOON_DAYS) ? Badge("warning", Time(notAfter)) : Time(notAfter);
 }
 
 /** Draw a button that saves PEM blocks in one file, which is named after the certificate. */

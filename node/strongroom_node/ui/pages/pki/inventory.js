@@ -61,7 +61,7 @@ const Certificates = (rows, hasMount) =>
 		rows: rows.toSorted((a, b) => Date.parse(a.not_after) - Date.parse(b.not_after)),
 		columns: [
 			{ title: "Certificate", cell: NameCell },
-			{ title: "Expires", cell: (row) => (row.revoked ? Badge("", "Revoked") : Expiry(row.not_after)) },
+			{ title: "Expires", cell: (row) => (row.revoked ? Badge("", "Revoked") : Expiry(row.not_before, row.not_after)) },
 			hasMount && { title: "Mount", cell: (row) => h("code", null, row.mount) },
 			{ title: "Role", cell: (row) => row.role || "–" },
 			{ title: "Requested by", cell: (row) => row.requester || "–" },

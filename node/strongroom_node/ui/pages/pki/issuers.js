@@ -91,7 +91,7 @@ export async function openIssuers({ mount, header, can: canCreate, signal }) {
 		{ title: "Issuer", cell: NameCell },
 		{ title: "Type", cell: (issuer) => (namesIssuer(issuer, issuer) ? "Root" : "Intermediate") },
 		{ title: "Key", cell: ({ hasKey, keyType }) => (hasKey ? keyType : Muted("Not in this mount")) },
-		{ title: "Expires", cell: (issuer) => Expiry(issuer.notAfter) },
+		{ title: "Expires", cell: (issuer) => Expiry(issuer.notBefore, issuer.notAfter) },
 		{ title: "Actions", class: "end", cell: Details },
 	];
 	return () =>
