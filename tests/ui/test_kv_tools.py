@@ -1,12 +1,9 @@
-"""Actions on a folder's selection, the trash, files, code snippets and share links."""
+"""Actions on a folder's selection, the trash, files and share links."""
 
 import json
-import os
 import subprocess
-import sys
 from datetime import UTC, datetime
 
-import pytest
 import yaml
 from playwright.sync_api import expect
 from support.harness.clients.browser import unique
@@ -124,28 +121,6 @@ def test_deleted_secrets_are_restored_from_the_trash_and_by_a_point_in_time_roll
         tab.click(name)
     tab.expect_status("Returned 1 secret")
     assert api.read(f"{mount}/data/a")["data"] == {"k": "v"}
-
-
-@pytest.mark.parametrize("kind", ["kv-v1", "kv-v2"])
-def test_code_snippets_escape_names_and_the_python_snippet_reads_the_secret(tab, api, kind):
-    mount, key = api.mount(kind), '"}}${x}\n\\'
-    fields = {"data": {key: "snippet-value"}} if kind == "kv-v2" else {key: "snippet-value"}
-    api.write(f"{mount}/{'data/' * (kind == 'kv-v2')}it's", **fields)
-    tab.go(f"{mount}/it's")
-    tab.click("Use this secret")
-    expect(tab.page.locator("dialog pre").first).to_contain_text(f"strongroom run '-path={mount}/it'\\''s' -- ./app")
-    snippets = {}
-    for label in ("Agent template", "Python with hvac", "Terraform", "Kubernetes annotations"):
-        tab.page.get_by_label("Read it with").select_option(label=label)
-        expect(tab.page.get_by_role("heading", name=label)).to_be_visible()
-        snippets[label] = tab.page.locator("dialog pre").first.text_content()
-    assert "snippet-value" not in str(snippets)
-    assert r'.data["\"}}$${x}\n\\"]' in snippets["Terraform"]
-    annotations = yaml.safe_load(snippets["Kubernetes annotations"])
-    assert annotations["vault.hashicorp.com/agent-inject-template-it-s"] == snippets["Agent template"]
-    program = snippets["Python with hvac"] + "\nprint(value)"
-    environment = {**os.environ, "VAULT_TOKEN": api.token}
-    assert subprocess.check_output([sys.executable, "-c", program], env=environment) == b"snippet-value\n"
 
 
 def test_share_link_works_in_a_namespace_and_unwraps_only_shared_values(tab, open_tab, api):

@@ -2,7 +2,8 @@
 //
 // A request is what `api.send` takes, plus: `secrets`, the names of the body's secret fields; `cli`, the arguments of
 // a more specific command than read, write, list or delete; `data`, the fields for that command, if they differ from
-// the body; `capabilities`, if the method does not imply them; `sudo`; and `snippet`, code that replaces the commands.
+// the body; `capabilities`, if the method does not imply them; `sudo`; `snippet`, code that replaces the commands;
+// and a `warning` about that code.
 // The last word of `cli` is never taken for a flag, unless `operands` lists the positional arguments separately.
 
 import { formatURL } from "./api.js";

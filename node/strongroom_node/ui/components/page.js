@@ -129,6 +129,7 @@ export function openCopyAs(candidates, title = "Copy as") {
 					},
 					Options(requests.map(({ label }, number) => [String(number), label])),
 				),
+			requests[index].warning && Notice("warning", requests[index].warning),
 			requests[index].snippet
 				? Block(requests[index].label, requests[index].snippet)
 				: [

@@ -4,8 +4,11 @@ import { quoteJSON } from "../../copy_as.js";
 
 export { quoteShell } from "../../copy_as.js";
 
-/** Quote an HCL string. Its escapes are those of JSON, but it also interpolates. */
-export const quoteHCL = (/** @type {string} */ text) => quoteJSON(text).replaceAll("${", () => "\\u0024{");
+/** Quote an HCL string. Its escapes are those of JSON, but it also interpolates, and Terraform has `%{` directives. */
+export const quoteHCL = (/** @type {string} */ text) =>
+	quoteJSON(text)
+		.replaceAll("${", () => "\\u0024{")
+		.replaceAll("%{", "\\u0025{");
 
 // Unquoted, YAML 1.1 reads these words as booleans or null, and text that starts with a digit as a number or date.
 const YAML_KEYWORD = /^(y|n|yes|no|on|off|true|false|null)$/i;

@@ -62,7 +62,7 @@ export async function openSecret({ query }, secret) {
 	const name = secret.name.split("/").at(-1);
 	const snippets =
 		isLatest && shown?.data
-			? buildSnippets({ secret, keys: Object.keys(shown.data), origin: location.origin, namespace: currentNamespace() })
+			? buildSnippets({ secret, data: shown.data, origin: location.origin, namespace: currentNamespace() })
 			: [];
 	const actions = [
 		shown?.data &&

@@ -25,6 +25,9 @@ const NEEDS_DOUBLE_QUOTES = /'|\\\\|\\$/;
 // `docker run --env-file` ignores quotes, and would take such a line for another variable. PEM's padding is exempt.
 const INNER_ASSIGNMENT = /\n[^\S\n]*[A-Za-z_]\w*=(?!=?\n-----END )/;
 
+/** Return whether a shell evaluates the value of this variable, however it is quoted. */
+export const isEvaluatedName = (/** @type {string} */ name) => EVALUATED_NAME.test(name);
+
 /** Return whether a line assigns a variable. */
 export const isAssignment = (/** @type {string} */ line) => ASSIGNMENT.test(line);
 
@@ -132,7 +135,7 @@ export function formatDotenv(data) {
 		const text = formatVariable(value);
 		// A shell would run such a line as a command.
 		if (!VARIABLE_NAME.test(key)) throw new Error(`The key “${key}” is not a valid name for an environment variable.`);
-		if (EVALUATED_NAME.test(key) || (EXPANDED_NAMES.includes(key) && /[$`]/.test(text)))
+		if (isEvaluatedName(key) || (EXPANDED_NAMES.includes(key) && /[$`]/.test(text)))
 			throw new Error(`A shell would evaluate the value of ${key}.`);
 		if (text.includes("\0")) throw new Error(`The value of ${key} has a NUL character, which no variable can hold.`);
 		return `${key}=${quoteValue(text)}\n`;
