@@ -86,11 +86,65 @@ def test_key_is_copied_between_environments_without_changing_the_other_keys(open
         user.click("Compare")
         user.tab.expect_text(MARKUP)
         assert "staging-value" not in user.page.content()
-        user.click(f"Copy here: {MARKUP} of db to prod")
+        user.click(f"Copy {MARKUP} of db to prod")
         user.click("Copy")
     user.tab.expect_status("Saved version 2")
     assert f'{{{others},"{MARKUP}":"staging-value"}}' in send("GET")
     expect(user.page.get_by_role("row").filter(has_text=MARKUP)).to_contain_text("Different")
+
+
+def test_missing_keys_get_typed_and_generated_values_without_a_copy_of_production(open_user, job_api):
+    mount = job_api.mount("kv-v2")
+    job_api.write(f"{mount}/data/prod/db", data={"password": "prod-value", "port": 5432, "token": "prod-value"})
+    job_api.write(f"{mount}/data/dev/other", data={"a": "1"})
+    user = open_user(create_author(job_api, mount), bypass_csp=True)
+    dialog = user.page.get_by_role("dialog")
+    with user.clicking_at_most(4):
+        open_mount(user, mount)
+        user.click("Compare")
+        user.tab.expect_text("4 missing somewhere")
+        user.tab.check_accessibility()
+        user.click("Add password of db to dev")
+        expect(dialog.get_by_label("Value", exact=True)).to_be_focused()
+        user.page.keyboard.type("pa$$ word#1")
+        user.tab.check_accessibility()
+        user.click("Add")
+    user.tab.expect_text("3 missing somewhere")
+
+    user.click("Add port of db to dev")
+    dialog.get_by_label("Value", exact=True).fill("five")
+    user.click("Add")
+    expect(dialog).to_contain_text("must be valid JSON")
+    dialog.get_by_label("Value", exact=True).fill("5433")
+    user.click("Add")
+    user.tab.expect_text("2 missing somewhere")
+
+    user.click("Add token of db to dev")
+    user.click("Generate")
+    user.click("Add")
+    user.tab.expect_text("1 missing somewhere")
+    data = job_api.read(f"{mount}/data/dev/db")["data"]
+    assert len(data.pop("token")) == 32
+    assert data == {"password": "pa$$ word#1", "port": 5433}
+    assert "prod-value" not in user.page.content()
+
+
+def test_typed_value_does_not_overwrite_a_concurrent_change(open_user, job_api):
+    mount = job_api.mount("kv-v2")
+    job_api.write(f"{mount}/data/prod", data={"a": "1", "b": "2"})
+    job_api.write(f"{mount}/data/dev", data={"a": "1"})
+    user = open_user(create_author(job_api, mount))
+    user.tab.allow("status of 400")
+    user.tab.go(f"{mount}/?view=compare")
+    job_api.write(f"{mount}/data/dev", data={"b": "earlier"})
+    user.click("Add b to dev")
+    dialog = user.page.get_by_role("dialog")
+    expect(dialog).to_contain_text("The key was added in the meantime")
+    job_api.write(f"{mount}/data/dev", data={"b": "later"})
+    dialog.get_by_label("Value", exact=True).fill("typed")
+    user.click("Add")
+    expect(dialog).to_contain_text("Not saved")
+    assert job_api.read(f"{mount}/data/dev")["data"] == {"b": "later"}
 
 
 def test_share_link_reveals_a_secret_once_without_a_login(open_user, job_api):

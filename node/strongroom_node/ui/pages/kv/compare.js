@@ -1,9 +1,7 @@
-// Compare the entries of a folder, such as dev/, staging/ and prod/, key by key, and copy a key from one to another.
+// Compare the entries of a folder, such as dev/, staging/ and prod/, key by key, and fill in what one of them lacks.
 
 import { list, loadCapabilities } from "../../api.js";
-import { Badge, Button, Field, Muted, Notice, Options } from "../../components/basics.js";
-import { confirmAction } from "../../components/dialog.js";
-import { SecretDiff } from "../../components/diff.js";
+import { Badge, Button, Muted, Notice } from "../../components/basics.js";
 import { Empty, Page, Placeholder } from "../../components/page.js";
 import { isRevealed, maskAll, toggleRevealed } from "../../components/secret_value.js";
 import { reportErrors } from "../../components/status.js";
@@ -11,15 +9,15 @@ import { Table } from "../../components/table.js";
 import { formatValue, pluralize } from "../../format.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
-import { compareColumns, findStage, loadColumn } from "./comparison.js";
+import { addValue, copyValue } from "./compare_actions.js";
+import { compareColumns, findStage, formatName, loadColumn } from "./comparison.js";
 import { describeFolderHeader, loadFolderCapabilities } from "./folder.js";
-import { buildList, buildRead, isConflict, loadPermissions, locate, readSecret, saveSecret } from "./store.js";
+import { buildList, buildRead, locate } from "./store.js";
 
 const CHOICES_MAX = 50;
 const COLUMNS_MAX = 5; // what fits beside the keys
 const BADGES = { missing: ["warning", "Missing"], different: ["", "Different"], equal: ["", "Equal"] };
 
-const formatName = ({ name }) => name.replace(/\/$/, "");
 const locateCell = ({ entry }, name) => locate(entry.mount, entry.path + name);
 
 export async function openCompare(_page, folder) {
@@ -159,21 +157,21 @@ function Cell(state, row, cell) {
 	const { column, variant } = cell;
 	const secret = locateCell(column, row.name);
 	const sources = row.cells.filter((other) => other.state === "present" && other.variant !== variant);
-	const canCopy =
+	const canWrite =
 		sources.length > 0 && state.result.can(secret.api.data, "read", column.secrets.has(row.name) ? "update" : "create");
-	const label = `Copy ${row.key}${row.name && ` of ${row.name}`} to ${formatName(column)}`;
-	const onclick = reportErrors(() => confirmCopy(state, row, cell, sources));
-	if (cell.state === "missing")
-		return h(
-			"div",
-			{ class: "kv-cell" },
-			canCopy
-				? Button(
-						{ kind: "kv-missing", icon: "plus", "aria-label": `Copy here: ${label.slice(5)}`, onclick },
-						"Copy here",
-					)
-				: Badge("warning", "Missing"),
-		);
+	const location = `${row.key}${row.name && ` of ${row.name}`} to ${formatName(column)}`;
+	const change = (action) =>
+		reportErrors(async () => {
+			if (!(await action({ secret, row, target: cell, sources }))) return;
+			state.loading.delete(column.name);
+			await refresh(state);
+		});
+	const copyButton =
+		canWrite && Button({ kind: "quiet", icon: "swap", label: `Copy ${location}`, onclick: change(copyValue) });
+	if (cell.state === "missing") {
+		const add = { kind: "kv-missing", icon: "plus", "aria-label": `Add ${location}`, onclick: change(addValue) };
+		return h("div", { class: "kv-cell" }, canWrite ? Button(add, "Add") : Badge("warning", "Missing"), copyButton);
+	}
 	return h(
 		"div",
 		{ class: "kv-cell" },
@@ -189,43 +187,6 @@ function Cell(state, row, cell) {
 		isRevealed(state)
 			? h("pre", { translate: "no" }, formatValue(cell.value))
 			: h("span", { class: "mask", role: "img", "aria-label": "Hidden" }, "••••••"),
-		canCopy && Button({ kind: "quiet", icon: "swap", label, onclick }),
+		copyButton,
 	);
-}
-
-async function confirmCopy(state, { name, key, cells }, target, sources) {
-	const secret = locateCell(target.column, name);
-	// The other keys come from this read, and the write is checked against it.
-	const [may, before] = await Promise.all([loadPermissions(secret), readSecret(secret)]);
-	let source = sources.findLast((cell) => cells.indexOf(cell) < cells.indexOf(target)) ?? sources[0];
-	const buildData = () => ({ ...before?.data, [key]: source.value });
-	const onchange = (event) => (source = sources.find(({ column }) => column.name === event.target.value));
-	const text = () => [
-		Field(
-			{ id: "copy-source", label: "From", tag: "select", value: source.column.name, onchange },
-			Options(sources.map(({ column }) => [column.name, formatName(column)])),
-		),
-		h("p", null, before ? "This changes " : "This creates ", h("code", null, secret.path), "."),
-		before?.data === null &&
-			Notice("warning", "Its latest version is deleted. The new version will have only this key."),
-		SecretDiff(before?.data ?? {}, buildData()),
-	];
-	const run = () =>
-		saveSecret(secret, may, before, buildData(), before ? before.metadata?.version : 0).catch((error) => {
-			throw isConflict(error)
-				? new Error(`Not saved: ${secret.name} was changed in the meantime. Cancel, and copy again.`)
-				: error;
-		});
-	if (
-		!(await confirmAction({
-			title: `Copy ${key} to ${formatName(target.column)}`,
-			text,
-			action: "Copy",
-			kind: "primary",
-			run,
-		}))
-	)
-		return;
-	state.loading.delete(target.column.name);
-	await refresh(state);
 }

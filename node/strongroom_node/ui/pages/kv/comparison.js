@@ -15,6 +15,8 @@ const STAGES = [
 	"prod|production|prd|live",
 ].map((words) => new RegExp(`(^|[-_.])(${words})($|[-_./\\d])`, "i"));
 
+export const formatName = (/** @type {Column} */ { name }) => name.replace(/\/$/, "");
+
 /** Return the position of an environment's name on the way to production, or -1 for any other name. */
 export const findStage = (/** @type {string} */ name) => STAGES.findIndex((pattern) => pattern.test(name));
 

@@ -31,8 +31,8 @@ export const createDataState = (/** @type {object} */ data) => ({
 	isEdited: false,
 });
 
-// An untouched value keeps its type and its exact bytes. An edited number, list or object must remain valid JSON.
-function readValue({ key, original, text }) {
+/** Return a row's value. If untouched, it keeps its exact bytes. An edited number, list or object must remain JSON. */
+export function readValue({ key, original, text }) {
 	if (text === formatValue(original)) return original;
 	if (typeof original === "string") return text;
 	try {
@@ -127,7 +127,7 @@ function importPaste(state, row, event) {
 	importText(state, text, "the clipboard");
 }
 
-function generateRandomText() {
+export function generateRandomText() {
 	const bytes = crypto.getRandomValues(new Uint8Array(RANDOM_BYTES));
 	return btoa(String.fromCharCode(...bytes))
 		.replaceAll("+", "-")
