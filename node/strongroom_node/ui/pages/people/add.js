@@ -21,6 +21,7 @@ import {
 	readGroups,
 } from "./directory.js";
 import { findPasswordPolicy, formatPasswordRule } from "./password_policy.js";
+import { MembershipWarning } from "./team_names.js";
 
 const LOOKUP = "identity/lookup/entity";
 export const ADD_PATHS = ["identity/entity", "identity/entity-alias", LOOKUP];
@@ -84,6 +85,7 @@ export async function openAddPerson(page) {
 				TextField(state, "name", "Name", { required: true, placeholder: "Ann Lee" }),
 				LoginFields(state, mounts, isExisting()),
 				groups.view(),
+				MembershipWarning(groups.values),
 				policies.view(),
 				PolicyEffect("This person will have these policies:", listPolicies(describe(), state.inherited.groups)),
 				!state.inherited.isComplete && UnreadableGroups(),

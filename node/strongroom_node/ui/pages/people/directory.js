@@ -138,9 +138,9 @@ export const MEMBERSHIPS = {
 export const isSetByAuthMethod = (id) => Boolean(getChoices(MEMBERSHIPS).find(id)?.detail);
 
 /**
- * Read groups, and those that their field `relation` leads to. `isComplete` is false if the token may not read one.
+ * Read groups, and any that their field `relation` leads to. `isComplete` is false if the token may not read one.
  * @param {string[]} ids
- * @param {"parent_group_ids" | "member_group_ids"} relation
+ * @param {"parent_group_ids" | "member_group_ids"} [relation]
  */
 export async function readGroups(ids, relation) {
 	const groups = [];

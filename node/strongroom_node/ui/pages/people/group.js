@@ -13,6 +13,7 @@ import { h } from "../../render.js";
 import { link, navigate, reload } from "../../router.js";
 import { AllOperations, createFilteredTable, PersonLink, PolicyEffect, UnreadableGroups } from "./common.js";
 import { changeMembers, collectPolicies, compare, GROUP, PEOPLE, readGroups, subtract } from "./directory.js";
+import { GroupWarning, isManagedGroup } from "./team_names.js";
 
 export async function openGroup({ path, signal }) {
 	const [group, can] = await Promise.all([read(path, {}, signal), loadCapabilities([path]), getChoices(PEOPLE).loaded]);
@@ -45,6 +46,7 @@ export async function openGroup({ path, signal }) {
 					can(path, "update") && Button({ icon: "edit", href: link(path, { view: "edit" }) }, "Edit"),
 				],
 			},
+			GroupWarning(group),
 			Properties([
 				["Policies", References(POLICIES, group.policies)],
 				inherited.length > 0 && ["Inherited policies", References(POLICIES, inherited)],
@@ -77,7 +79,14 @@ async function addMembers(group, Effect) {
 	});
 	const isDone = await confirmAction({
 		title: `Add members to ${group.name}`,
-		text: () => h("div", { class: "people-dialog" }, picker.view(), Effect("All their tokens get these policies:")),
+		text: () =>
+			h(
+				"div",
+				{ class: "people-dialog" },
+				GroupWarning(group),
+				picker.view(),
+				Effect("All their tokens get these policies:"),
+			),
 		action: "Add",
 		kind: "primary",
 		run: () => changeMembers(group.id, { added: picker.values }),
@@ -91,6 +100,7 @@ async function removeMember(group, { id, title }, Effect) {
 	const isDone = await confirmAction({
 		title: `Remove ${title} from ${group.name}?`,
 		text: () => [
+			group.type !== "external" && GroupWarning(group),
 			Effect("Their tokens lose these policies, unless they also have them in another way:"),
 			group.type === "external" &&
 				h("p", null, "Remove them at the provider too, or their next login adds them again."),
@@ -108,7 +118,10 @@ async function deleteGroup(group) {
 	const subgroups = pluralize(group.member_group_ids?.length ?? 0, "subgroup");
 	const isDone = await confirmAction({
 		title: `Delete ${group.name}?`,
-		text: `Its ${members} and ${subgroups} lose its policies, and its MFA enforcements no longer apply to them.`,
+		text: [
+			`Its ${members} and ${subgroups} lose its policies, and its MFA enforcements no longer apply to them.`,
+			isManagedGroup(group) && " Terraform manages this group, and creates it again unless you edit the teams file.",
+		],
 		action: "Delete",
 		name: group.name,
 		run: () => remove(GROUP + group.id),

@@ -13,6 +13,7 @@ import { link, navigate } from "../../router.js";
 import { requireUnchanged } from "../../undo.js";
 import { PolicyEffect } from "./common.js";
 import { GROUP, PEOPLE, subtract } from "./directory.js";
+import { GroupWarning } from "./team_names.js";
 
 const ALIAS = "identity/group-alias";
 const LOOKUP = "identity/lookup/group";
@@ -63,6 +64,7 @@ export async function openGroupEditor(page) {
 						],
 				requests: () => [{ method: "POST", path, body: buildBody() }],
 			},
+			GroupWarning(group),
 			JobForm(
 				{
 					state,

@@ -26,6 +26,7 @@ import {
 	subtract,
 } from "./directory.js";
 import { createPasswordForm } from "./password_form.js";
+import { MembershipWarning } from "./team_names.js";
 
 export const OWNERS = "sys/leases/owners/";
 
@@ -78,6 +79,7 @@ export function editPerson(entity, membership) {
 					help: isRenamed && "Policies with the template identity.entity.name will match other paths.",
 				}),
 				groups.view(),
+				MembershipWarning([...new Set(groups.values).symmetricDifference(new Set(entity.direct_group_ids))]),
 				policies.view(),
 				PolicyEffect("All their tokens gain:", subtract(after, before)),
 				PolicyEffect("All their tokens lose:", subtract(before, after)),

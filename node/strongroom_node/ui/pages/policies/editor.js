@@ -9,6 +9,7 @@ import { Page, WhyDenied } from "../../components/page.js";
 import { runJob } from "../../jobs.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
+import { PolicyWarning } from "../people/team_names.js";
 import { createBuilder } from "./builder.js";
 import { createPolicyCompleter } from "./completion.js";
 import { loadImpact, TRY_PATH } from "./impact.js";
@@ -85,6 +86,7 @@ export async function openEditor(page, existing) {
 	return () =>
 		Page(
 			{ title, crumbs: buildCrumbs(existing), requests },
+			PolicyWarning(existing, before),
 			h(
 				"div",
 				{ class: "policy-editor" },

@@ -10,6 +10,7 @@ import { Empty, Page, Section } from "../../components/page.js";
 import { copyText, reportErrors } from "../../components/status.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
+import { PolicyWarning } from "../people/team_names.js";
 import { isAvailable } from "../registry.js";
 import { openEditor, Warnings } from "./editor.js";
 import { HOLDERS, openHolders } from "./holders.js";
@@ -43,7 +44,7 @@ async function openPolicy({ signal }, name) {
 		name !== "root" &&
 		can(path, "update") &&
 		Button({ kind: "primary", icon: "edit", href: link(path, { view: "edit" }) }, label);
-	const onclick = reportErrors(() => confirmDeletion(name, can(path, "update"), signal));
+	const onclick = reportErrors(() => confirmDeletion(name, text, can(path, "update"), signal));
 	const actions = text !== null && [
 		!["root", "default"].includes(name) &&
 			can(path, "delete") &&
@@ -69,6 +70,7 @@ async function openPolicy({ signal }, name) {
 			{ title: name, crumbs: buildCrumbs(name), actions, requests },
 			text === null && Empty({ icon: "shield", title: "No such policy", action: Edit("Create") }),
 			name === "root" && Notice("info", "The root policy allows everything, and cannot be changed."),
+			PolicyWarning(name, text),
 			text && Rules(text, warnings),
 			holders(),
 		);
@@ -86,12 +88,16 @@ function Rules(text, warnings) {
 	);
 }
 
-async function confirmDeletion(name, isReversible, signal) {
+async function confirmDeletion(name, text, isReversible, signal) {
 	const impact = await loadImpact(name, "", signal);
 	if (signal.aborted) return; // another namespace may be open, with a policy of the same name
 	const isDeleted = await confirmAction({
 		title: `Delete ${name}?`,
-		text: [h("p", null, "Tokens with this policy immediately lose what it grants."), impact()],
+		text: [
+			PolicyWarning(name, text),
+			h("p", null, "Tokens with this policy immediately lose what it grants."),
+			impact(),
+		],
 		action: "Delete",
 		name: isReversible ? null : name,
 		run: () => deletePolicy(name, isReversible),
