@@ -1,6 +1,7 @@
 """The pages that need real clusters: unseal, cluster, backups and the audit logs of several nodes."""
 
 import re
+from urllib.parse import urlsplit
 
 import pytest
 from playwright.sync_api import expect
@@ -113,8 +114,8 @@ def test_cluster_page_shows_a_failover_with_postgresql(open_tab, tmp_path):
     with running_postgres() as database, running_database_cluster(tmp_path, database.url, extra="ui = true") as nodes:
         api = API(nodes.leader().address, nodes.token)
         nodes.wait(lambda: len(api.read("sys/ha-status")["nodes"]) == len(nodes.nodes), "all nodes are listed")
-        node_ids = [node["node_id"] for node in api.read("sys/ha-status")["nodes"]]
-        summary = f"Safe to stop now, one at a time: {', '.join(node_ids)}"
+        hosts = [urlsplit(node["api_address"]).netloc for node in api.read("sys/ha-status")["nodes"]]
+        summary = f"Safe to stop now, one at a time: {', '.join(hosts)}"
         tab, _ = watch_failover(open_tab, nodes, summary)
         expect(tab.page.get_by_role("cell", name=HEALTHY)).to_have_count(2)
         tab.expect_text(summary)

@@ -3,6 +3,7 @@
 
 import { send } from "../api.js";
 import { formatSpan, formatTime } from "../format.js";
+import { formatNode, formatNodesIn } from "../node_names.js";
 import { h } from "../render.js";
 import { Icon } from "./basics.js";
 
@@ -56,9 +57,9 @@ function Entry(problem, PageLink) {
 		h(
 			"div",
 			null,
-			node && [h("span", { class: "chip" }, `Node ${node}`), " "],
+			node && [h("span", { class: "chip", title: node }, `Node ${formatNode(node)}`), " "],
 			mount && [h("code", { class: "chip" }, mount), " "],
-			h("strong", null, summary),
+			h("strong", null, formatNodesIn(summary)),
 			h("p", null, remedy),
 			h(
 				"div",

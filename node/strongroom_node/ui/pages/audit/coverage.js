@@ -1,6 +1,7 @@
 // The periods that a search of the audit log did not cover.
 
 import { formatTime } from "../../format.js";
+import { formatNode } from "../../node_names.js";
 
 function describePeriod(from, to) {
 	if (from && to) return `${formatTime(from)} to ${formatTime(to)}`;
@@ -10,4 +11,4 @@ function describePeriod(from, to) {
 
 /** Return the warning for a row of a response's `uncovered` field. */
 export const describeUncovered = ({ node_id: id, from, to, reason }) =>
-	`The audit log${id ? ` of ${id}` : ""} does not cover ${describePeriod(from, to)}: ${reason}.`;
+	`The audit log${id ? ` of ${formatNode(id)}` : ""} does not cover ${describePeriod(from, to)}: ${reason}.`;

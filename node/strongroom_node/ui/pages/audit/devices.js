@@ -7,6 +7,7 @@ import { Empty, Page } from "../../components/page.js";
 import { ProblemList } from "../../components/problems.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
+import { cacheNodeNames, formatNode } from "../../node_names.js";
 import { h } from "../../render.js";
 import { reload } from "../../router.js";
 import { isClustered } from "../cluster/monitor.js";
@@ -25,7 +26,7 @@ const formatTarget = ({ options }) =>
 	options.file_path ?? options.path ?? options.address ?? URL.parse(options.uri)?.origin ?? options.facility ?? "";
 
 function Delivery(device, nodeIDs) {
-	const Line = ({ node, tone, text }) => h("li", null, node && h("span", null, node), Badge(tone, text));
+	const Line = ({ node, tone, text }) => h("li", null, node && h("span", null, formatNode(node)), Badge(tone, text));
 	return h("ul", { class: "audit-delivery" }, describeDelivery(getName(device), nodeIDs, getHealth()).map(Line));
 }
 
@@ -33,6 +34,7 @@ function Delivery(device, nodeIDs) {
 async function loadNodeIDs(can, signal) {
 	if (!can(MEMBERS, "read") || !(await isClustered())) return [];
 	const status = await read(MEMBERS, {}, signal, PREVIEW).catch(() => null);
+	if (status) cacheNodeNames(status.nodes);
 	return status?.nodes.flatMap((node) => node.node_id ?? []) ?? [];
 }
 

@@ -6,6 +6,7 @@ import { downloadCSV } from "../../components/files.js";
 import { announce } from "../../components/status.js";
 import { Table } from "../../components/table.js";
 import { formatTime, pluralize } from "../../format.js";
+import { formatNode, loadNodeNames } from "../../node_names.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { Caller } from "../people/caller.js";
@@ -51,6 +52,7 @@ const mergeSteps = (entries) =>
 export async function findEntries({ path, from, caller, result }, { after, signal, isBulk }) {
 	const limit = isBulk || caller || result ? STEP_ENTRIES_MAX : undefined;
 	const { data, warnings } = await write(FIND, { path, from, after, limit }, signal);
+	await loadNodeNames([...data.nodes, ...(data.uncovered ?? [])].map((node) => node.node_id));
 	const isByCaller = (entry) =>
 		[entry.caller, entry.display_name, entry.entity_id, entry.remote_address].some((text) =>
 			text?.toLowerCase().includes(caller.toLowerCase()),
@@ -75,7 +77,7 @@ export async function exportEntries(search, signal) {
 	do {
 		const step = await findEntries(search, { after, signal, isBulk: true });
 		entries.push(...step.items);
-		for (const node of step.nodes) if (node.error) omissions.add(`The log of ${node.node_id} is missing.`);
+		for (const node of step.nodes) if (node.error) omissions.add(`The log of ${formatNode(node.node_id)} is missing.`);
 		for (const gap of step.gaps) omissions.add(gap);
 		if (step.hidden || step.warnings.length) omissions.add("A deny rule in your policies hides some entries.");
 		after = step.next;

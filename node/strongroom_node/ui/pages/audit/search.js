@@ -6,6 +6,7 @@ import { SelectField, TextField } from "../../components/job_form.js";
 import { Empty, Page, Time } from "../../components/page.js";
 import { startScan } from "../../components/scan.js";
 import { reportErrors } from "../../components/status.js";
+import { formatNode } from "../../node_names.js";
 import { h } from "../../render.js";
 import { link, navigate } from "../../router.js";
 import { AUDIT_PATH } from "../registry.js";
@@ -26,8 +27,14 @@ export const lacksFileDevice = async (can) =>
 const Coverage = (nodes) =>
 	[...nodes.values()].map(({ node_id: id, searched_from: time, error }) =>
 		error
-			? Notice("warning", `The log of ${id} is missing from these results: ${error}`)
-			: h("p", { class: "help" }, `Searched the log of ${id || "this node"}`, time && [" back to ", Time(time)], "."),
+			? Notice("warning", `The log of ${formatNode(id)} is missing from these results: ${error}`)
+			: h(
+					"p",
+					{ class: "help" },
+					`Searched the log of ${formatNode(id) || "this node"}`,
+					time && [" back to ", Time(time)],
+					".",
+				),
 	);
 
 const NoDevice = () =>

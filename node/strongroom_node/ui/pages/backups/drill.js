@@ -10,6 +10,7 @@ import { Section, Time } from "../../components/page.js";
 import { Steps } from "../../components/steps.js";
 import { Properties } from "../../components/table.js";
 import { formatLabel, pluralize } from "../../format.js";
+import { formatNode, formatNodesIn } from "../../node_names.js";
 import { h, redraw } from "../../render.js";
 import { currentRoute } from "../../router.js";
 import { createMeasurements, DRILL, DRILL_KEY, measureDrill } from "./drill_load.js";
@@ -60,7 +61,7 @@ function planDrill({ drill, leader }) {
 				"p",
 				null,
 				"The active node, ",
-				h("strong", null, drill.active_node),
+				h("strong", null, formatNode(drill.active_node)),
 				isSilence() ? ", stops responding to the others. " : ", transfers its leadership. ",
 				"The failover is real, and other clients notice it too. Keep this tab visible: it reads and writes on a ",
 				`temporary mount. The drill passes if no write is lost, no gap exceeds ${GAP_SECONDS_MAX} s, `,
@@ -72,8 +73,8 @@ function planDrill({ drill, leader }) {
 }
 
 function describeSuccessor({ node, successor, state }) {
-	if (successor && successor !== node) return `${successor} took over from ${node}`;
-	return state === "completed" ? `${node} stayed active` : `On ${node}`;
+	if (successor && successor !== node) return `${formatNode(successor)} took over from ${formatNode(node)}`;
+	return state === "completed" ? `${formatNode(node)} stayed active` : `On ${formatNode(node)}`;
 }
 
 function Outcome({ drill, load }) {
@@ -112,7 +113,7 @@ const Latest = (latest) => [
 	Badge({ completed: "ok", aborted: "warning" }[latest.state] ?? "info", formatLabel(latest.state)),
 	` ${describeSuccessor(latest)} in a ${latest.kind}, `,
 	Time(latest.start_time),
-	latest.abort_reason && `: ${latest.abort_reason}`,
+	latest.abort_reason && `: ${formatNodesIn(latest.abort_reason)}`,
 ];
 
 /** Create the section. `state` is the page's. */
@@ -138,7 +139,7 @@ export function createDrillSection(state, page) {
 				!isRunning() && ["Last drill", latest ? Latest(latest) : "None"],
 				!isRunning() && [
 					"Next drill",
-					ready ? Badge("ok", "A standby can take over") : [Badge("", "Not ready"), " ", reason],
+					ready ? Badge("ok", "A standby can take over") : [Badge("", "Not ready"), " ", formatNodesIn(reason ?? "")],
 				],
 			]),
 		);

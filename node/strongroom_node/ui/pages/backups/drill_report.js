@@ -1,6 +1,7 @@
 // Evaluate the measurements of a drill, by the rules of `operator drill`. This module does no I/O.
 
 import { pluralize } from "../../format.js";
+import { formatNode, formatNodesIn } from "../../node_names.js";
 
 /** @typedef {{time: number, isFailed: boolean, startTime?: number}} Sample A finished request. */
 /** @typedef {{startTime: number, endTime: number, reads: Sample[], writes: Sample[], acknowledged: any[], staleReads: number, lost: number, unverified: number}} Measurements */
@@ -38,8 +39,9 @@ export function listProblems(drill, /** @type {Measurements} */ load) {
 		return gap > GAP_SECONDS_MAX && `${name} stopped for ${gap.toFixed(1)} s, longer than ${GAP_SECONDS_MAX} s.`;
 	});
 	return [
-		drill.state === "aborted" && `The drill was aborted: ${drill.abort_reason}.`,
-		drill.state === "running" && `The node ${drill.node} did not report back after the fault. Check its log.`,
+		drill.state === "aborted" && `The drill was aborted: ${formatNodesIn(drill.abort_reason ?? "")}.`,
+		drill.state === "running" &&
+			`The node ${formatNode(drill.node)} did not report back after the fault. Check its log.`,
 		drill.state === "completed" && drill.successor === drill.node && "No other node took over.",
 		load.lost && `${pluralize(load.lost, "acknowledged write is", "acknowledged writes are")} missing.`,
 		load.unverified && `${pluralize(load.unverified, "acknowledged write")} could not be read back.`,

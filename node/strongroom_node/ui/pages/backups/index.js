@@ -4,6 +4,7 @@ import { list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { Empty, Page } from "../../components/page.js";
+import { loadNodeNames } from "../../node_names.js";
 import { isClustered } from "../cluster/monitor.js";
 import { createDrillSection } from "./drill.js";
 import { DRILL, DRILL_KEY } from "./drill_load.js";
@@ -33,6 +34,7 @@ async function load(signal, options = {}) {
 			status: await readIfAllowed(STATUS + name),
 		})),
 	]);
+	await loadNodeNames(Object.keys(drill?.api_addresses ?? {}));
 	return { can, leader, drill, recoveryDrill, seals, schedules, error: null };
 }
 

@@ -21,14 +21,16 @@ const listSuccessors = () =>
 	);
 
 async function stepDown(leader) {
-	const successors = new Intl.ListFormat("en", { type: "disjunction" }).format(listSuccessors().map(({ id }) => id));
+	const successors = new Intl.ListFormat("en", { type: "disjunction" }).format(
+		listSuccessors().map(({ name }) => name),
+	);
 	const text = Paragraph(
-		`${successors} takes over, and ${leader.id} becomes a standby. Requests wait briefly meanwhile.`,
+		`${successors} takes over, and ${leader.name} becomes a standby. Requests wait briefly meanwhile.`,
 	);
 	const title = "Let another node lead?";
 	if (!(await confirmAction({ title, text, action: "Step down", kind: "primary", run: () => write(STEP_DOWN) })))
 		return;
-	announce(`${leader.id} stepped down.`);
+	announce(`${leader.name} stepped down.`);
 	await poll();
 }
 
@@ -39,13 +41,16 @@ function describeRemoval({ id, safe_to_stop: isSafe }) {
 }
 
 async function removePeer(node) {
-	const { id } = node;
-	const text = `${id} stops serving, and can rejoin only with an empty storage directory. ${describeRemoval(node)}`;
+	const { id, name } = node;
+	const text = `${name} stops serving, and can rejoin only with an empty storage directory. ${describeRemoval(node)}`;
+	const typedName = name.replace(/…$/, ""); // of a shortened UUID
 	let warning = "";
 	const run = async () => (warning = (await write(REMOVE_PEER, { server_id: id })).warnings?.[0]);
-	if (!(await confirmAction({ title: `Remove ${id} from the cluster?`, text, action: "Remove", name: id, run })))
+	if (
+		!(await confirmAction({ title: `Remove ${name} from the cluster?`, text, action: "Remove", name: typedName, run }))
+	)
 		return;
-	announce(warning || `Removed ${id}.`, warning ? "warning" : "ok");
+	announce(warning || `Removed ${name}.`, warning ? "warning" : "ok");
 	await poll();
 }
 
@@ -56,7 +61,7 @@ async function seal(hasCluster) {
 	const isOutage =
 		!nodes.length || cluster.isStale || candidates.some((each) => isNeededForService(each, nodes, cluster.autopilot));
 	const text = [
-		Paragraph(`${node ? node.id : "The node"} discards its keys, and serves no requests until it is unsealed.`),
+		Paragraph(`${node ? node.name : "The node"} discards its keys, and serves no requests until it is unsealed.`),
 		hasCluster && Paragraph("The other nodes stay unsealed."),
 		hasCluster &&
 			!node &&
@@ -66,10 +71,10 @@ async function seal(hasCluster) {
 			),
 		...candidates
 			.filter((each) => each.restart_blockers?.length)
-			.map((each) => Notice("warning", `${each.id} is not safe to stop: ${each.restart_blockers.join(", ")}.`)),
+			.map((each) => Notice("warning", `${each.name} is not safe to stop: ${each.restart_blockers.join(", ")}.`)),
 		isOutage && Notice("danger", "No other node is known to keep the service available. Expect an outage."),
 	];
-	const title = `Seal ${node ? node.id : "this node"}?`;
+	const title = `Seal ${node ? node.name : "this node"}?`;
 	if (await confirmAction({ title, text, action: "Seal", run: () => write(SEAL) })) await refreshSeal();
 }
 

@@ -45,8 +45,8 @@ function Lag() {
 	const findLag = (id, sample) => sample.members.find((node) => (node.node_id ?? node.api_address) === id)?.lag_seconds;
 	const series = listNodes()
 		.filter((node) => !node.active_node)
-		.map(({ id }) => ({
-			name: id,
+		.map(({ id, name }) => ({
+			name,
 			values: groups.map((group) => findMaximum(group.map((sample) => findLag(id, sample)))),
 		}));
 	const label = "Lag of the standbys";

@@ -12,10 +12,10 @@ export function formatLag({ lag_entries: entries, lag_seconds: seconds }) {
 	return entries ? `${pluralize(entries, "entry", "entries")}, ${seconds} s` : "in sync";
 }
 
-/** Split a node's ID into lines, after a separator where possible. The table has an ID that needs more lines. */
-function wrapName(id, charactersMax) {
-	const line = `.{1,${charactersMax}}$|.{1,${charactersMax - 1}}[-._ ]|.{${charactersMax}}`;
-	const lines = id.match(new RegExp(line, "gsu")) ?? [];
+/** Split a node's name into lines, after a separator where possible. The table has a name that needs more lines. */
+function wrapName(name, charactersMax) {
+	const line = `.{1,${charactersMax}}$|.{1,${charactersMax - 1}}[-._: ]|.{${charactersMax}}`;
+	const lines = name.match(new RegExp(line, "gsu")) ?? [];
 	return lines.length > NAME_LINES_MAX ? [...lines.slice(0, NAME_LINES_MAX - 2), "…", lines.at(-1)] : lines;
 }
 
@@ -23,7 +23,7 @@ export function Diagram({ nodes, isStale }) {
 	const standbys = nodes.filter((node) => !node.active_node);
 	const isRing = standbys.length > 2;
 	const width = innerWidth < 960 ? 326 : 640;
-	const names = new Map(nodes.map((node) => [node, wrapName(node.id, width < 640 ? 11 : 14)]));
+	const names = new Map(nodes.map((node) => [node, wrapName(node.name, width < 640 ? 11 : 20)]));
 	const extraHeight = LINE_PIXELS * (Math.max(1, ...[...names.values()].map((lines) => lines.length)) - 1);
 	const radius = { x: width / 2 - 50, y: isRing ? 150 + 1.5 * extraHeight : 0 };
 	/** @returns {[number, number]} */

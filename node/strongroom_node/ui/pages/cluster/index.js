@@ -7,6 +7,7 @@ import { Empty, Failure, Page, Section, Time } from "../../components/page.js";
 import { Moment } from "../../components/record.js";
 import { Table } from "../../components/table.js";
 import { formatBytes, pluralize } from "../../format.js";
+import { formatNode, formatNodesIn } from "../../node_names.js";
 import { h } from "../../render.js";
 import { session } from "../../session.js";
 import { getHealth, watchHealth } from "../problems/monitor.js";
@@ -32,17 +33,20 @@ function Version({ version = "" }) {
 	return h("span", { title: own }, short);
 }
 
+// Commands such as `remove-peer` need the ID.
+const NodeCell = (node) => [
+	h("strong", null, node.name),
+	h("div", null, Address(node)),
+	node.name !== node.id && h("p", { class: "help" }, `ID ${node.id}`),
+];
+
 function Nodes({ nodes, isStale }, can) {
 	return Table({
 		label: "Nodes",
 		rows: nodes,
 		key: (node) => node.id,
 		columns: [
-			{
-				title: "Node",
-				class: "cluster-node",
-				cell: (node) => [h("strong", null, node.id), h("div", null, Address(node))],
-			},
+			{ title: "Node", class: "cluster-node", cell: NodeCell },
 			nodes[0].status && { title: "Status", cell: (node) => Badge(node.tone, node.status) },
 			{ title: isStale ? "Last role" : "Role", cell: (node) => node.role },
 			!isStale && { title: "Lag", cell: (node) => (node.active_node ? "–" : formatLag(node)) },
@@ -55,7 +59,7 @@ function Nodes({ nodes, isStale }, can) {
 }
 
 function Maintenance({ nodes, storageFormat: format }) {
-	const safe = nodes.filter((node) => node.safe_to_stop).map((node) => node.id);
+	const safe = nodes.filter((node) => node.safe_to_stop).map((node) => node.name);
 	const Line = (label, text) => h("p", null, h("strong", null, label), `: ${text}`);
 	const rollback = format.rollback_possible ? `possible to ${format.rollback_version}` : "not possible";
 	return Section(
@@ -64,9 +68,10 @@ function Maintenance({ nodes, storageFormat: format }) {
 		Line("Safe to stop now, one at a time", safe.join(", ") || "none"),
 		...nodes
 			.filter((node) => node.restart_blockers?.length)
-			.map((node) => Line(`${node.id} may not return after a restart`, node.restart_blockers.join(", "))),
+			.map((node) => Line(`${node.name} may not return after a restart`, node.restart_blockers.join(", "))),
 		Line("Rollback", `${rollback} (storage format ${format.current})`),
-		format.waiting_for.length > 0 && Line(`Format ${format.latest} waits for`, format.waiting_for.join(", ")),
+		format.waiting_for.length > 0 &&
+			Line(`Format ${format.latest} waits for`, formatNodesIn(format.waiting_for.join(", "))),
 	);
 }
 
@@ -102,8 +107,8 @@ const LeaderChanges = (changes) =>
 			rows: changes,
 			columns: [
 				{ title: "Time", cell: (change) => Moment(change.time) },
-				{ title: "New leader", cell: (change) => change.node_id },
-				{ title: "Previous leader", cell: (change) => change.previous_node_id ?? "–" },
+				{ title: "New leader", cell: (change) => formatNode(change.node_id) },
+				{ title: "Previous leader", cell: (change) => formatNode(change.previous_node_id ?? "–") },
 			],
 		}),
 		h("p", { class: "help" }, "As the current leader has seen them since it started."),

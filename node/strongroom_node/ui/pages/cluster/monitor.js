@@ -1,6 +1,7 @@
 // Poll the cluster's members for the cluster page.
 
 import { loadCapabilities, PREVIEW, read } from "../../api.js";
+import { cacheNodeNames } from "../../node_names.js";
 import { refreshSeal, session } from "../../session.js";
 import { getHealth, isPolling, refreshHealth } from "../problems/monitor.js";
 import { describeNodes } from "./nodes.js";
@@ -37,6 +38,7 @@ async function loadMembers(signal) {
 		read("sys/replication/dr/status", {}, signal, ROOT_PREVIEW).catch(() => null),
 	]);
 	const { nodes: members, leader_changes: leaderChanges, storage_format: storageFormat } = status;
+	cacheNodeNames(members);
 	return { members, autopilot, site, leaderChanges, storageFormat };
 }
 

@@ -2,6 +2,7 @@
 
 import { describeSeverity, SILENT_CODES } from "../../components/problems.js";
 import { formatLabel } from "../../format.js";
+import { formatNode } from "../../node_names.js";
 
 function findRole(node, server) {
 	if (node.active_node) return "Leader";
@@ -40,7 +41,7 @@ function findStaleStatus(node, own, reachableVoters) {
 }
 
 /**
- * Return the members, each with an `id`, a `role`, a `tone`, a `status` and `isSilent`.
+ * Return the members, each with an `id`, a `name`, a `role`, a `tone`, a `status` and `isSilent`.
  * @param {{members: any[], autopilot?: any, isStale?: boolean, leader?: any}} cluster `leader` is the latest `sys/leader`.
  * @param {import("../problems/monitor.js").Health | null} health
  * @param {string} origin The address of this page.
@@ -48,7 +49,7 @@ function findStaleStatus(node, own, reachableVoters) {
 export function describeNodes({ members, autopilot, isStale, leader }, health, origin) {
 	const nodes = members.map((node) => {
 		const id = node.node_id ?? node.api_address;
-		return { ...node, id, role: findRole(node, autopilot?.servers[id]) };
+		return { ...node, id, name: formatNode(id), role: findRole(node, autopilot?.servers[id]) };
 	});
 	const own = leader && findOwnNode(nodes, origin);
 	return nodes.map((node) => ({

@@ -3,6 +3,7 @@
 import { ApprovalError, send } from "../../api.js";
 import { catalog, hasEndpoint } from "../../catalog.js";
 import { loadPublicProblems } from "../../components/problems.js";
+import { loadNodeNames } from "../../node_names.js";
 import { redraw } from "../../render.js";
 import { currentNamespace } from "../../router.js";
 import { refreshSeal, session } from "../../session.js";
@@ -101,6 +102,7 @@ export async function refreshHealth(ageMsMax = 0) {
 		// A control group, MFA or a rule on sys/ha-status can deny what the capabilities allow. One attempt is enough.
 		const mayRead = isGranted(PROBLEMS_PATH) && !current.wasDenied;
 		const health = await loadHealth(mayRead);
+		if (health.isComplete) await loadNodeNames(health.problems.map(({ node }) => node));
 		Object.assign(current, { health, polledAt: Date.now(), polling: null });
 		current.wasDenied ||= mayRead && health.isDenied;
 		redraw();

@@ -3,6 +3,7 @@
 import { Icon, Notice } from "../../components/basics.js";
 import { describeSeverity, ProblemList } from "../../components/problems.js";
 import { pluralize } from "../../format.js";
+import { formatNodesIn } from "../../node_names.js";
 import { h } from "../../render.js";
 import { link } from "../../router.js";
 import { findLink, PageLink } from "./links.js";
@@ -35,7 +36,7 @@ export default function openWidget(page) {
 		const href = findLink({ page: "cluster" }) ?? link("");
 		return h(
 			"a",
-			{ class: `badge health ${tone}`, href, title: problems[0]?.summary ?? "No problems" },
+			{ class: `badge health ${tone}`, href, title: formatNodesIn(problems[0]?.summary ?? "No problems") },
 			Icon(icon),
 			h("span", { class: "wide", "aria-live": "polite" }, label),
 		);
