@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import expect
 from support.fakes.plugin import install_fake_plugin
 from support.harness.clients.browser import API
+from support.harness.clients.ui_commands import copy_as, run_command
 from support.harness.clusters.cluster import running_cluster
 from support.samples.ui.showcase import build_takeover
 from support.servers.webhook_receiver import CREDENTIAL, is_signed_with
@@ -82,7 +83,7 @@ def test_takeover_page_is_offered_only_after_a_takeover_and_activates_after_conf
     expect(tab.page.get_by_role("button", name="Activate the cluster")).to_have_count(0)
 
 
-def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api):
+def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api, tmp_path):
     time = "2026-01-02T03:04:05Z"
     report = {
         "origin": "recovery", "state": "held", "converted_at": time, "activated_at": None,
@@ -98,8 +99,16 @@ def test_takeover_page_shows_the_report_of_a_recovery(open_tab, api):
     for text in (HOSTILE_PATH, "database/config/pg", "2 tokens, 1 certificate", "an earlier snapshot was used"):
         tab.expect_text(text)
     tab.check_accessibility()
+    cli, _, _ = copy_as(tab, "Activate the cluster")
+    assert cli == "strongroom operator activate -yes"
+    assert "/v1/sys/takeover/activate" in run_command(api, tmp_path, f"{cli} -output-curl-string")
     tab.click("Activate the cluster")
     expect(tab.page.locator("dialog")).to_contain_text("Stop the old cluster for good")
+
+
+def test_backups_page_says_how_to_back_up_a_storage_without_snapshots(tab):
+    tab.go("sys/storage/raft/snapshot-auto/")
+    tab.expect_text("stop the server and copy its directory")
 
 
 def test_plugin_is_registered_from_its_file_pinned_and_deregistered_by_version(open_tab, node_api, plugin_directory):

@@ -2,8 +2,8 @@
 //
 // A request is what `api.send` takes, plus: `secrets`, the names of the body's secret fields; `cli`, the arguments of
 // a more specific command than read, write, list or delete; `data`, the fields for that command, if they differ from
-// the body; `capabilities`, if the method does not imply them; `sudo`; `snippet`, code that replaces the commands;
-// and a `warning` about that code.
+// the body; `capabilities`, if the method does not imply them; `sudo`; `cliRules`, the further policy rules that
+// `cli` needs; `snippet`, code that replaces the commands; and a `warning` about that code.
 // The last word of `cli` is never taken for a flag, unless `operands` lists the positional arguments separately.
 
 import { formatURL } from "./api.js";
@@ -92,8 +92,8 @@ export const formatRule = (/** @type {string} */ path, /** @type {string[]} */ c
 const NOT_LITERAL = /\*$|^\+(\/|$)|\/\+|\+\*|\{\{|\}\}|\$\{/;
 
 /** Return a rule for exactly this request, or null if a rule with its path would also match other paths. */
-export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo = false }) {
+export function formatPolicy({ method, path, capabilities = [OPERATIONS[method]], sudo = false, cliRules = [] }) {
 	const target = method === "LIST" && !path.endsWith("/") ? `${path}/` : path;
 	if (NOT_LITERAL.test(target)) return null;
-	return formatRule(target, [...capabilities, ...(sudo ? ["sudo"] : [])]);
+	return [formatRule(target, [...capabilities, ...(sudo ? ["sudo"] : [])]), ...cliRules].join("\n");
 }

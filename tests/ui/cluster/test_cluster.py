@@ -141,7 +141,6 @@ def test_snapshots_and_audit_entries_are_shown_and_their_copied_commands_work(op
     tab.expect_text("Searched the log of n2")
     routes = {
         "sys/audit-find?path=secret/db": "token-stranger",
-        "sys/storage/raft/snapshot-auto/": "daily/vault-snapshot",
         "sys/ha-status": cluster["n2"].address,
     }
     for route, text in routes.items():
@@ -153,6 +152,23 @@ def test_snapshots_and_audit_entries_are_shown_and_their_copied_commands_work(op
         token = api.create_token(rule)
         for command in commands:
             assert text in run_command(api, tmp_path, command, token)
+
+    tab.go("sys/storage/raft/snapshot-auto/")
+    tab.expect_text("daily/vault-snapshot")
+    tab.check_accessibility()
+    cli, curl, rule = copy_as(tab)
+    assert cli == "strongroom operator backup status daily"
+    token = api.create_token(rule)
+    assert "daily/vault-snapshot" in run_command(api, tmp_path, curl, token)
+    # The exit code is a warning, because these snapshots are inside the storage directory.
+    assert "daily/vault-snapshot" in run_command(api, tmp_path, cli, token, exit_code=3)
+    assert sorted(run_command(api, tmp_path, cli.replace("status", "status -output-policy")).splitlines()) == sorted(
+        rule.splitlines()
+    )
+    cli, curl, rule = copy_as(tab, "List the schedules")
+    assert cli == "strongroom operator backup list"
+    for command in (cli, curl):
+        assert "daily" in run_command(api, tmp_path, command, api.create_token(rule))
 
 
 def test_the_cluster_page_shows_both_sites(open_tab, tmp_path):

@@ -4,6 +4,7 @@ import { list, loadCapabilities, PREVIEW, read } from "../../api.js";
 import { hasEndpoint } from "../../catalog.js";
 import { Notice } from "../../components/basics.js";
 import { Empty, Page } from "../../components/page.js";
+import { formatRule } from "../../copy_as.js";
 import { loadNodeNames } from "../../node_names.js";
 import { isClustered } from "../cluster/monitor.js";
 import { createDrillSection } from "./drill.js";
@@ -38,9 +39,25 @@ async function load(signal, options = {}) {
 	return { can, leader, drill, recoveryDrill, seals, schedules, error: null };
 }
 
+const formatReadRule = (path) => formatRule(path, ["read", "sudo"]);
+
 const listRequests = ({ schedules, drill }) => [
-	...schedules.map(({ name }) => ({ label: `Status of ${name}`, method: "GET", path: STATUS + name, sudo: true })),
-	{ label: "List the schedules", method: "LIST", path: CONFIG, sudo: true },
+	...schedules.map(({ name }) => ({
+		label: `Status of ${name}`,
+		method: "GET",
+		path: STATUS + name,
+		sudo: true,
+		cli: ["operator", "backup", "status", name],
+		cliRules: [CONFIG + name, RECOVERY_DRILL].map(formatReadRule),
+	})),
+	{
+		label: "List the schedules",
+		method: "LIST",
+		path: CONFIG,
+		sudo: true,
+		cli: ["operator", "backup", "list"],
+		cliRules: [formatReadRule(`${CONFIG}*`)],
+	},
 	{
 		label: "Save a snapshot",
 		method: "GET",
@@ -52,7 +69,9 @@ const listRequests = ({ schedules, drill }) => [
 
 export default async function openBackups(page) {
 	if (!(await isClustered())) {
-		const text = "Snapshots and drills need raft, postgresql or mysql storage.";
+		const text =
+			"Snapshots and drills need raft, postgresql or mysql storage. To back up file storage, stop the server and " +
+			"copy its directory. “strongroom operator migrate” moves that data to raft, which also works on one node.";
 		return () => Page({ title: TITLE }, Empty({ icon: "archive", title: "This storage has no snapshots", text }));
 	}
 	const state = {

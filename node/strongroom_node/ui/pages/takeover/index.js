@@ -19,7 +19,14 @@ const PATHS_MAX = 20; // for each reason, as the command prints them
 const REASONS_MAX = 100;
 const REQUESTS = [
 	{ label: "Read the report", method: "GET", path: TAKEOVER },
-	{ label: "Activate the cluster", method: "POST", path: ACTIVATE, sudo: true },
+	{
+		label: "Activate the cluster",
+		method: "POST",
+		path: ACTIVATE,
+		sudo: true,
+		cli: ["operator", "activate", "-yes"],
+		operands: [],
+	},
 ];
 
 const countExpired = ({ due }) => Object.values(due.expired_leases).reduce((sum, count) => sum + count, 0);
