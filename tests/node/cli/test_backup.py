@@ -155,6 +155,14 @@ def test_status_with_a_problem_is_never_good(backup, vault, changes, result, cod
     assert document["schedules"][0]["recoverable_until"] == (PERIOD["to"] if result == "warning" else None)
 
 
+def test_period_before_a_repair_is_not_called_recoverable(backup, vault):
+    earlier = {"from": "2019-01-01T00:00:00Z", "to": "2019-01-02T00:00:00Z"}
+    prepare_schedule(vault, {"recoverable_periods": [earlier, PERIOD]})
+    latest_line, earlier_line = backup("status").out.splitlines()[1:3]
+    assert latest_line.startswith("  Recoverable:  any time from 2020")
+    assert earlier_line.startswith("  Unconfirmed:  any time from 2019")
+
+
 @pytest.mark.parametrize(("age_minutes", "code"), [(50, 3), (70, 0)])
 def test_repaired_defect_is_reported_for_an_hour(backup, vault, age_minutes, code):
     found_at = datetime.now(UTC) - timedelta(minutes=age_minutes)

@@ -110,16 +110,16 @@ def describe_report(report: Body) -> Iterator[str]:
     """Yield a schedule's result, and then one line for each fact."""
     yield f"{report['name']}: {_HEADLINES[report['result']]}"
     for label, text in _list_rows(report):
-        yield f"  {f'{label}:' if label else '':<{_LABEL_WIDTH}}{text}"
+        yield f"  {f'{label}:':<{_LABEL_WIDTH}}{text}"
 
 
 def _list_rows(report: Body) -> Iterator[tuple[str, str]]:
     config = report["config"]
     status = report["status"]
     yield from (("Problem", problem) for problem in report["problems"])
-    label = "Recoverable" if report["recoverable_until"] else "Unconfirmed"
-    for position, text in enumerate(_describe_periods(config, status.get("recoverable_periods", []))):
-        yield "" if position else label, text
+    # The server only lists the objects of an earlier period, and a corrupt one may be the reason why that period ended.
+    for position, text in enumerate(reversed(_describe_periods(config, status.get("recoverable_periods", [])))):
+        yield "Recoverable" if report["recoverable_until"] and not position else "Unconfirmed", text
     yield "Stored in", report["destination"] + (", on the active node" if config["storage_type"] == LOCAL else "")
     latest = status["last_snapshot_end"] or "none"
     yield (
