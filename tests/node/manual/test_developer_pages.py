@@ -143,3 +143,11 @@ VAULT_TOKEN=$earlier strongroom token lookup
     )
     restrict = read_steps(page, "Restrict a login to IP addresses")
     run_on_dev_server([create.expect("... 1h ... [default shop] ..."), create_user, *restrict, check], tmp_path)
+
+
+@pytest.mark.slow
+def test_wrapped_secret_is_unwrapped_only_once(tmp_path):
+    store = Step("strongroom kv put secret/shop/db password=s3cret\n")
+    page = read_steps(DOCS / "concepts/tokens-and-leases.md", "Response wrapping")
+    repeat = Step("VAULT_TOKEN=$wrapped strongroom unwrap || true\n", "... wrapping token is not valid ...")
+    run_on_dev_server([store, *page, repeat], tmp_path)
