@@ -82,6 +82,15 @@ SECTION_BY_QUESTION = {
     "renew a certificate automatically for nginx": "operations/agent-certificates",
     "keep policies and configuration in Git": "policies#keep-policies-and-configuration-in-git",
     "maximum size of a secret": "reference/limits#maximum-size-of-a-secret",
+    "node.js": "developers/any-language#nodejs-and-javascript",
+    "store a binary file": "developers/secrets#store-a-file-or-a-binary-value",
+    "random password": "developers/secrets#generate-a-random-password",
+    "delete a secret for good": "developers/secrets#delete-a-secret-or-erase-it-permanently",
+    "second administrator": "operations/administrators#add-a-second-administrator",
+    "revoke the root token": "operations/administrators#revoke-the-root-token",
+    "is it production ready?": "evaluate#is-it-ready-for-production",
+    "how many secrets can it hold": "evaluate#capacity-and-scale",
+    "uninstall": "reference/installation#uninstall",
 }
 """A newcomer's questions, each with the section that answers it."""
 
