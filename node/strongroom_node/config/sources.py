@@ -49,7 +49,19 @@ def read_sources(paths: Sequence[str | Path], environ: Mapping[str, str]) -> lis
     if not requested_paths and config_path is not None:
         requested_paths = [config_path[1]]
     sources = [source for path in requested_paths for source in read_path(path, environ)]
-    return local_sources + [source for source in sources if source.name not in local_names]
+    return local_sources + drop_repeated_sources([source for source in sources if source.name not in local_names])
+
+
+def drop_repeated_sources(sources: Sequence[ConfigSource]) -> list[ConfigSource]:
+    """Keep only the last occurrence of each file, which is the one that takes precedence.
+
+    The image's entry point names a directory, and its command often names a file in it. The texts are compared too,
+    because a pipe is empty the second time.
+    """
+    unique_sources: dict[tuple[str, str], ConfigSource] = {}
+    for source in reversed(sources):
+        unique_sources.setdefault((os.path.realpath(source.name), source.tree.source.text), source)
+    return list(reversed(unique_sources.values()))
 
 
 def read_path(path: str | Path, environ: Mapping[str, str]) -> list[ConfigSource]:

@@ -42,3 +42,13 @@ def test_variable_replaces_no_other_file(tmp_path):
         (tmp_path / name).write_text("{}")
     assert list_source_names(["config", "local.json"], ENVIRON) == ["VAULT_LOCAL_CONFIG", *files]
     assert not load_agent_config(files, ENVIRON).config.pid_file
+
+
+@pytest.mark.parametrize("path", ["config/a.hcl", "./config/../config/a.hcl", "link.hcl"])
+def test_file_that_two_paths_name_is_read_once_at_its_last_position(tmp_path, path):
+    (tmp_path / "config/a.hcl").write_text('pid_file = "a"\nlistener "tcp" { tls_disable = true }')
+    (tmp_path / "config/b.hcl").write_text('pid_file = "b"')
+    (tmp_path / "link.hcl").symlink_to("config/a.hcl")
+    assert list_source_names(["config", path], {}) == ["config/b.hcl", path.removeprefix("./")]
+    config = load_agent_config(["config", path], {}).config
+    assert (config.pid_file, len(config.listeners)) == ("a", 1)

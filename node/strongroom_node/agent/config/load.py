@@ -14,7 +14,7 @@ from strongroom_node.agent.config.schema import AgentConfig, APIProxyConfig, Pro
 from strongroom_node.agent.config.validate import find_errors
 from strongroom_node.agent.config.values import parse_subsystems
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
-from strongroom_node.config.sources import ConfigSource, read_path, read_variable
+from strongroom_node.config.sources import ConfigSource, drop_repeated_sources, read_path, read_variable
 from strongroom_node.config.telemetry import TelemetryConfig, decode_telemetry
 from strongroom_node.hcl import Block, HCLError, ObjectValue
 
@@ -48,14 +48,14 @@ class LoadedConfig:
 def load_config(paths: Sequence[str], environ: Mapping[str, str], program: Program = "agent") -> LoadedConfig:
     """Load files and directories. Every invalid block is reported, so that one run shows all errors."""
     merger = _Merger(program, environ)
+    sources = []
     for path in paths:
         try:
-            sources = read_path(path, environ)
+            sources += read_path(path, environ)
         except ConfigInvalid as error:
             merger.errors.append(str(error))
-            continue
-        for source in sources:
-            merger.add_source(source)
+    for source in drop_repeated_sources(sources):
+        merger.add_source(source)
     return merger.finish()
 
 
