@@ -65,7 +65,7 @@ END_SESSIONS: Final = Difference(
     is_tested=False,
 )
 SSH_TEMPLATE_COMMA: Final = Difference(
-    request="Request the SSH principal `root` with the template value `ann,root`",
+    request="Request the SSH principal `root` with the template value `ann,root`, in `allowed_users` or `default_user`",
     strongroom="Rejected",
     vault="Accepted",
     openbao=SAME,

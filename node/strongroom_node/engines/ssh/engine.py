@@ -99,6 +99,22 @@ class SSHEngine(Engine):
         entity_id = "" if request.auth is None else request.auth.entity_id
         return self.system.fill_template(text, entity_id, forbidden_characters)
 
+    def explain_forbidden_value(self, request: Request, text: str) -> str:
+        """Name the character for which `expand_template` rejects the caller's value. Return "" if there is none."""
+        if self.expand_template(request, text) is None and self.expand_template(request, text, "") is not None:
+            for character in NAME_METACHARACTERS:
+                if self.expand_template(request, text, character) is None:
+                    name = {",": "a comma", " ": "a space"}.get(character, f'"{character}"')
+                    return f"the caller's value contains {name}, but must be one plain name"
+        return ""
+
+    def build_name_error(self, message: str, request: Request, templates: list[str]) -> BadRequest:
+        """Build the error for a name that a role does not allow. It names the first template that was rejected."""
+        for text in templates:
+            if reason := self.explain_forbidden_value(request, text):
+                return BadRequest(f"{message}; template '{text}' was skipped: {reason}")
+        return BadRequest(message)
+
 
 def get_key_type(role: Role) -> str:
     """Return the role's key type: `ca` or `otp`."""

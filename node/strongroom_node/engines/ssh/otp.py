@@ -80,10 +80,11 @@ async def generate_otp(engine: SSHEngine, request: Request) -> Response | None:
         raise BadRequest(f"role {name} is a CA role and cannot generate OTPs")
     address, username = _parse_address(request), request.get("username", "") or role.default_user
     allowed = split_comma_list(role.allowed_users)
-    if role.allowed_users_template:
-        allowed = [user for text in allowed if (user := engine.expand_template(request, text)) is not None]
+    templates = allowed if role.allowed_users_template else []
+    if templates:
+        allowed = [user for text in templates if (user := engine.expand_template(request, text)) is not None]
     if username != role.default_user and username not in allowed and allowed != ["*"]:
-        raise BadRequest("Username is not present is allowed users list")
+        raise engine.build_name_error("Username is not present is allowed users list", request, templates)
     if not _is_host_allowed(role, address, name in _get_zero_address_roles(engine)):
         raise BadRequest("Error validating IP: IP does not belong to role")
     password = generate_uuid7(engine.system.now())

@@ -182,14 +182,15 @@ def _select_principals(engine: SSHEngine, request: Request, role: SigningRole) -
     if not requested or allowed.strip() == "*":
         return requested
     allowed_names = frozenset(split_comma_list(allowed))
-    if is_templated:
-        allowed_names = frozenset(filter(None, (engine.expand_template(request, text) for text in allowed_names)))
+    templates = sorted(allowed_names) if is_templated else []
+    if templates:
+        allowed_names = frozenset(filter(None, (engine.expand_template(request, text) for text in templates)))
     if not allowed_names:
-        raise BadRequest("role is not configured to allow any principals")
+        raise engine.build_name_error("role is not configured to allow any principals", request, templates)
     max_domain_length = max(map(len, allowed_names)) if is_host else 0
     for name in requested:
         if not (_is_host_allowed(name, allowed_names, max_domain_length, role) if is_host else name in allowed_names):
-            raise BadRequest(f"{name} is not a valid value for valid_principals")
+            raise engine.build_name_error(f"{name} is not a valid value for valid_principals", request, templates)
     return requested
 
 
@@ -204,7 +205,8 @@ def _is_host_allowed(name: str, domains: frozenset[str], max_domain_length: int,
 def _expand_template(engine: SSHEngine, request: Request, text: str) -> str:
     expanded = engine.expand_template(request, text)
     if expanded is None:
-        raise BadRequest(f"template '{text}' could not be rendered: the caller's identity has no such value")
+        reason = engine.explain_forbidden_value(request, text) or "the caller's identity has no such value"
+        raise BadRequest(f"template '{text}' could not be rendered: {reason}")
     return expanded
 
 

@@ -92,11 +92,15 @@ async def test_entity_name_cannot_inject_principals_through_a_template(ssh, role
             await sign_as(entity, principal)
 
 
-@pytest.mark.parametrize("name", ["*", "?oot", "root,ann", "a/b", "a+b", "a b"])
-async def test_templated_value_with_glob_or_list_characters_is_rejected(name):
+@pytest.mark.parametrize(
+    ("name", "character"),
+    [("*", '"*"'), ("?oot", '"?"'), ("root,ann", "a comma"), ("a/b", '"/"'), ("a+b", '"+"'), ("a b", "a space")],
+)
+async def test_templated_value_with_glob_or_list_characters_is_rejected(name, character):
     """Clients treat host principals as patterns, and a comma splits one principal into two."""
+    reason = f"the caller's value contains {character}"
     async with running_node() as node:
-        await node.policy("signer", 'path "ssh/sign/r" { capabilities = ["update"] }')
+        await node.policy("signer", 'path "ssh/*" { capabilities = ["update"] }')
         await node.request("update", "sys/mounts/ssh", type="ssh")
         await node.request("update", "ssh/config/ca", key_type="ed25519")
         entity = (await node.request("update", "identity/entity", name="ann", metadata={"login": name})).data["id"]
@@ -120,6 +124,14 @@ async def test_templated_value_with_glob_or_list_characters_is_rejected(name):
         for fields in ({}, {"valid_principals": name}, {"valid_principals": name, "cert_type": "host"}):
             error = await node.expect_error("update", "ssh/sign/r", token, public_key=KEY, **fields)
             assert isinstance(error, BadRequest)
+            assert reason in str(error)
+        await node.request("update", "ssh/roles/r", key_type="ca", **{**user, "allowed_users": f"guest,{login}"})
+        assert reason in str(
+            await node.expect_error("update", "ssh/sign/r", token, public_key=KEY, valid_principals="x")
+        )
+        otp_role = {"default_user": "guest", "allowed_users": login, "allowed_users_template": True}
+        await node.request("update", "ssh/roles/otp", key_type="otp", cidr_list="192.0.2.0/24", **otp_role)
+        assert reason in str(await node.expect_error("update", "ssh/creds/otp", token, ip="192.0.2.1", username=name))
 
 
 @pytest.mark.integration
