@@ -80,3 +80,11 @@ def test_manual_names_the_platforms_for_which_google_re2_has_wheels() -> None:
     [glibc_minor] = re.findall(r"glibc 2\.(\d+) or later", manual)
     for machine in ("x86_64", "aarch64"):
         assert min(map(int, re.findall(rf"manylinux_2_(\d+)_{machine}", names))) <= int(glibc_minor)
+
+
+@pytest.mark.parametrize("project", ["pyproject.toml", "client/pyproject.toml"])
+@pytest.mark.parametrize("extra", ["azure", "gcp"])
+def test_extra_requires_a_version_of_requests_that_can_trust_the_host_cas(project: str, extra: str) -> None:
+    requirements = tomllib.loads((PROJECT / project).read_text())["project"]["optional-dependencies"][extra]
+    (minimum,) = re.findall(r"\brequests>=([0-9.]+)", " ".join(requirements))
+    assert [int(part) for part in minimum.split(".")] >= [2, 32, 5]

@@ -17,6 +17,7 @@ def create_requests_session() -> Any:
     from requests.adapters import HTTPAdapter  # noqa: PLC0415
 
     class HostCAAdapter(HTTPAdapter):
+        # This needs requests 2.32.5. Older releases do not call the method, or omit their own CAs from the context.
         def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
             host, options = super().build_connection_pool_key_attributes(request, verify, cert)
             if verify is True:
