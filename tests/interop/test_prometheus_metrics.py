@@ -31,7 +31,8 @@ listener "tcp" {{
 EQUAL_VALUES = """
     core_response_status_code{code=~"403|429"} expire_renew_count identity_entity_alias_count policy_delete_policy_count
     policy_set_policy_count quota_rate_limit_violation secret_kv_count token_count_by_auth token_count_by_policy
-    token_count_by_ttl audit_log_response_count
+    token_count_by_ttl audit_log_response_count token_count expire_revoke_count expire_renew_token_count
+    core_leadership_lost_count
 """
 EQUAL_LABELS = "audit_log_request audit_log_response expire_renew expire_revoke policy_delete_policy policy_get_policy policy_set_policy"
 
@@ -87,6 +88,10 @@ def run_workload(client):
     with pytest.raises(ClientError, match="not renewable"):
         client.call("PUT", "sys/leases/renew", lease)
     client.call("PUT", "sys/leases/revoke", lease)
+    parent = client.with_token(client.call("PUT", "auth/token/create", {"ttl": "1h"}).json()["auth"]["client_token"])
+    parent.call("PUT", "auth/token/create", {"ttl": "1h"})
+    parent.call("PUT", "auth/token/renew-self")
+    parent.call("PUT", "auth/token/revoke-self")
     client.call("GET", "sys/policy/app")
     client.call("DELETE", "sys/policy/app")
     client.call("GET", "kv/a")

@@ -49,7 +49,7 @@ class Elections:
         self._transfer = transfer
         self._deferred_ack = deferred_ack
         self._step_down_reason = REASON_NO_QUORUM
-        self._leader_contact_at = self._became_leader_at = self._lost_leadership_at = now()
+        self._leader_contact_at = self._lost_leadership_at = now()
         self._leader_message_at = now()  # unlike `_leader_contact_at`, a stall notice does not update it
         self._has_leader_disconnected = False  # whether the leader disconnected since it was last heard
         self._votes: set[str] = set()
@@ -353,15 +353,12 @@ class Elections:
         votes = ",".join(sorted({self._context.name, *self._votes}))
         self._context.events.log(RaftEvent.ELECTED, term=self._raft.term, milliseconds=milliseconds, votes=votes)
         self._context.stats.elections_won += 1
-        self._became_leader_at = now()
         self._step_down_reason = REASON_NO_QUORUM
 
     def on_lost_leadership(self) -> None:
         """Record that this node lost leadership, and log the reason."""
         self._transfer.on_lost_leadership()
         self._lost_leadership_at = now()
-        stats = self._context.stats
-        stats.leadership_duration_seconds.observe(self._lost_leadership_at - self._became_leader_at)
-        stats.quorums_lost += self._step_down_reason is REASON_NO_QUORUM
+        self._context.stats.quorums_lost += self._step_down_reason is REASON_NO_QUORUM
         self._context.events.log(RaftEvent.STEPPED_DOWN, term=self._raft.term, reason=self._step_down_reason)
         self._step_down_reason = REASON_NO_QUORUM

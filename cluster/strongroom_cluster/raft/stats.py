@@ -37,7 +37,6 @@ class RaftStats:
     unplanned_elections: int = 0  # those of any node that no leadership transfer started
     quorums_lost: int = 0  # step-downs because no majority responded
     leaders_followed: int = 0  # leader changes seen as a follower
-    leadership_duration_seconds: ObservationRing = field(default_factory=ObservationRing)  # how long leadership lasted
     leadership_transfer_seconds: ObservationRing = field(default_factory=ObservationRing)
     # Time since each voter responded, sampled every second.
     last_contact_seconds: ObservationRing = field(default_factory=ObservationRing)

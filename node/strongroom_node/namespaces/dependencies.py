@@ -57,9 +57,10 @@ class TreeDependencies:
     def create_token_store(self, index: LeaseIndex) -> TokenStore:
         """Create the namespace's token store."""
         arguments = self.scope, index, self._tree.node.now, self.namespace, self._open_token_tree
+        record_duration = self._tree.node.metrics.record_duration
         if self.namespace.is_root:
-            return TokenStore(*arguments)
-        return TenantTokenStore(*arguments, self.list_ancestor_views("token/"))
+            return TokenStore(*arguments, record_duration=record_duration)
+        return TenantTokenStore(*arguments, self.list_ancestor_views("token/"), record_duration=record_duration)
 
     def create_acl_resolver(self, policies: PolicyStore, identity: IdentityStore, tokens: TokenStore) -> ACLResolver:
         """Create the resolver that builds the ACL of a caller's token."""

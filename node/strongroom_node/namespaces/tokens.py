@@ -43,8 +43,10 @@ class TenantTokenStore(TokenStore):
         namespace: Namespace,
         find_token_tree: TokenTreeLookup,
         ancestors: Sequence[StorageView],
+        *,
+        record_duration: Callable[[str, float], None],
     ) -> None:
-        super().__init__(scope, index, now, namespace, find_token_tree)
+        super().__init__(scope, index, now, namespace, find_token_tree, record_duration=record_duration)
         self._ancestors = ancestors
         self._views_from_root = (*ancestors, self._view)
 

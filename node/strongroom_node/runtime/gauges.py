@@ -110,9 +110,10 @@ class UsageCollector:
         """Set up the task without starting it."""
         self._core = core
         self._metrics = metrics
-        self._breakdown: list[MetricReading] = []
+        self.readings: list[MetricReading] = []
+        """The results of the latest scan, which is slow."""
         # Dashboards sum these gauges over all nodes, so a node that steps down must stop reporting them.
-        metrics.collectors.append(lambda: self._breakdown if core.is_active else ())
+        metrics.collectors.append(lambda: self.readings if core.is_active else ())
 
     async def run(self) -> None:
         """End each aggregation interval and schedule usage scans, until canceled."""
@@ -123,12 +124,10 @@ class UsageCollector:
             scan_task: asyncio.Task[None] | None = None
             while True:
                 is_idle = scan_task is None or scan_task.done()
-                if (
-                    scan_interval_seconds
-                    and is_idle
-                    and time.monotonic() >= next_scan_at
-                    and not self._core.components.barrier.is_sealed
-                ):
+                if not self._core.is_active:
+                    self.readings = []
+                    next_scan_at = 0.0  # no other node has the gauges after a failover, so scan at once
+                elif scan_interval_seconds and is_idle and time.monotonic() >= next_scan_at:
                     next_scan_at = time.monotonic() + scan_interval_seconds
                     scan_task = group.create_task(self.refresh_gauges())
                 await asyncio.sleep(INTERVAL_SECONDS)
@@ -138,8 +137,7 @@ class UsageCollector:
     async def refresh_gauges(self) -> None:
         """Refresh the usage gauges. The previous values remain if the barrier is sealed meanwhile."""
         try:
-            self._metrics.usage = [reading async for reading in self._scan_usage()]
-            self._breakdown = await self._scan_breakdown() if self._core.is_active else []
+            self.readings = [reading async for reading in self._scan_usage()] + await self._scan_breakdown()
         except StorageError as error:
             _log.debug("usage gauge collection failed", error=type(error).__name__)
 
@@ -150,7 +148,7 @@ class UsageCollector:
     async def _scan_usage(self) -> AsyncIterator[MetricReading]:
         barrier = self._core.components.barrier
         leases = barrier.view("lease/")
-        yield MetricReading("token.count", await count_keys(barrier.view("token/"), "id"))
+        yield MetricReading("token.count", await count_keys(barrier.view("token/"), "id"), (("namespace", "root"),))
         yield MetricReading("expire.num_leases", await count_keys(leases, "id"))
         yield MetricReading("expire.num_irrevocable_leases", await count_keys(leases, "irrevocable"))
         yield MetricReading("identity.num_entities", await count_keys(barrier.view("identity/"), "entity/id"))

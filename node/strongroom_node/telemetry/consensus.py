@@ -27,9 +27,9 @@ def register_raft_metrics(
     store: RaftStore, autopilot: Autopilot, forwarder: RequestForwarder, metrics: Metrics
 ) -> None:
     """Register this node's Raft metrics, including those of its peers while it is active."""
+    metrics.summary("core.leadership_lost")  # starts at 0, so that an alert sees the first increase
     stats = store.log.stats
     durations = {
-        "core.leadership_lost": stats.leadership_duration_seconds,
         "core.step_down": stats.leadership_transfer_seconds,
         "ha.rpc.client.forward": stats.forward_seconds,
         "raft.commitTime": stats.commit_seconds,
@@ -66,6 +66,7 @@ def register_raft_metrics(
 
 def register_database_metrics(store: "DatabaseStore", metrics: Metrics) -> None:
     """Register the metrics of a log in a database, under the same names as with Raft."""
+    metrics.summary("core.leadership_lost")  # starts at 0, so that an alert sees the first increase
     metrics.component_series += [
         ("ha.duplicate_node", CallbackCounter(lambda: store.peer_connections.identity_guard.duplicate_count)),
         ("raft.commitTime", DelegatingSummary(store.log.append_latency_seconds, _MILLISECONDS_PER_SECOND)),

@@ -217,14 +217,17 @@ DECLARED: Final = (
     MetricDeclaration("disk.free_bytes", "gauge", "Free space in the storage directory"),
     MetricDeclaration("disk.hung", "gauge", "1 while the disk is not responding"),
     MetricDeclaration("disk.timeouts", "counter", "Times that the disk stopped responding"),
-    MetricDeclaration("expire.leases.by_expiration", "gauge", "Leases by hour of expiry", ("expiring",)),
     MetricDeclaration(
-        "expire.num_irrevocable_leases", "gauge", "Irrevocable leases, whose revocation has failed repeatedly"
+        "expire.leases.by_expiration", "gauge", "Leases by hour of expiry, on the active node", ("expiring",)
     ),
-    MetricDeclaration("expire.num_leases", "gauge", "Leases"),
-    MetricDeclaration("expire.renew", "summary", "Milliseconds to renew a secret's lease"),
     MetricDeclaration(
-        "expire.revoke", "summary", "Milliseconds to revoke a secret's lease, on request or at its expiry"
+        "expire.num_irrevocable_leases", "gauge", "Leases whose revocation has failed repeatedly, on the active node"
+    ),
+    MetricDeclaration("expire.num_leases", "gauge", "Leases, on the active node"),
+    MetricDeclaration("expire.renew", "summary", "Milliseconds to renew a secret's lease"),
+    MetricDeclaration("expire.renew-token", "summary", "Milliseconds to store a token's renewal"),
+    MetricDeclaration(
+        "expire.revoke", "summary", "Milliseconds to revoke a lease or a token with its children, also at its expiry"
     ),
     MetricDeclaration("ha.duplicate_node", "counter", "Rejected attempts of a member's copy to join this node"),
     MetricDeclaration(
@@ -244,7 +247,7 @@ DECLARED: Final = (
         "Entity aliases of an auth method of the root namespace, on the active node",
         ("auth_method", "cluster", "mount_point", "namespace"),
     ),
-    MetricDeclaration("identity.num_entities", "gauge", "Entities", ("cluster",)),
+    MetricDeclaration("identity.num_entities", "gauge", "Entities, on the active node", ("cluster",)),
     MetricDeclaration(
         "listener.certificate.begins",
         "gauge",
@@ -396,7 +399,9 @@ DECLARED: Final = (
     ),
     MetricDeclaration("store.allocated_bytes", "gauge", "Size of the store's file, including its free pages"),
     MetricDeclaration("store.used_bytes", "gauge", "Size of the store's pages that hold records"),
-    MetricDeclaration("token.count", "gauge", "Service tokens", ("cluster",)),
+    MetricDeclaration(
+        "token.count", "gauge", "The root namespace's service tokens, on the active node", ("cluster", "namespace")
+    ),
     MetricDeclaration(
         "token.count.by_auth",
         "gauge",

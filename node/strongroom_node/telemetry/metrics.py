@@ -65,8 +65,6 @@ class Metrics:
         self._get_cluster_name = get_cluster_name
         self._pids = pids
         self.collectors: list[Callable[[], Iterable[MetricReading]]] = []
-        self.usage: list[MetricReading] = []
-        """Cached results of the latest count of tokens, leases and entities, which is slow."""
         self.component_series: list[tuple[str, CallbackCounter | DelegatingSummary]] = []
         """Series that other components maintain, with their declared names."""
         self._requests = Summary()
@@ -307,7 +305,6 @@ class Metrics:
     def _collect_readings(self) -> Iterator[MetricReading]:
         for read in self.collectors:
             yield from read()
-        yield from self.usage
 
     def _build_family(self, name: str, points: list[MetricPoint]) -> MetricFamily:
         declaration = _DECLARATIONS_BY_NAME[name]

@@ -10,6 +10,7 @@ A token's `key` is its salted ID. Its `due` is the time at which the expiration 
 
 import hmac
 import math
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import sha256
@@ -67,7 +68,10 @@ class TokenStore:
         now: Callable[[], float],
         namespace: Namespace = ROOT_NAMESPACE,
         find_token_tree: TokenTreeLookup = lambda _namespace_id: None,
+        *,
+        record_duration: Callable[[str, float], None] = lambda _metric, _seconds: None,
     ) -> None:
+        self._record_duration = record_duration
         self.now = now
         self.namespace = namespace
         self._suffix = namespace.suffix
@@ -498,6 +502,7 @@ class TokenStore:
         Raises BadRequest if the token has expired or `require_renewable` rejects it.
         """
         require_renewable(entry)
+        started_at = time.perf_counter()
         with self._view.transaction() as tx:
             packed = tx.get("id/" + entry.key)
             stored_entry = None if packed is None else decode_entry(packed)
@@ -513,13 +518,17 @@ class TokenStore:
             self._index.set_due(tx, build_expiration_index_id(stored_entry), stored_entry.due, due, stored_entry.key)
             tx.put("id/" + stored_entry.key, encode_entry(renewed_entry))
         await tx.commit()
+        self._record_duration("expire.renew-token", time.perf_counter() - started_at)
         return renewed_entry, granted_ttl
 
     # --- revoking
 
     async def revoke(self, *keys: str) -> None:
         """Revoke tokens with all their descendants, leases and cubbyholes. Ignore unknown tokens."""
+        started_at = time.perf_counter()
         await self._tree.revoke(keys)
+        for _ in keys:  # as in Vault, descendants do not count
+            self._record_duration("expire.revoke", time.perf_counter() - started_at)
 
     async def revoke_by_value(self, token: str) -> None:
         """Revoke a token by its plaintext value, if it is usable."""

@@ -1,11 +1,16 @@
+import asyncio
+
 from support.fakes.kms import FakeKMS
 from support.harness.node import START, running_node
+from support.harness.polling import wait_until
 from support.samples.seal_sets import combine_seals
 
 from strongroom_cluster.store import open_store
 from strongroom_node.assembly import create_core
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.core.development import set_up_development
+from strongroom_node.runtime import gauges
+from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.gauges import LeaseExpiryHistogram, UsageCollector, collect_readings_without_scan
 from strongroom_node.telemetry.metrics import Metrics
 from strongroom_node.telemetry.settings import MetricsSettings
@@ -21,14 +26,32 @@ async def test_usage_gauges_count_tokens_leases_and_entities():
         for _ in range(3):
             await node.token("default", ttl="1h")
         await node.request("update", "identity/entity", name="bob")
-        metrics = Metrics(MetricsSettings())
-        await UsageCollector(node.core, metrics).refresh_gauges()
-        readings = {reading.name: reading.value for reading in metrics.usage}
+        usage = UsageCollector(node.core, Metrics(MetricsSettings()))
+        await usage.refresh_gauges()
+        readings = {reading.name: reading.value for reading in usage.readings}
         assert readings["token.count"] == 4
         assert readings["expire.num_leases"] >= 3
         assert readings["expire.num_irrevocable_leases"] == 0
         assert readings["identity.num_entities"] == 1
-        assert sum(reading.value for reading in metrics.usage if reading.name.endswith("by_expiration")) == 3
+        assert sum(reading.value for reading in usage.readings if reading.name.endswith("by_expiration")) == 3
+
+
+async def test_usage_gauges_exist_only_while_the_node_is_active_and_return_without_waiting_a_period(monkeypatch):
+    monkeypatch.setattr(gauges, "FIRST_SCAN_DELAY_SECONDS", 0)
+    monkeypatch.setattr(gauges, "INTERVAL_SECONDS", 0.001)
+    async with running_node() as node, asyncio.TaskGroup() as tasks:
+        metrics = Metrics()
+        usage = UsageCollector(node.core, metrics)
+        task = tasks.create_task(usage.run())
+        for token_count in (1, 2):
+            await wait_until(lambda: usage.readings)
+            assert index_by_name(usage.readings)["token.count", (("namespace", "root"),)] == token_count
+            await node.token("default")
+            with monkeypatch.context() as patch:
+                patch.setattr(Core, "is_active", False)
+                assert not list(metrics.iter_readings())
+                await wait_until(lambda: not usage.readings)
+        task.cancel()
 
 
 async def test_inexpensive_gauges_report_the_state_without_a_scan():
@@ -75,13 +98,12 @@ async def test_each_seal_reports_its_health_and_its_copy():
 
 async def test_refreshing_usage_gauges_while_sealed_keeps_their_previous_values():
     async with running_node() as node:
-        metrics = Metrics()
-        usage = UsageCollector(node.core, metrics)
+        usage = UsageCollector(node.core, Metrics())
         await usage.refresh_gauges()
-        previous = metrics.usage
+        previous = usage.readings
         await node.core.seal_manager.seal()
         await usage.refresh_gauges()
-        assert metrics.usage is previous
+        assert usage.readings is previous
 
 
 def test_leases_are_bucketed_by_their_hour_of_expiry():

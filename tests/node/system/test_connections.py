@@ -46,9 +46,9 @@ def select_gauges(readings):
 
 async def collect_periodic_gauges(node):
     """Return the gauges that are collected only periodically, because there may be a million leases."""
-    metrics = Metrics()
-    await UsageCollector(node.core, metrics).refresh_gauges()
-    return select_gauges(metrics.usage)
+    usage = UsageCollector(node.core, Metrics())
+    await usage.refresh_gauges()
+    return select_gauges(usage.readings)
 
 
 async def test_connection_state_is_reported_as_unused_before_the_first_call(node):

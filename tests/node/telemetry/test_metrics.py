@@ -179,8 +179,22 @@ async def test_revocations_and_quota_violations_are_counted():
         await node.request("update", "ssh/roles/a", key_type="otp", default_user="a", cidr_list="192.0.2.0/24")
         await node.request("update", "ssh/creds/a", ip="192.0.2.1")
         await node.request("update", "sys/quotas/rate-limit/one", rate=1, interval="1h")
+        earlier_count = node.core.components.metrics.summary("expire.revoke").count
         await node.request("update", "sys/leases/revoke-prefix/ssh")
         with pytest.raises(TooManyRequests):
             await node.request("read", "sys/mounts")
         assert node.core.components.metrics.read_total("quota.rate_limit.violation") == 1
-        assert node.core.components.metrics.summary("expire.revoke").count == 1
+        assert node.core.components.metrics.summary("expire.revoke").count == earlier_count + 1
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+async def test_token_renewals_and_revocations_are_counted(prefix):
+    async with running_node() as node:
+        metrics = node.core.components.metrics
+        earlier_count = metrics.summary("expire.revoke").count
+        await node.request("update", "sys/namespaces/team")
+        token = (await node.request("update", f"{prefix}auth/token/create", ttl="1h", policies="default")).auth
+        await node.request("update", f"{prefix}auth/token/renew-accessor", accessor=token.accessor)
+        await node.request("update", f"{prefix}auth/token/revoke-accessor", accessor=token.accessor)
+        assert metrics.summary("expire.renew-token").count == 1
+        assert metrics.summary("expire.revoke").count == earlier_count + 1

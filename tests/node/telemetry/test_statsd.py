@@ -67,7 +67,7 @@ def test_requests_of_tenants_survive_the_removal_of_unmounted_series():
 def test_total_of_a_new_or_reset_counter_is_sent_only_if_it_started_at_zero(counters_start_at_zero, increases):
     metrics, encode = create_encoder(STATSD, counters_start_at_zero=counters_start_at_zero)
     for total, increase in zip((7, 9, 3), increases, strict=True):
-        metrics.usage = [MetricReading("replica.repairs", total)]
+        metrics.collectors = [[MetricReading("replica.repairs", total)].copy]
         assert encode() == [f"vault.replica.repairs:{increase}|c"]
 
 
@@ -92,9 +92,9 @@ def test_gauge_is_absolute_and_finite(value, texts):
 
 def test_only_a_resolved_problem_is_reset_to_zero():
     metrics, encode = create_encoder(DOGSTATSD)
-    metrics.usage = [MetricReading("problems", 1, (("code", "a"),)), MetricReading("autopilot.healthy", 1)]
+    metrics.collectors = [[MetricReading("problems", 1, (("code", "a"),)), MetricReading("autopilot.healthy", 1)].copy]
     encode()
-    metrics.usage = []
+    metrics.collectors = []
     assert encode() == ["vault.problems:0|g|#code:a"]
     assert encode() == []
 
