@@ -97,12 +97,14 @@ def split_address(address: str) -> SplitResult:
     try:
         parts = urlsplit(address)
         _ = parts.port  # raises for a non-numeric port
-    except ValueError as error:
-        parts, reason = SplitResult("", "", "", "", ""), str(error)
+    except ValueError:  # its message quotes a part of the address, which may be a password
+        parts, reason = SplitResult("", "", "", "", ""), "invalid host or port"
     if parts.scheme not in {"http", "https", "unix"} or not (parts.hostname or parts.scheme == "unix"):
         if "://" not in address:
             reason += "; http:// or https:// is missing"
-        raise SettingsInvalid(f'parse "{redact_address(address)}": {reason}')
+        # Vault's message for HOST:PORT is well known. Any other text may be a secret in the wrong variable.
+        subject = f'"{address}"' if re.fullmatch(r"[\w.-]*:[0-9]{1,5}", address) else "the address"
+        raise SettingsInvalid(f"parse {subject}: {reason}")
     return parts
 
 

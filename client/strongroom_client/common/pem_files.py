@@ -11,13 +11,18 @@ _PEM_TYPE_DESCRIPTIONS: Final = {CERTIFICATE: "certificate", KEY: "private key"}
 _BYTES_MAX: Final = 1 << 20
 
 
+def describe_path(path: str | os.PathLike[str]) -> str:
+    """Return a path for an error message, unless a key or certificate was configured in its place."""
+    return "PEM text in place of a file name" if "-----BEGIN" in str(path) else str(path)
+
+
 def diagnose_pem_file(path: str | os.PathLike[str], pem_type: str) -> str:
     """Return an error message that starts with the path, or "" if the file holds PEM of this type."""
     try:
         with open(path, "rb") as file:  # noqa: PTH123  -- the CLI imports this module, and pathlib adds 5 ms
             data = file.read(_BYTES_MAX)
     except OSError as error:
-        return f"{path}: {error.strerror}"
+        return f"{describe_path(path)}: {error.strerror}"
     return diagnose_pem(data, str(path), pem_type)
 
 

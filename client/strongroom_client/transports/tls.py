@@ -147,7 +147,9 @@ def _read_file(path: str) -> bytes:
         with open(path, "rb") as file:  # noqa: PTH123
             return file.read()
     except OSError as error:
-        raise _build_load_error(f"open {path}: {(error.strerror or '').lower()}") from error
+        from strongroom_client.common.pem_files import describe_path  # noqa: PLC0415  -- needed only for errors
+
+        raise _build_load_error(f"open {describe_path(path)}: {(error.strerror or '').lower()}") from error
 
 
 def _decode_file(content: bytes, path: str) -> str:

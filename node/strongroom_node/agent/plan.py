@@ -44,9 +44,9 @@ def load_plan(options: AgentOptions) -> AgentPlan:
     except SettingsInvalid as error:
         errors.append(f"cannot connect to the server: {error}")
     if parse_level(config.log_level or "info") is None:
-        errors.append(f'unknown log level "{config.log_level}"; use trace, debug, info, warn or error')
+        errors.append("unknown log level; use trace, debug, info, warn or error")
     if (config.log_format.lower() or "standard") not in FORMATS:
-        errors.append(f'unknown log format "{config.log_format}"; use standard or json')
+        errors.append("unknown log format; use standard or json")
     # A missing auto_auth is reported only if all files are valid, because an invalid file may contain that block.
     if config.exit_after_auth and (config.exec is not None or (config.auto_auth is None and not loaded_config.errors)):
         notices.append("exit_after_auth has no effect with exec, or without auto_auth")
@@ -67,9 +67,9 @@ def _is_utf16(source: bytes) -> bool:
 
 def _find_unmatched_denylist_patterns(config: AgentConfig) -> list[str]:
     return [
-        f'{template.location}: "{pattern}" in function_denylist matches no function that can be disabled'
+        f"{template.location}: entry {number} of function_denylist matches no function that can be disabled"
         for template in (*config.templates, *config.env_templates)
-        for pattern in template.function_denylist
+        for number, pattern in enumerate(template.function_denylist, 1)
         if not match_functions(pattern)
     ]
 

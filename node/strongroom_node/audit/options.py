@@ -38,8 +38,8 @@ def parse_duration_option(options: Mapping[str, str], name: str, default: float,
 
 def parse_entry_format(options: Mapping[str, str]) -> EntryFormat:
     """Parse the format options of a device. Raises BadRequest."""
-    if (format_name := options.get("format", "json")) not in {"", "json"}:
-        raise BadRequest(f'unknown format type "{format_name[:40]}"')
+    if options.get("format", "json") not in {"", "json"}:
+        raise BadRequest("unknown format type; use json")
     return EntryFormat(
         log_raw=parse_flag(options, "log_raw"),
         hmac_accessor=parse_flag(options, "hmac_accessor", default=True),

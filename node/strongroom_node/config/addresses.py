@@ -21,7 +21,7 @@ def split_address(address: str) -> tuple[str, int]:
         port = str(API_PORT)
     port_number = parse_port(port)
     if port_number is None:
-        raise AddressInvalid(f'"{address}" is not a valid listen address')
+        raise AddressInvalid("a listen address must be HOST:PORT, with a port from 0 to 65535")
     return host.removeprefix("[").removesuffix("]"), port_number
 
 
@@ -32,9 +32,9 @@ def expand_template(address: str, list_interfaces: InterfaceLister = list_local_
     try:
         return render_address(address, list_interfaces)
     except TemplateError as error:
-        raise AddressInvalid(f'the template in "{address}" did not resolve to an address: {error.message}') from error
+        raise AddressInvalid(f"an address template did not resolve: {error.message}") from error
     except OSError as error:
         raise AddressInvalid(
-            f'the template in "{address}" cannot list the network interfaces: {error.strerror};'
+            f"an address template cannot list the network interfaces: {error.strerror};"
             " under systemd, RestrictAddressFamilies must include AF_NETLINK"
         ) from error

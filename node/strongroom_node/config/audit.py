@@ -52,9 +52,7 @@ def _decode_device(block: Block, collector: NoticeCollector) -> DeviceDeclaratio
     if len(path) > PATH_CHARACTERS_MAX or not path.isprintable() or {"", ".", ".."} & set(path.split("/")):
         raise HCLError(block.position, "audit stanza has an invalid path")
     if kind not in registry.BUILTIN:
-        raise HCLError(
-            block.position, f'unknown audit device type "{kind}"; valid types: {", ".join(registry.BUILTIN)}'
-        )
+        raise HCLError(block.position, f"unknown audit device type; valid types: {', '.join(registry.BUILTIN)}")
     options = _decode_options(kind, block.body, collector)
     try:
         sink_options, directories = _resolve_file(options) if kind == "file" else (options, file.AllowedDirectories())

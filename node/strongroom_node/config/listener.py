@@ -256,7 +256,7 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
         raise HCLError(block.position, "listener type must be specified")
     settings["type"] = settings["type"].lower()
     if settings["type"] not in _DEFAULT_ADDRESSES:
-        raise HCLError(block.position, f'unsupported listener type "{settings["type"]}"; valid types: tcp, unix')
+        raise HCLError(block.position, "unsupported listener type; valid types: tcp, unix")
     settings["address"] = settings.get("address") or _DEFAULT_ADDRESSES[settings["type"]]
     if "tls_cipher_suites" in settings:
         settings["tls_cipher_suites"] = _filter_cipher_suites(settings["tls_cipher_suites"], block, collector)
@@ -294,7 +294,9 @@ def _filter_cipher_suites(suites: tuple[str, ...], block: Block, collector: Noti
         if name not in SUPPORTED_SUITES and name not in TLS_13_SUITES and name not in RETIRED_SUITES
     ]
     if unknown_suites:
-        raise HCLError(position, f"tls_cipher_suites: unsupported cipher suite {unknown_suites[0]}")
+        raise HCLError(
+            position, f"tls_cipher_suites: entry {names.index(unknown_suites[0]) + 1} is an unsupported cipher suite"
+        )
     retired_suites = [name for name in names if name in RETIRED_SUITES]
     if not retired_suites:
         return names
@@ -430,7 +432,7 @@ def _explain_unusable_header(listener: ListenerConfig) -> str:
 def _explain_invalid_decoders(settings: list[tuple[str, ...]]) -> str:
     if settings[0] != settings[-1]:
         return "x_forwarded_for_client_cert_header_decoders and x_forwarded_for_client_cert_decoders differ; remove one"
-    if unknown_names := [name for name in settings[0] if name not in _CERTIFICATE_DECODERS]:
+    if any(name not in _CERTIFICATE_DECODERS for name in settings[0]):
         valid_names = ", ".join((*_CERTIFICATE_DECODERS, *_DECODER_ALIASES))
-        return f'unknown decoder "{unknown_names[0]}"; valid decoders: {valid_names}'
+        return f"unknown decoder; valid decoders: {valid_names}"
     return ""

@@ -20,7 +20,7 @@ from strongroom_node.config.plugins import decode_plugin
 from strongroom_node.config.registration import decode_registration
 from strongroom_node.config.report import ConfigInvalid, ConfigNotice, NoticeCollector, SourceLocation
 from strongroom_node.config.schema import LEASE_TTL_SECONDS_DEFAULT, SCALARS, ServerConfig
-from strongroom_node.config.seal import SealConfig, decode_seal
+from strongroom_node.config.seal import KNOWN_SEAL_TYPES, SealConfig, decode_seal
 from strongroom_node.config.sources import ConfigSource, read_sources
 from strongroom_node.config.storage import StorageConfig, decode_storage, describe_missing_credentials
 from strongroom_node.config.telemetry import decode_telemetry
@@ -239,7 +239,7 @@ def _add_storage(merged_settings: _MergedSettings, tree: ObjectValue, collector:
 def _add_lockout(merged_settings: _MergedSettings, block: Block, collector: NoticeCollector) -> None:
     kind = block.labels[0].lower() if block.labels else "all"
     if kind not in ("all", "userpass", "ldap", "approle"):
-        raise HCLError(block.position, f'user_lockout "{kind}": the type must be all, userpass, ldap or approle')
+        raise HCLError(block.position, "user_lockout: the type must be all, userpass, ldap or approle")
     merged_settings.lockout.setdefault(kind, {}).update(
         decode_block(build_parameter_readers(_LOCKOUT_PARAMETERS), block.body, collector)
     )
@@ -269,7 +269,7 @@ def _resolve_addresses(config: ServerConfig) -> ServerConfig:
             disable_clustering=config.disable_clustering or bool(legacy_settings.get("disable_clustering", False)),
         )
     except AddressInvalid as error:
-        raise ConfigInvalid(str(error)) from None
+        raise ConfigInvalid(f"api_addr or cluster_addr: {error}") from None
 
 
 def _normalize_node_id(config: ServerConfig, notices: list[ConfigNotice]) -> ServerConfig:
@@ -346,10 +346,10 @@ def _check_seals(seals: Sequence[SealConfig], *, enable_multiseal: bool) -> None
     for seal in seals:
         if not availability.is_seal_available(seal.type):
             types = ", ".join(sorted(availability.SEAL_TYPES))
-            raise ConfigInvalid(
-                f'{_format_location(seal.location)}seal "{seal.type}" is not available in this version; '
-                f"available types: {types}"
-            )
+            reason = "unknown seal type"
+            if seal.type in KNOWN_SEAL_TYPES:
+                reason = f'seal "{seal.type}" is not available in this version'
+            raise ConfigInvalid(f"{_format_location(seal.location)}{reason}; available types: {types}")
         if seal.disabled and seal.type == "shamir":
             raise ConfigInvalid(
                 f'{_format_location(seal.location)}seal "shamir" cannot be disabled: remove the stanza instead'
@@ -369,7 +369,7 @@ def _check_seals(seals: Sequence[SealConfig], *, enable_multiseal: bool) -> None
 def _check_storage(storage: StorageConfig, storage_types: Collection[str] | None) -> None:
     if storage_types is not None and storage.type not in storage_types:
         types = ", ".join(sorted(storage_types))
-        reason = f"unknown storage type {storage.type}; available types: {types}"
+        reason = f"unknown storage type; available types: {types}"
         if storage.type in availability.KNOWN_STORAGE_TYPES:
             advice = availability.explain_storage_move(storage.type)
             reason = f'storage "{storage.type}" is not available in this version; available types: {types}. {advice}'

@@ -34,6 +34,7 @@ _SETTING_NAMES: Final[Mapping[str, str]] = {
     "tcloudpublic": "key_id region project access_key secret_key identity_endpoint",
 }
 """The space-separated setting names of each seal type of Vault 1.15 and OpenBao. Every value is a scalar."""
+KNOWN_SEAL_TYPES: Final = frozenset(_SETTING_NAMES)
 
 _COMMON_PARAMETERS: Final = {
     "type": Parameter(values.read_string, "The seal's type, usually written as the block's label."),

@@ -84,7 +84,7 @@ def read_path(path: str | Path, environ: Mapping[str, str]) -> list[ConfigSource
 def parse_source(name: str, text: str) -> ObjectValue:
     """Parse one source. Raises ConfigInvalid with the location of the error."""
     try:
-        return parse(text, Limits(size_max=FILE_BYTES_MAX))
+        return parse(text, Limits(size_max=FILE_BYTES_MAX), has_secrets=True)
     except HCLError as error:
         raise NoticeCollector(name).build_error(error) from None
 

@@ -248,7 +248,7 @@ def describe_missing_credentials(storage: StorageConfig) -> str:
 
 def parse_retry_join(text: str) -> tuple[RetryJoin, ...]:
     """Parse `VAULT_RAFT_RETRY_JOIN`, a JSON list of objects. Raises HCLError."""
-    tree = parse(f'{{"retry_join": {text}}}')
+    tree = parse(f'{{"retry_join": {text}}}', has_secrets=True)
     value = tree.find("retry_join")
     return () if value is None else _decode_retry_join(value, NoticeCollector("VAULT_RAFT_RETRY_JOIN"))
 

@@ -119,10 +119,10 @@ def _read_configured_program(path: str) -> str:
     from strongroom_node.hcl import Literal, parse  # noqa: PLC0415 -- keeps the start of the CLI fast
 
     try:
-        helper_attribute = parse(decode_document(content, path)).find("token_helper")
+        helper_attribute = parse(decode_document(content, path), has_secrets=True).find("token_helper")
     except ValueError as error:
         raise TokenHelperFailed(f"error reading {path}: {error}") from error
     program = helper_attribute.text if isinstance(helper_attribute, Literal) else ""
     if program and not os.path.isabs(program):  # noqa: PTH117
-        raise TokenHelperFailed(f'token helper "{program}" must be an absolute path')
+        raise TokenHelperFailed(f"error reading {path}: token_helper must be an absolute path")
     return program

@@ -19,7 +19,7 @@ _JSON_HINTS: Final = dict.fromkeys("/#", "JSON does not allow comments")
 _COMMENTS: Final = re.compile(r"(?:\s|(?:#|//)[^\n]*|/\*(?s:.*?)\*/)*+")
 
 
-def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
+def find_syntax_hint(text: str, offset: int, *, is_json: bool, has_secrets: bool) -> str:
     """Return a hint about the character or word at an offset, or an empty string if there is none."""
     char = text[offset : offset + 1]
     if match := _WORD.match(text, offset):
@@ -31,5 +31,7 @@ def find_syntax_hint(text: str, offset: int, *, is_json: bool) -> str:
         return "JSON does not allow comments and must begin with {"
     hint = _CHARACTER_HINTS.get(char) or (_JSON_HINTS if is_json else _HCL_HINTS).get(char)
     if hint is None and char and char not in '[]{}",=:+-.<' and not char.isdigit():
+        if has_secrets and char.isprintable():  # an invisible character is named, because no editor shows it
+            return "this character is valid only within double quotes"
         hint = f"the character {json.dumps(char, ensure_ascii=not char.isprintable())} is not valid here"
     return hint or ""

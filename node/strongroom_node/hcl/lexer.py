@@ -63,12 +63,14 @@ class Lexer:
         "_text",
         "_tokens_left",
         "end",
+        "has_secrets",
         "offset",
         "source",
         "value",
     )  # fmt: skip
 
-    def __init__(self, text: str, limits: Limits, *, is_json: bool = False) -> None:
+    def __init__(self, text: str, limits: Limits, *, is_json: bool = False, has_secrets: bool = False) -> None:
+        self.has_secrets = has_secrets
         self._is_json = is_json
         normalized_text = text.removeprefix("\ufeff").replace("\r\n", "\n")
         if "\r" in normalized_text and "\n" not in normalized_text:
@@ -121,9 +123,8 @@ class Lexer:
 
     def build_unexpected_token_error(self, reason: str) -> HCLError:
         """Create an error for an illegal or unexpected token, with a hint about the likely cause."""
-        return HCLError(
-            self.source.position(self.offset), reason, find_syntax_hint(self._text, self.offset, is_json=self._is_json)
-        )
+        hint = find_syntax_hint(self._text, self.offset, is_json=self._is_json, has_secrets=self.has_secrets)
+        return HCLError(self.source.position(self.offset), reason, hint)
 
     def _scan_slow_path(self) -> TokenType:
         """Scan a token that the fast pattern did not match."""

@@ -16,13 +16,16 @@ _LITERAL_KINDS: Final[dict[TokenType, Kind]] = {
 _DEFAULT_LIMITS: Final = Limits()
 
 
-def parse(text: str, limits: Limits = _DEFAULT_LIMITS) -> ObjectValue:
-    """Parse a document. Raises HCLError with the line and column of the first error."""
+def parse(text: str, limits: Limits = _DEFAULT_LIMITS, *, has_secrets: bool = False) -> ObjectValue:
+    """Parse a document. Raises HCLError with the line and column of the first error.
+
+    With `has_secrets`, the error quotes nothing from the text: a value without quotes can look like a key.
+    """
     if text[:1] == "\ufeff":
         text = text[1:]
     if text.lstrip(" \t\r\n").startswith("{"):
-        return _JSONParser(text, limits).parse_document()
-    return _HCLParser(text, limits).parse_document()
+        return _JSONParser(text, limits, has_secrets=has_secrets).parse_document()
+    return _HCLParser(text, limits, has_secrets=has_secrets).parse_document()
 
 
 class _BaseParser:
@@ -30,8 +33,8 @@ class _BaseParser:
 
     is_json = False
 
-    def __init__(self, text: str, limits: Limits) -> None:
-        self._lexer = Lexer(text, limits, is_json=self.is_json)
+    def __init__(self, text: str, limits: Limits, *, has_secrets: bool) -> None:
+        self._lexer = Lexer(text, limits, is_json=self.is_json, has_secrets=has_secrets)
         self._source = self._lexer.source
         self._remaining_depth = limits.depth_max
 
@@ -49,9 +52,8 @@ class _BaseParser:
     def _build_token_error(self, kind: TokenType) -> HCLError:
         lexer = self._lexer
         position = self._source.position(lexer.offset)
-        return lexer.build_unexpected_token_error(
-            f"Unknown token: {position} {kind} {self._source.text[lexer.offset : lexer.end]}"
-        )
+        token_text = "" if lexer.has_secrets else f" {self._source.text[lexer.offset : lexer.end]}"
+        return lexer.build_unexpected_token_error(f"Unknown token: {position} {kind}{token_text}")
 
 
 class _HCLParser(_BaseParser):
@@ -85,7 +87,7 @@ class _HCLParser(_BaseParser):
             return Item(tuple(keys), self._parse_value(), equals_offset)
         if kind == "LBRACE" and keys:
             return Item(tuple(keys), self._parse_object(), -1)
-        raise lexer.build_unexpected_token_error(_describe_item_error(kind, keys))
+        raise lexer.build_unexpected_token_error(_describe_item_error(kind, keys, has_secrets=lexer.has_secrets))
 
     def _parse_value(self) -> Value:
         kind = self._lexer.next()
@@ -135,14 +137,15 @@ class _HCLParser(_BaseParser):
         return ListValue(tuple(items), offset, self._source)
 
 
-def _describe_item_error(kind: TokenType, keys: list[Key]) -> str:
+def _describe_item_error(kind: TokenType, keys: list[Key], *, has_secrets: bool) -> str:
     if kind == "ASSIGN":
         return "nested object expected: LBRACE got: ASSIGN" if keys else "no object keys found!"
     if kind == "LBRACE":
         return "expected: IDENT | STRING got: LBRACE"
     if kind in ("EOF", "RBRACE") and keys:
         key_text = " ".join(key.raw for key in keys)
-        return f"key '{key_text}' expected start of object ('{{') or assignment ('=')"
+        subject = f"at {keys[0].position}" if has_secrets else f"'{key_text}'"
+        return f"key {subject} expected start of object ('{{') or assignment ('=')"
     return f"expected: IDENT | STRING | ASSIGN | LBRACE got: {kind}"
 
 

@@ -50,7 +50,11 @@ def create_publishers(
 
 def _parse_endpoint(api_addr: str) -> ServiceEndpoint:
     """Parse `api_addr` into the address to publish. Raises ValueError."""
-    url = urlsplit(api_addr)
+    try:
+        url = urlsplit(api_addr)
+        port = url.port
+    except ValueError:  # its message quotes a part of the address
+        raise ValueError("api_addr is not a URL") from None
     if not url.hostname:
         raise ValueError("api_addr must be set, because it is the address to publish")
-    return ServiceEndpoint(url.hostname, url.port or (80 if url.scheme == "http" else 443), PRODUCT_VERSION)
+    return ServiceEndpoint(url.hostname, port or (80 if url.scheme == "http" else 443), PRODUCT_VERSION)

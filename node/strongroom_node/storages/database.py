@@ -164,7 +164,7 @@ def _choose_advertised_address(config: ServerConfig, port: int) -> str:
         try:
             host = urlsplit(config.api_addr).hostname or ""
         except ValueError:
-            raise ConfigInvalid(f"api_addr is not a URL: {config.api_addr}") from None
+            raise ConfigInvalid("api_addr is not a URL") from None
         address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     host = address.rpartition(":")[0]
     if host.strip("[]") in _WILDCARD_HOSTS:

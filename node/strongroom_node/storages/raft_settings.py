@@ -86,8 +86,11 @@ def _read_pem(text: str, file: str, pem_type: str) -> str:
 
 
 def extract_dial_address(cluster_addr: str) -> str:
-    """Return the `host:port` of an advertised cluster address, which may be a URL."""
-    parts = urlsplit(cluster_addr if "://" in cluster_addr else f"//{cluster_addr}")
+    """Return the `host:port` of an advertised cluster address, which may be a URL. Raises ConfigInvalid."""
+    try:
+        parts = urlsplit(cluster_addr if "://" in cluster_addr else f"//{cluster_addr}")
+    except ValueError:
+        raise ConfigInvalid("cluster_addr is not a URL") from None
     host = parts.hostname or ""
     try:
         port = parts.port or CLUSTER_PORT

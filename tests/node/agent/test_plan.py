@@ -25,7 +25,7 @@ def load(tmp_path, monkeypatch):
 def test_a_denylist_entry_that_disables_nothing_is_reported(load):
     (notice,) = load(format_template(more='function_denylist = ["plugin", "sprig_*", "writetofile"]')).notices
     assert notice.startswith("agent.hcl:4")
-    assert '"writetofile" in function_denylist matches no function' in notice
+    assert "entry 3 of function_denylist matches no function" in notice
 
 
 def test_skipping_certificate_verification_is_reported(load):

@@ -174,7 +174,7 @@ async def test_removing_an_unapplied_stanza_does_not_disable_an_api_created_devi
     ("text", "message"),
     [
         ('audit "file" {}', "3:1: audit stanza requires a type and a path"),
-        ('audit "disk" "a" {}', '3:1: unknown audit device type "disk"'),
+        ('audit "disk" "a" {}', "3:1: unknown audit device type; valid types"),
         ('audit "file" "a/../b" {}', "3:1: audit stanza has an invalid path"),
         ('audit "file" "a" {}', "3:1: .* file_path is required"),
         ('audit "http" "a" {}', "3:1: .* uri is required"),

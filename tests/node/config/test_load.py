@@ -219,7 +219,7 @@ def test_log_level_of_the_file_overrides_the_environment_on_reload():
         ("VAULT_UI", "maybe", "VAULT_UI must be true or false"),
         ("BAO_LOG_LEVEL", "loud", "BAO_LOG_LEVEL must be trace, debug, info, warn or error"),
         ("VAULT_RAFT_RETRY_JOIN", "[5]", "VAULT_RAFT_RETRY_JOIN: retry_join must be a block"),
-        ("VAULT_RAFT_RETRY_JOIN", "[", "VAULT_RAFT_RETRY_JOIN: Unknown token: 1:17 RBRACE }"),
+        ("VAULT_RAFT_RETRY_JOIN", "[", "VAULT_RAFT_RETRY_JOIN: Unknown token: 1:17 RBRACE"),
     ],
 )
 def test_invalid_environment_variable_is_reported_by_name(name, value, reason):
@@ -278,7 +278,9 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
     with pytest.raises(ConfigInvalid, match=r"none\.hcl: not UTF-8, see line 2; save it as UTF-8"):
         load_config([missing], {})
     missing.write_text("ui = \n\n  yes")
-    with pytest.raises(ConfigInvalid, match=r"none\.hcl:3:3: Unknown token: 3:3 IDENT yes"):
+    with pytest.raises(
+        ConfigInvalid, match=r"none\.hcl:3:3: Unknown token: 3:3 IDENT; strings must be in double quotes"
+    ):
         load_config([missing], {})
 
 
@@ -308,12 +310,12 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
         ('ui "x" {}', "f0.hcl:1:4: ui does not accept a label"),
         ('log_level = "loud"', "f0.hcl:1:13: log_level must be trace, debug, info, warn or error"),
         ('listener "tcp" {}', "f0.hcl:1:1: 'tls_cert_file' must be set, or tls_disable = true"),
-        ('listener "quic" {}', 'f0.hcl:1:1: unsupported listener type "quic"; valid types: tcp, unix'),
+        ('listener "quic" {}', "f0.hcl:1:1: unsupported listener type; valid types: tcp, unix"),
         ("listener = 5", "f0.hcl:1:12: listener must be a block"),
-        ('listener "tcp" { tls_disable = 1 address = "a:b" }', 'f0.hcl:1:1: "a:b" is not a valid listen address'),
-        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: the template in "{{ GetMood }}" did not resolve to an address: function "GetMood" not defined'),
+        ('listener "tcp" { tls_disable = 1 address = "a:b" }', "f0.hcl:1:1: a listen address must be HOST:PORT, with a port from 0 to 65535"),
+        ('listener "tcp" { tls_disable = 1 address = "{{ GetMood }}" }', 'f0.hcl:1:1: an address template did not resolve: function "GetMood" not defined'),
         ('storage "raft" { path = "x" performance_multiplier = 11 }', "f0.hcl:1:1: performance_multiplier must be from 0 to 10"),
-        ('user_lockout "kerberos" {}', 'f0.hcl:1:1: user_lockout "kerberos": the type must be all, userpass, ldap or approle'),
+        ('user_lockout "kerberos" {}', "f0.hcl:1:1: user_lockout: the type must be all, userpass, ldap or approle"),
         (BASE + 'max_lease_ttl = "1h" default_lease_ttl = "2h"', "f0.hcl:4:22: default_lease_ttl is longer than max_lease_ttl"),
         (BASE + 'seal "ocikms" { key_id = "k" }',
          'f0.hcl:4:1: seal "ocikms" is not available in this version; available types: awskms, azurekeyvault, gcpckms, pkcs11, shamir, static, transit'),
@@ -334,7 +336,7 @@ def test_unreadable_file_is_reported_with_its_path(tmp_path):
          "f0.hcl:1:1: 'password' must be set in the stanza or with VAULT_MYSQL_PASSWORD"),
         ('storage "postgresql" {} listener "tcp" { tls_disable = 1 }',
          "f0.hcl:1:1: 'connection_url' must be set in the stanza or with VAULT_PG_CONNECTION_URL"),
-        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type raftt; available types: file, inmem, mysql, postgresql, raft"),
+        ('storage "raftt" {} listener "tcp" { tls_disable = 1 }', "f0.hcl:1:1: unknown storage type; available types: file, inmem, mysql, postgresql, raft"),
     ],
 )  # fmt: skip
 def test_invalid_configuration_is_rejected_with_its_file_line_and_column(text, reason):

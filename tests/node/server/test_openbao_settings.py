@@ -192,6 +192,6 @@ async def test_listener_accepts_only_the_configured_key_exchanges(tmp_path):
             await asyncio.to_thread(connect, curve)
         with pytest.raises((ssl.SSLError, ConnectionError)):
             await asyncio.to_thread(connect, "prime256v1")
-    with pytest.raises(TLSInvalid, match="supports none of Future"):
+    with pytest.raises(TLSInvalid, match="supports none of them"):
         async with running_server_node(configure('["Future"]')):
             raise AssertionError("the restriction was ignored")

@@ -163,5 +163,5 @@ def test_world_writable_or_symlinked_directory_is_rejected(tmp_path):
 
 
 def test_invalid_api_addr_is_reported():
-    with pytest.raises(ConfigInvalid, match=r"api_addr is not a URL: http://\[::1"):
+    with pytest.raises(ConfigInvalid, match=r"api_addr is not a URL$"):
         _choose_advertised_address(ServerConfig(api_addr="http://[::1:8200"), 8201)

@@ -59,5 +59,5 @@ INVALID = {
     "proxy-without-listener": (AUTH + "api_proxy {}", "at least one listener"),
     "token-without-auth": (LISTENER + "api_proxy { use_auto_auth_token = true }", "requires an auto_auth block"),
     "token-use": (AUTH + LISTENER + 'api_proxy { use_auto_auth_token = "maybe" }', 'true, false or "force"'),
-    "subsystem": (AUTH + 'disable_keep_alives = ["all"]', 'unknown value "all"'),
+    "subsystem": (AUTH + 'disable_keep_alives = ["all"]', "disable_keep_alives: unknown value"),
 }

@@ -90,7 +90,7 @@ def _decode_sink(block: Block, collector: NoticeCollector, environ: Mapping[str,
         if not sink.aad:
             collector.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
     checks = (
-        (sink.type == "file", f'unknown sink type "{sink.type}"; use "file"'),
+        (sink.type == "file", 'unknown sink type; use "file"'),
         (sink.file.path, 'a file sink requires "path" in its config block'),
         (sink.dh_type in ("", "curve25519"), 'dh_type must be "curve25519"'),
         (bool(sink.dh_type) == bool(sink.dh_path), "dh_type and dh_path must be specified together"),

@@ -87,7 +87,7 @@ def _decode_persist(block: Block, collector: NoticeCollector) -> PersistConfig:
     fields = decode_fields(PersistConfig, block.body, collector)
     fields["type"] = read_type(block, fields, "persist")
     if fields["type"] != "kubernetes":
-        raise HCLError(block.position, f'unknown persist type "{fields["type"]}"; use "kubernetes"')
+        raise HCLError(block.position, 'unknown persist type; use "kubernetes"')
     if not fields.get("path"):
         raise HCLError(block.position, 'persist requires a "path"')
     return PersistConfig(**fields)

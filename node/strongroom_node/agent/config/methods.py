@@ -120,5 +120,5 @@ def explain_unsupported(method_type: str) -> str:
     """Explain why a method that is not in `METHODS` cannot be used."""
     if method_type == "oidc":
         return 'auth method "oidc" requires a browser; use "jwt"'
-    problem = "is not supported" if method_type in _UNSUPPORTED_METHODS else "is unknown"
-    return f'auth method "{method_type}" {problem}; use one of {", ".join(METHODS)}'
+    problem = f'"{method_type}" is not supported' if method_type in _UNSUPPORTED_METHODS else "is unknown"
+    return f"auth method {problem}; use one of {', '.join(METHODS)}"

@@ -135,5 +135,5 @@ def parse_subsystems(words: Iterable[str]) -> frozenset[str]:
     names = [word.strip().lower() for word in words if word.strip()]
     for name in names:
         if name not in _SUBSYSTEMS:
-            raise ValueError(f'unknown value "{name}"; use {", ".join(_SUBSYSTEMS)}')
+            raise ValueError(f"unknown value; use {', '.join(_SUBSYSTEMS)}")
     return frozenset(_SUBSYSTEMS[name] for name in names)

@@ -25,7 +25,7 @@ def parse_seal_config(content: bytes, name: str, server_template: str) -> SealSt
     """Check that a file has only valid seals. Raises UsageFailed."""
     text = decode_text(content, name)
     try:
-        tree = hcl.parse(text)
+        tree = hcl.parse(text, has_secrets=True)
         types = {block.labels[0].lower() if block.labels else "" for block in hcl.blocks(tree, "seal")}
     except hcl.HCLError as error:
         raise UsageFailed(f"{name}: {error}") from None

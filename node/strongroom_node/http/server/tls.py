@@ -97,7 +97,7 @@ def _choose_key_exchanges(context: ssl.SSLContext, names: tuple[str, ...]) -> No
     groups = dict.fromkeys(_GROUP_NAMES.get(name, name) for name in names)
     available_groups = [group for group in groups if set_key_exchange_groups(context, [group])]
     if not available_groups or not set_key_exchange_groups(context, available_groups):
-        raise TLSInvalid(f"tls_key_exchange_preferences: {ssl.OPENSSL_VERSION} supports none of {', '.join(names)}")
+        raise TLSInvalid(f"tls_key_exchange_preferences: {ssl.OPENSSL_VERSION} supports none of them")
 
 
 def _configure_client_auth(context: ssl.SSLContext, settings: TLSSettings) -> None:

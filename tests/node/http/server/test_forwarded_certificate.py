@@ -140,7 +140,7 @@ async def test_invalid_header_is_rejected_with_its_cause_and_the_connection_stay
 @pytest.mark.parametrize(
     ("settings", "warning", "chain"),
     [
-        ({"client_cert_header_decoders": "URL,HEX"}, 'unknown decoder "HEX"', []),
+        ({"client_cert_header_decoders": "URL,HEX"}, "unknown decoder; valid", []),
         ({"client_cert_decoders": "RFC9440"}, "differ; remove one", []),
         ({"client_cert_header": "X-Cert:"}, "must be the name of a header", []),
         ({"client_cert_header": ""}, "must be the name of a header", PEER),

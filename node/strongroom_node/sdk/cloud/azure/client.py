@@ -76,7 +76,7 @@ def find_environment(name: str) -> AzureEnvironment:
         if environment.name.lower() == _ALIASES.get(name.lower(), name.lower()):
             return environment
     names = ", ".join(environment.name for environment in ENVIRONMENTS)
-    raise BadRequest(f'no cloud configuration matching the name "{name[:64]}"; environment is one of {names}')
+    raise BadRequest(f"no cloud configuration matching the name; environment is one of {names}")
 
 
 @dataclass(frozen=True, slots=True)
