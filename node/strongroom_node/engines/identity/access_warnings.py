@@ -4,7 +4,7 @@ Vault accepts these writes silently. The texts omit the names of entity aliases,
 role ID, and the audit log does not hash warnings.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from strongroom_node.identity import groups, keys
@@ -34,19 +34,26 @@ def _has_alias(aliases: Iterable[Alias | None], alias: Alias) -> bool:
 
 
 def describe_entity_change(before: Entity | None, after: Entity) -> list[str]:
-    """Return a warning for each alias whose logins no longer lead to an entity, or to the one it was merged into."""
+    """Return warnings about the aliases and their metadata that an entity loses, also through a merge."""
     if before is None:
         return []
-    return [
-        f'logins under the former alias of the entity "{before.name}" on {alias.mount_accessor} no longer get '
-        "that entity's policies and groups"
-        for alias in before.aliases
-        if not _has_alias(after.aliases, alias)
-    ]
+    warnings = []
+    for alias in before.aliases:
+        subject = f'alias of the entity "{before.name}" on {alias.mount_accessor}'
+        new_alias = after.get_alias(alias.mount_accessor)
+        if new_alias is None or not _has_alias(after.aliases, alias):
+            warnings.append(f"logins under the former {subject} no longer get that entity's policies and groups")
+        elif _loses_values(alias.custom_metadata, new_alias.custom_metadata):
+            warnings.append(f"policy templates no longer match the former custom_metadata of the {subject}")
+    return warnings
+
+
+def _loses_values(before: Mapping[str, str] | None, after: Mapping[str, str] | None) -> bool:
+    return not (before or {}).items() <= (after or {}).items()
 
 
 def describe_group_change(source: IndexReader, before: Group | None, after: Group) -> list[str]:
-    """Return warnings about the alias and the policies that a group loses."""
+    """Return warnings about the alias, policies, name and metadata that a group loses."""
     if before is None:
         return []
     warnings = []
@@ -60,6 +67,10 @@ def describe_group_change(source: IndexReader, before: Group | None, after: Grou
         warnings.append(
             f'the members of the group "{before.name}" no longer get its policies {", ".join(lost_policies)}'
         )
+    if before.name != after.name and _is_in_use(source, before):
+        warnings.append(f'policy templates and OIDC claims no longer match the group\'s former name "{before.name}"')
+    if _loses_values(before.metadata, after.metadata) and _is_in_use(source, before):
+        warnings.append(f'policy templates no longer match the former metadata of the group "{before.name}"')
     return warnings
 
 

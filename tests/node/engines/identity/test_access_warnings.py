@@ -73,6 +73,7 @@ async def send(node, ids, command):
         ("update identity/group/name/staff policies=b,c", 'group "staff" no longer get its policies a'),
         ("update identity/group name=staff member_entity_ids={bob}", "member_entity_ids does not list have left"),
         ("update identity/group name=staff member_group_ids={admins}", "member_group_ids does not list have left"),
+        ("update identity/group/id/{admins} name=other", 'former name "admins"'),
         ("delete identity/group/name/staff", 'the deleted group "staff"'),
         ("delete identity/group/id/{admins}", 'the deleted group "admins"'),
     ],
@@ -93,11 +94,26 @@ async def test_write_that_ends_access_returns_a_warning(node, ids, command, warn
         "update identity/entity/merge from_entity_ids={ann} to_entity_id={carl}",
         "update identity/group name=staff policies=B,a,c member_entity_ids={ann},{bob} member_group_ids={team},{admins}",
         "update identity/group name=unused policies=other",
+        "update identity/group/id/{unused} name=other",
         "delete identity/group/name/unused",
     ],
 )
 async def test_write_that_ends_no_access_returns_no_warning(node, ids, command):
     assert await send(node, ids, command) == ""
+
+
+@pytest.mark.parametrize(
+    ("path", "field"), [("group/id/{admins}", "metadata"), ("entity-alias/id/{ann_alias}", "custom_metadata")]
+)
+async def test_replacing_metadata_that_templates_can_read_returns_a_warning(node, ids, path, field):
+    async def write(**values):
+        response = await node.request("update", f"identity/{path.format(**ids)}", **{field: values})
+        return [] if response is None else response.warnings
+
+    assert await write(team="dev") == []
+    assert await write(team="dev", site="east") == []
+    assert f"former {field}" in (await write(team="prod", site="east"))[0]
+    assert f"former {field}" in (await write(team="prod"))[0]
 
 
 async def test_warning_header_also_names_the_fields_that_had_no_effect(node, ids):
