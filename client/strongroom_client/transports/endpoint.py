@@ -148,7 +148,11 @@ def find_proxy(settings: Settings, url: SplitResult) -> SplitResult | None:
         text = select_proxy(url.geturl(), getproxies_environment())
         if text is None:
             return None
-    parts = urlsplit(text if "://" in text else f"http://{text}")
+    try:
+        parts = urlsplit(text if "://" in text else f"http://{text}")
+        _ = parts.port  # raises for a non-numeric port
+    except ValueError:  # its message quotes a part of the address, which may be a password
+        raise SettingsInvalid("the proxy's address has an invalid host or port") from None
     if parts.scheme != "http" or not parts.hostname:
         raise SettingsInvalid("only http:// proxies can be used")
     return parts

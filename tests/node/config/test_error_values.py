@@ -7,12 +7,14 @@ the name of a template's function.
 import json
 import re
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 import trustme
 from structlog.testing import capture_logs
 
 from strongroom_client.errors import SettingsInvalid
+from strongroom_client.transports.endpoint import find_proxy
 from strongroom_client.transports.tls import create_tls_context as create_client_context
 from strongroom_node.agent.config import methods
 from strongroom_node.agent.config import schema as agent_schema
@@ -176,6 +178,7 @@ def check_agent(text, environ=None, program="agent"):
     messages = [*plan.errors, *plan.notices]
     try:
         create_client_context(plan.settings)
+        find_proxy(plan.settings, urlsplit("https://127.0.0.1:1"))
     except SettingsInvalid as error:
         messages.append(str(error))
     return messages
@@ -214,7 +217,11 @@ def test_invalid_value_of_a_setting_is_not_quoted(check, text, names):
                 "SEAL_TYPE",
             ],
         ),
-        (check_agent, AGENT, ["ADDR", "CLIENT_KEY", "CLIENT_TIMEOUT", "HEADERS", "MAX_RETRIES", "SKIP_VERIFY"]),
+        (
+            check_agent,
+            AGENT,
+            ["ADDR", "CLIENT_KEY", "CLIENT_TIMEOUT", "HEADERS", "MAX_RETRIES", "PROXY_ADDR", "SKIP_VERIFY"],
+        ),
         (check_proxy, AGENT, ["PROXY_DISABLE_KEEP_ALIVES"]),
     ],
     ids=["server", "agent", "proxy"],

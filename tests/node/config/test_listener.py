@@ -72,7 +72,7 @@ def test_obsolete_cipher_suites_are_dropped_with_a_notice(obsolete):
 
 
 def test_unknown_cipher_suite_is_rejected():
-    with pytest.raises(HCLError, match="entry 1 is an unsupported cipher suite"):
+    with pytest.raises(HCLError, match="entry 2 is an unsupported cipher suite"):
         parse_listener(f'tls_disable = 1 tls_cipher_suites = "{GOOD}, AES256-SHA"')
 
 

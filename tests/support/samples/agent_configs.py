@@ -24,7 +24,7 @@ INVALID = {
     "no-method": (f"auto_auth {{\n {SINK}\n}}", 'requires a "method" block'),
     "two-methods": (f"auto_auth {{\n {METHOD}\n {METHOD}\n {SINK}\n}}", 'only one "method" block'),
     "two-auto-auth": (AUTH + AUTH, 'only one "auto_auth" block'),
-    "unknown-method": (f'auto_auth {{\n method "magic" {{}}\n {SINK}\n}}', '"magic" is unknown'),
+    "unknown-method": (f'auto_auth {{\n method "magic" {{}}\n {SINK}\n}}', "auth method is unknown"),
     "method-setting-missing": (
         f'auto_auth {{\n method "approle" {{ config = {{}} }}\n {SINK}\n}}',
         "role_id_file_path",

@@ -69,9 +69,13 @@ async def _load_system_tls_context() -> ssl.SSLContext:
 
 def parse_base_url(url: str) -> str:
     """Validate a configured base URL and return it without a trailing slash. Raises ValueError."""
-    parts = urlsplit(url)
+    try:
+        parts = urlsplit(url)
+        port = parts.port
+    except ValueError:  # its message quotes a part of the URL, which may be a password
+        raise ValueError("not a valid HTTP(S) base URL (invalid host or port)") from None
     has_extra_parts = parts.username is not None or parts.query or parts.fragment
-    if parts.scheme not in {"http", "https"} or not parts.hostname or parts.port == 0 or has_extra_parts:
+    if parts.scheme not in {"http", "https"} or not parts.hostname or port == 0 or has_extra_parts:
         raise ValueError("not a valid HTTP(S) base URL (user info, query and fragment are not allowed)")
     return url.rstrip("/")
 
