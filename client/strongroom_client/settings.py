@@ -102,8 +102,9 @@ def split_address(address: str) -> SplitResult:
     if parts.scheme not in {"http", "https", "unix"} or not (parts.hostname or parts.scheme == "unix"):
         if "://" not in address:
             reason += "; http:// or https:// is missing"
-        # Vault's message for HOST:PORT is well known. Any other text may be a secret in the wrong variable.
-        subject = f'"{address}"' if re.fullmatch(r"[\w.-]*:[0-9]{1,5}", address) else "the address"
+        # Quote only what is certainly a host. Any other text may be a password, or a token in the wrong variable.
+        match = re.fullmatch(r"([\w.-]*:[0-9]{1,5})|\w+://.*@([\w.-]+):[^@:]*", address)
+        subject = f'"{match[1] or match[2]}"' if match else "the address"
         raise SettingsInvalid(f"parse {subject}: {reason}")
     return parts
 

@@ -208,6 +208,24 @@ def test_address_without_a_scheme_is_reported(address: str) -> None:
         SyncClient(Settings(address=address), "t")
 
 
+@pytest.mark.parametrize(
+    ("address", "subject"),
+    [
+        ("localhost:8200", '"localhost:8200"'),
+        ("https://ann:MARKED@vault.test:MARKED", '"vault.test"'),
+        ("https://ann:a@MARKED@vault.test:82OO", '"vault.test"'),
+        ("https://ann:MARKED", "the address"),
+        ("hvs.MARKED", "the address"),
+        ("p@MARKED", "the address"),
+    ],
+)
+def test_invalid_address_error_quotes_only_the_host(address: str, subject: str) -> None:
+    with pytest.raises(SettingsInvalid) as raised:
+        SyncClient(Settings(address=address), "t")
+    assert str(raised.value).startswith(f"failed to create client: parse {subject}: ")
+    assert "MARKED" not in str(raised.value)
+
+
 class UnixServer(socketserver.UnixStreamServer, ThreadingHTTPServer):
     def server_bind(self) -> None:
         socketserver.UnixStreamServer.server_bind(self)
