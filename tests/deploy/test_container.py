@@ -58,6 +58,40 @@ template {
   command = "pkill -0 vault && killall -0 vault && touch /vault/data/notified"
 }
 """
+HEALTH_URL = "http://127.0.0.1:8200/v1/sys/health"  # BusyBox's wget tries only one address of localhost, maybe ::1
+PORT_CHECKS = [
+    "nc -z localhost 8200",
+    "nc -zv 0.0.0.0 8200",
+    "nc -vz -w 2 127.0.0.1 8200",
+    "nc -z -n -w1 127.0.0.1 8200",
+    "timeout 5 nc -z 127.0.0.1 8200",
+    r"printf 'GET /v1/sys/health HTTP/1.0\r\n\r\n' | nc -w 5 localhost 8200 | grep -q '200 OK'",
+    "nc localhost 8200 < /dev/null",
+    f"wget --spider {HEALTH_URL}",
+    f"wget --no-verbose --tries=1 --spider {HEALTH_URL}",
+    f"wget --spider --quiet --proxy off '{HEALTH_URL}?standbyok=true&sealedcode=204'",
+    f"wget -q -Y off -T 5 -t 1 -O /dev/null {HEALTH_URL}",
+    f"wget -nv --timeout=5 --output-document=- --header 'X-Vault-Token: root' {HEALTH_URL}",
+    f"wget -S --spider {HEALTH_URL} 2>&1 | grep -E 'HTTP/1.1 (200|429)'",
+    f"wget -qO- {HEALTH_URL} | grep -q '\"sealed\":false'",
+    "netstat -tln | grep -q ':8200 '",
+    "netstat -an | grep LISTEN | grep -c 8200",
+    "netstat -tulpn | egrep ':8200 '",
+    "vault status -address=http://127.0.0.1:8200 | awk '/Sealed/ { print $2 }' | grep -x false",
+]
+"""Commands of health checks and start scripts for Vault's image. Each must fail for a port without a listener."""
+PROCESS_CHECKS = [
+    "pgrep vault",
+    "pgrep -x vault",
+    "pgrep -f '[v]ault server'",
+    "pidof vault",
+    "pkill -0 vault",
+    "killall -0 vault",
+    "ps | grep -q '[v]ault'",
+    "ps aux | grep -q '[v]ault server'",
+    "ps -ef | grep -q '[v]ault server'",
+    "ps -o pid,comm | grep -qw vault",
+]
 
 
 class Container:
@@ -231,6 +265,21 @@ def test_default_command_is_healthy_serves_and_stops_on_sigterm(image, tmp_path,
         assert container.execute(*client, "read", "-field=value", "cubbyhole/a").stdout.strip() == "stored"
         os.kill(container.pid, signal.SIGTERM)
         assert container.process.wait(60) == 0
+
+
+def test_tools_accept_the_options_of_health_checks_for_the_image_of_vault(image, tmp_path):
+    (image[0] / "etc/hosts").touch()
+    write_readable_file(tmp_path / "hosts", "127.0.0.1 localhost\n::1 localhost\n")  # as from Docker
+    volumes = [(tmp_path / "hosts", "/etc/hosts")]
+    with running_container(image, tmp_path / "log", volumes=volumes, VAULT_DEV_ROOT_TOKEN_ID="root") as container:
+        results = {
+            check: container.execute("timeout", "20", "sh", "-c", check) for check in PORT_CHECKS + PROCESS_CHECKS
+        }
+        assert {
+            check: (result.returncode, result.stderr) for check, result in results.items() if result.returncode
+        } == {}
+        closed_port_checks = [check.replace("8200", "8299") for check in PORT_CHECKS]
+        assert [check for check in closed_port_checks if container.execute("sh", "-c", check).returncode == 0] == []
 
 
 def test_tls_listener_on_another_port_is_healthy_and_the_hook_of_the_chart_stops_it(image, tmp_path):
