@@ -17,7 +17,16 @@ from hypothesis import HealthCheck, settings
 from support.fakes.azure.tenant import FakeAzure, running_azure
 from support.fakes.gcp import FakeGCP, build_google_environment, running_gcp
 from support.harness.faults.pauses import gc_disabled
-from support.pytest_plugins import key_ownership, parts, request_observer, scopes, skips, stages, teardown_timeout
+from support.pytest_plugins import (
+    examples,
+    key_ownership,
+    parts,
+    request_observer,
+    scopes,
+    skips,
+    stages,
+    teardown_timeout,
+)
 from support.pytest_plugins.cost_record import CostRecorder
 from support.pytest_plugins.cost_report import CostReport
 from support.pytest_plugins.cpu_budget import CPUBudget
@@ -86,6 +95,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(teardown_timeout)
     config.pluginmanager.register(request_observer)
     config.pluginmanager.register(key_ownership)
+    config.pluginmanager.register(examples)
     config.pluginmanager.register(CredentialChecks())
     # On newer Pythons, `gc.freeze` hides the reference that Hypothesis has to its own random generator.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random`")

@@ -20,7 +20,7 @@ from socketserver import TCPServer
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from support.harness.manual import PROJECT
+from support.harness.manual import PROJECT, find_step
 from support.harness.polling import wait_for
 from support.servers.hosts.example_site import NODES, WORKSTATION, read_problems, upload_package, wait_until_healthy
 from support.servers.hosts.network import running_network
@@ -275,7 +275,7 @@ def restart_rotate_and_drill(site):
     site.admin.wait('[ "$(strongroom read -format=json sys/storage/raft/authority | grep -c signs)" = 1 ]')
     wait_until_healthy(site.on_call)
     site.admin.wait('[ "$(strongroom read -field=ready sys/drill)" = true ]')
-    site.admin.run("strongroom operator drill silence -yes")
+    site.admin.run_step(find_step(PROJECT / "docs/operations/failover-drills.md", "drill silence"))
 
 
 STEPS = (

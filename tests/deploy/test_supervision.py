@@ -1,7 +1,7 @@
 """A real systemd runs the shipped units and `strongroom-diagnose`, on a generated cluster of one host."""
 
 import pytest
-from support.harness.manual import PROJECT, read_steps
+from support.harness.manual import PROJECT, find_step, read_steps
 from support.servers import released
 from support.servers.hosts.network import running_network
 from support.servers.hosts.virtual_environment import boot_with_virtual_environment
@@ -62,7 +62,7 @@ def restart(host):
 
 
 def diagnose(host):
-    code, output = host.try_run("strongroom-diagnose")
+    code, output = host.try_run(find_step(PROJECT / "docs/operations/configure.md", "strongroom-diagnose").commands)
     assert "diagnose" not in host.run("ls /run/systemd/system")
     return code, " ".join(output.split())
 

@@ -1,8 +1,14 @@
 """The examples of the operations pages run on real nodes with Raft and TLS."""
 
+import shutil
+from dataclasses import replace
+
 import pytest
 import trustme
-from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, find_step, read_steps, run_steps
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, find_step, read_blocks, read_steps, run_steps
+from support.servers.moto import running_moto
+
+from strongroom_cluster.formats import LATEST_FORMAT
 
 pytestmark = [pytest.mark.slow, pytest.mark.real_exec, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
@@ -27,6 +33,8 @@ listener "tcp" {
 }
 api_addr     = "https://$2:8210"
 cluster_addr = "https://$2:8211"
+audit_file_dirs = ["$PWD"]
+snapshot_dirs   = ["$PWD/backups"]
 ${3-}
 END
 }
@@ -35,7 +43,7 @@ start() {
   while :; do strongroom server -config="$1.hcl" & echo $! > "$2.pid"; wait $! || true; done >> "$1.log" 2>&1 &
   retry curl -fsS --cacert ca.pem "https://$2:8210/v1/sys/init"
 }
-mkdir bin
+mkdir bin backups
 cat > bin/ssh <<'END'
 #!/bin/bash
 test "${*:2}" = 'systemctl restart strongroom' || exit 1
@@ -104,6 +112,8 @@ def test_cluster_grows_is_verified_restarted_and_shrinks(tmp_path):
 until test "$(strongroom operator raft autopilot state -format=json | jq '.FailureTolerance // .failure_tolerance')" = 1; do sleep 1; done
 """)
     restart = PAGES / "rolling-restart.md"
+    # The only output on that page is that of a failed roll.
+    roll = replace(find_step(restart, "-yes -- ssh root@{host} systemctl restart"), output="... Success! Restarted ...")
     count_restarts = Step("sort restarts\nrm restarts\n", "root@127.0.0.1 root@127.0.0.2 root@127.0.0.3")
     steps = [
         *(DEFINE_FUNCTIONS, Step('start one 127.0.0.1 "$SEAL"\n')),
@@ -115,7 +125,7 @@ until test "$(strongroom operator raft autopilot state -format=json | jq '.Failu
         find_step(page, "list-peers").expect("... leader true ... follower true ... follower true ..."),
         find_step(PAGES / "health.md", "operator members").expect("... https://127.0.0.3:8210 ..."),
         find_step(PAGES / "corruption.md", "raft verify").expect("... match ... match ... match ..."),
-        *(find_step(restart, "-yes -- ssh root@{host} systemctl restart"), count_restarts),
+        *(roll, count_restarts),
         *(find_step(restart, "-ignore-blocker"), count_restarts, REQUIRE_SECRET),
         find_step(page, "set-config"),
         Step("strongroom operator raft autopilot get-config\n", "... Cleanup Dead Servers true ... Min Quorum 3 ..."),
@@ -179,3 +189,94 @@ VAULT_TOKEN=$(cat dr-token)
         *(Step("VAULT_ADDR=$WEST VAULT_TOKEN=$root\n"), REQUIRE_SECRET),
     ]
     run_steps(steps, tmp_path, {})
+
+
+def test_backups_are_scheduled_and_return_a_secret_by_undo_restore_and_recovery(tmp_path):
+    page = PAGES / "backup-and-restore.md"
+    recovery = PAGES / "disaster-recovery.md"
+    bucket = {"bucket/prefix": "backups/prod"}
+    (stanzas,) = (block.text for block in read_blocks(PAGES / "initialize.md") if block.language == "hcl")
+    (tmp_path / "initialize.hcl").write_text(stanzas)
+    start = Step("""
+export ADMIN_PASSWORD=correct-horse
+start one 127.0.0.1 "$SEAL"$'\\n'"$(cat initialize.hcl)"
+retry strongroom login -method=userpass username=admin password=correct-horse
+configure server 127.0.0.2 "$SEAL"
+""")
+    overwrite = Step("before=$(date -u +%FT%T.%NZ)\nstrongroom kv put secret/team/db password=wrong\n")
+    erase = Step("strongroom kv metadata delete secret/team/db\n")
+    start_recovered = Step("""
+strongroom server -config=server.hcl > server.log 2>&1 &
+export VAULT_ADDR=https://127.0.0.2:8210
+""")
+    back_up_now = find_step(page, "backup now").expect("... good ...")
+    steps = [
+        *(DEFINE_FUNCTIONS, start, STORE_SECRET),
+        find_step(PAGES / "initialize.md", "recovery/init").expect("... keys ..."),
+        find_step(PAGES / "upgrade.md", "config.format").expect(str(LATEST_FORMAT)),
+        *(find_step(page, "schedule offsite"), overwrite, erase, back_up_now, find_step(page, "backup status")),
+        find_step(recovery, "kv undo").substitute({**bucket, "2030-01-02T09:14:00Z": '"$before" -yes'}),
+        *(REQUIRE_SECRET, back_up_now),
+        find_step(recovery, "-list").substitute(bucket).expect("... (default) ..."),
+        find_step(recovery, "drill recovery").substitute(bucket),
+        find_step(recovery, "recover -config").substitute(bucket),
+        find_step(page, "schedule daily").substitute({"/mnt": "$PWD"}).expect("... daily: good ..."),
+        *(find_step(page, "snapshot save"), erase, find_step(page, "snapshot restore"), REQUIRE_SECRET),
+        *(start_recovered, REQUIRE_SECRET),
+    ]
+    with running_moto() as moto:
+        environment = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_REGION": "eu-west-1"}
+        create_bucket = Step(f"curl -fsS -X PUT {moto.address}/backups\n")
+        run_steps([create_bucket, *steps], tmp_path, {**environment, "AWS_ENDPOINT_URL": moto.address})
+
+
+def test_tools_for_a_mistake_name_its_author_and_print_their_plans(tmp_path):
+    make_mistakes = Step("""
+start one 127.0.0.1 "$SEAL"$'\\nundo_window = "1h"'
+export VAULT_TOKEN=$(strongroom operator init -recovery-shares=1 -recovery-threshold=1 -format=json | jq -r .root_token)
+retry strongroom secrets enable -path=secret kv-v2
+strongroom audit enable file file_path="$PWD/audit.log"
+strongroom kv put secret/team/db password=s3cret
+strongroom operator raft snapshot save backup.snap
+before=$(date -u +%FT%T.%NZ)
+strongroom kv destroy -versions=1 secret/team/db
+strongroom kv put secret/team/new password=wrong
+strongroom kv put secret/wrong/api key=s3cret
+strongroom secrets enable -path=billing kv
+strongroom secrets disable billing
+until grep -q secret/data/team/new audit.log; do sleep 0.2; done
+""")
+    tools = find_step(PAGES / "recover.md", "audit find")
+    tools = tools.substitute({"14:00": '"$before"', "# prints": "|| test $? = 2 #", "# for": "|| test $? = 2 #"})
+    expected = "... secret/data/team/new ... secret/team/new ... secret/team/db ... billing/ ... secret/wrong/ ..."
+    run_steps([DEFINE_FUNCTIONS, make_mistakes, tools.expect(expected)], tmp_path, {})
+
+
+def test_openbao_is_taken_over_activated_and_handed_back(tmp_path):
+    if not shutil.which("bao"):
+        pytest.skip("NOT TESTED: the page needs bao")
+    page = PROJECT / "docs/moving.md"
+    start_old = find_step(PROJECT / "docs/tutorials/takeover.md", "mkdir old")
+    prepare = Step("""
+vault() { bao "$@"; }
+vault secrets enable -path=secret kv
+vault kv put secret/team/db password=s3cret
+cp new.hcl server.hcl
+touch omit.txt
+""")
+    plan = find_step(page, "save backup.snap").substitute({"=backup.snap": "=backup.snap < init.json || test $? = 2"})
+    convert = find_step(page, "backup.snap -yes").substitute(
+        {
+            "=omit.txt": "=omit.txt < init.json",
+            "server -config=server.hcl": "server -config=server.hcl > new.log 2>&1 &",
+        }
+    )
+    unseal = Step("until strongroom operator unseal - < init.json; do sleep 0.3; done\n")
+    (activate,) = read_steps(page, "4. Activate, or roll back")
+    save = Step(
+        "strongroom read -field=state sys/takeover\nstrongroom operator raft snapshot save ours.snap\n", "active..."
+    )
+    hand_back = find_step(PROJECT / "docs/moving-back.md", "handback").substitute({"DIRECTORY": "files < init.json"})
+    steps = [start_old, prepare, plan, Step("kill $server\nwait $server\n"), convert, unseal, REQUIRE_SECRET]
+    run_steps([*steps, activate, save, hand_back], tmp_path, {})
+    assert list((tmp_path / "files/logical").glob("*/team/_db"))

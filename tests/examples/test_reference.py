@@ -6,7 +6,7 @@ import textwrap
 import pytest
 from support.fakes.openid import running_provider
 from support.fakes.plugin import install_fake_plugin
-from support.harness.manual import PROJECT, Step, find_step, read_blocks, read_steps, run_on_dev_server
+from support.harness.manual import PROJECT, Step, find_step, read_blocks, read_steps, run_on_dev_server, run_steps
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.webhook_receiver import WebhookReceiver
 
@@ -15,6 +15,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.real_exec]
 PAGES = PROJECT / "docs/reference"
 OPERATIONS = PROJECT / "docs/operations"
 INSTALL_APP = Step("""printf '#!/bin/sh\\nenv > app.env\\n' > app\nchmod +x app\n""")
+
+
+def create_database_role(postgres, name: str) -> Step:
+    return Step(f"""
+strongroom secrets enable database
+strongroom write database/config/shop plugin_name=postgresql-database-plugin allowed_roles={name} \\
+    connection_url='postgresql://{ADMIN}:{ADMIN_PASSWORD}@127.0.0.1:{postgres.port}/postgres?sslmode=disable'
+strongroom write database/roles/{name} db_name=shop creation_statements='CREATE ROLE "{{{{name}}}}" LOGIN'
+""")
 
 
 def test_kv_secret_is_readable_in_a_new_mount_and_after_an_upgrade(tmp_path):
@@ -115,20 +124,48 @@ printf %s "$VAULT_TOKEN" | tee token > ~/.vault-token
 
 
 def test_program_gets_static_secrets_and_a_database_user_that_is_then_dropped(tmp_path, postgres):
-    prepare = Step(f"""
+    prepare = Step("""
 strongroom kv put secret/shop/common LOG_LEVEL=debug REGION=eu
 strongroom kv put secret/shop/prod/logging LOG_LEVEL=error
-strongroom secrets enable database
-strongroom write database/config/shop plugin_name=postgresql-database-plugin allowed_roles=shop \\
-    connection_url='postgresql://{ADMIN}:{ADMIN_PASSWORD}@127.0.0.1:{postgres.port}/postgres?sslmode=disable'
-strongroom write database/roles/shop db_name=shop creation_statements='CREATE ROLE "{{{{name}}}}" LOGIN'
 """)
     check = Step(
         "grep -E '^(DB_USERNAME|LOG_LEVEL|REGION|VAULT_TOKEN)=' app.env | sort\n"
         "strongroom list sys/leases/lookup/database/creds/shop || true\n",
         "DB_USERNAME=v-token-shop-... LOG_LEVEL=error REGION=eu No value found ...",
     )
-    run_on_dev_server([INSTALL_APP, prepare, find_step(OPERATIONS / "run.md", "-path=DB_"), check], tmp_path)
+    run_on_dev_server(
+        [
+            INSTALL_APP,
+            prepare,
+            create_database_role(postgres, "shop"),
+            find_step(OPERATIONS / "run.md", "-path=DB_"),
+            check,
+        ],
+        tmp_path,
+    )
+
+
+def test_revoking_a_teams_role_and_credentials_spares_other_roles(tmp_path, postgres):
+    page = PAGES / "teams.md"
+    log_in = Step("""
+strongroom auth enable approle
+for role in pay.checkout.prod pay.checkout.dev; do
+  strongroom write auth/approle/role/$role bind_secret_id=false token_bound_cidrs=127.0.0.1/32
+  strongroom write auth/approle/role/$role/role-id role_id=$role
+  strongroom write -field=token auth/approle/login role_id=$role > $role.token
+done
+strongroom read database/creds/pay.invoices.prod
+""")
+    check = Step(
+        """
+while strongroom token lookup "$(cat pay.checkout.prod.token)" > /dev/null 2>&1; do sleep 0.2; done
+strongroom token lookup "$(cat pay.checkout.dev.token)" > /dev/null
+strongroom list sys/leases/lookup/database/creds/pay.invoices.prod || true
+""",
+        "No value found ...",
+    )
+    revoke = [find_step(page, "revoke-owner"), find_step(page, "lease revoke -sync")]
+    run_on_dev_server([create_database_role(postgres, "pay.invoices.prod"), log_in, *revoke, check], tmp_path)
 
 
 def test_plugin_is_mounted_upgraded_by_a_pin_and_offered_to_a_namespace(tmp_path):
@@ -206,3 +243,9 @@ until grep -q secret/data/hr/api audit.log; do sleep 0.2; done
         Step("grep -q strongroom etc/needrestart/conf.d/strongroom.conf\n"),
     ]
     run_on_dev_server(steps, tmp_path)
+
+
+def test_size_estimate_is_the_one_on_the_page(tmp_path):
+    run_steps(
+        [find_step(PROJECT / "docs/size.md", "benchmarks.size")], tmp_path, {"PYTHONPATH": f"{PROJECT}:{PROJECT}/tests"}
+    )

@@ -246,8 +246,7 @@ def test_nginx_serves_the_certificate_that_the_agent_renews(tmp_path):
     nginx = package("nginx")
     *tutorial, clean_up = read_page("tutorials/private-ca")
     create_role, agent = read_page("operations/agent-certificates")
-    commands = agent.commands.replace("/etc/nginx/", "").replace("/run/", "").replace("nginx -s", "$NGINX -s")
-    start_agent = Step("unset VAULT_TOKEN\n" + commands.replace("ttl=72h", "ttl=20s"))
+    agent = agent.substitute({"/etc/nginx/": "", "/run/": "", "nginx -s": "$NGINX -s", "ttl=72h": "ttl=20s"})
     await_renewal = Step("""
 read_serial() {
   openssl s_client -connect 127.0.0.1:8230 -CAfile root.pem -verify_return_error | openssl x509 -noout -serial
@@ -259,5 +258,5 @@ until second=$(read_serial) && test "$second" != "$first"; do sleep 1; done
         "NGINX": f"{nginx.program} -p {tmp_path} -e stderr -c nginx.conf",
         "LD_LIBRARY_PATH": nginx.environment.get("LD_LIBRARY_PATH", ""),
     }
-    steps = [*tutorial, create_role, start_agent, START_NGINX, await_renewal, clean_up]
+    steps = [*tutorial, create_role, Step("unset VAULT_TOKEN\n"), agent, START_NGINX, await_renewal, clean_up]
     run_steps(steps, tmp_path, ENVIRONMENT | variables)

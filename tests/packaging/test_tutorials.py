@@ -3,9 +3,10 @@
 import os
 import re
 import shutil
+from functools import partial
 
 import pytest
-from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, read_quick_start, read_steps, run_steps
+from support.harness.manual import PROJECT, TIMEOUT_SECONDS, Step, find_step, read_quick_start, read_steps, run_steps
 from support.servers.conda import find_program
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD
 from support.servers.databases.postgres import running_postgres
@@ -34,9 +35,9 @@ def build_environment(*tools: str, debian: str | None = None) -> dict[str, str]:
 
 def test_readme_reads_a_secret_from_the_shell_and_from_python(tmp_path):
     _, quick_start = read_quick_start()
-    page = (PROJECT / "docs/reference/python-client.md").read_text()
-    (program,) = re.findall(r"^```python\n(import hvac.*?)^```$", page, re.MULTILINE | re.DOTALL)
-    steps = [quick_start, Step(f"python <<'END'\n{program}END\n", "{'user': 'app'}"), Step("kill %1\nwait %1\n")]
+    program = find_step(PROJECT / "docs/reference/python-client.md", "import hvac")
+    run_program = Step(f"python <<'END'\n{program.commands}END\n", "{'user': 'app'}", program.source)
+    steps = [quick_start, run_program, Step("kill %1\nwait %1\n")]
     run_steps(steps, tmp_path, build_environment())
 
 
@@ -59,9 +60,9 @@ def test_temporary_access_tutorial_runs_as_printed(tmp_path):
 def test_cluster_tutorial_runs_as_printed(tmp_path):
     """`operator new-cluster` has fixed ports, so this test gets its own loopback addresses instead of free ports."""
     network = f"127.{os.getpid() // 256 % 255 + 1}.{os.getpid() % 256}."
-    page = tmp_path / "cluster.md"
-    page.write_text(re.sub(r"127\.0\.0\.(?=1\d)", network, (TUTORIALS / page.name).read_text()))
-    generate, *steps = read_steps(page)
+    move = partial(re.sub, r"127\.0\.0\.(?=1\d)", network)
+    page = read_steps(TUTORIALS / "cluster.md")
+    generate, *steps = (Step(move(step.commands), move(step.output), step.source) for step in page)
     move_metrics_port = Step(f"sed -i s/:8405/:{free_port()}/ cluster/haproxy.cfg\n")
     environment = {**build_environment("openssl", "jq", debian="haproxy"), "no_proxy": "127.0.0.0/8"}
     run_steps([generate, move_metrics_port, *steps], tmp_path, environment, {"8200": 8200, "8201": 8201})

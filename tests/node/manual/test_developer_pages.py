@@ -1,7 +1,6 @@
 """The pages for developers and for a new administrator run as printed, and have the effects that they promise."""
 
 import os
-import shlex
 import shutil
 
 import pytest
@@ -37,8 +36,7 @@ strongroom auth enable userpass
 strongroom write auth/userpass/users/ann password=correct-horse token_policies=shop
 unset VAULT_TOKEN
 """)
-    typist = "until grep -q hidden terminal.log; do sleep 0.2; done; echo correct-horse"
-    log_in = Step(f": > terminal.log\n({typist}) | script -qefc {shlex.quote(log_in.commands)} terminal.log\n")
+    log_in = log_in.type_at_prompt("username=ann", "correct-horse")
     check = Step("test -s ~/.vault-token\nstrongroom token lookup || true\n", "... Code: 403...")
     run_on_dev_server([create_user, log_in, *steps, check], tmp_path)
 

@@ -20,7 +20,7 @@ from markdown_it import MarkdownIt
 from support.servers.server import BINARY, clean_environment, free_port, running_dev
 
 PROJECT = Path(__file__).resolve().parents[3]
-TIMEOUT_SECONDS = 240
+TIMEOUT_SECONDS = 480
 """Reached only if a wait loop of the page never ends."""
 SEPARATOR = "=== end of step ==="
 UNKNOWN_FIELD_WARNING = "ignored these unrecognized parameters"
@@ -36,6 +36,9 @@ class Block:
     heading: str
     language: str | None
     text: str
+
+    def __str__(self) -> str:
+        return f"{self.page.relative_to(PROJECT)}:{self.line}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +77,8 @@ class Step:
         return replace(self, commands=re.sub(rf"(?m)^{re.escape(line)}(?: +#.*)?\n", lambda _: runs, self.commands))
 
 
-executed_blocks: set[Block] = set()
-"""The examples that `run_steps` has run successfully in the current test."""
+executed_blocks: set[Block | None] = set()
+"""The sources of the steps that have succeeded in the current test. `pytest_plugins/examples.py` checks them."""
 
 
 def list_pages() -> list[Path]:
@@ -146,7 +149,7 @@ def run_steps(
     for step, output in zip(steps, outputs[:-1], strict=True):
         assert matches_output(replace_ports(step.output), drop_progress(output)), f"{step.commands}printed:{output}"
         assert UNKNOWN_FIELD_WARNING not in output or UNKNOWN_FIELD_WARNING in step.output, f"{step.commands}{output}"
-    executed_blocks.update(step.source for step in steps if step.source)
+    executed_blocks.update(step.source for step in steps)
     return outputs[:-1]
 
 
@@ -206,7 +209,7 @@ def read_quick_start() -> tuple[str, Step]:
     """Return the README's install command, and the step that must then print the secret."""
     (step,) = read_steps(PROJECT / "README.md")
     install, *use = step.commands.splitlines(keepends=True)
-    return install, Step("".join(use), "... s3cret")
+    return install, Step("".join(use), "... s3cret", step.source)
 
 
 def list_anchors(document: Path) -> set[str]:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from support.harness.manual import Step, matches_output
+from support.harness.manual import Step, executed_blocks, matches_output
 
 WAIT_SECONDS = 180
 RETRY_INTERVAL_SECONDS = 0.5
@@ -49,6 +49,7 @@ class Shell:
     def run_step(self, step: Step) -> None:
         output = self.run(step.commands)
         assert matches_output(step.output, output), output
+        executed_blocks.add(step.source)
 
     def wait(self, command: str) -> None:
         """Repeat a command until it succeeds."""
