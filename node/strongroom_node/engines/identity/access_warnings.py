@@ -62,6 +62,15 @@ def describe_group_change(source: IndexReader, before: Group | None, after: Grou
             f'the group "{before.name}" no longer has the alias "{before.alias.name}" on '
             f"{before.alias.mount_accessor}, so logins that report this name no longer grant its policies"
         )
+        if (
+            after.alias
+            and after.alias.mount_accessor != before.alias.mount_accessor
+            and groups.has_members(source, before.id)
+        ):
+            warnings.append(
+                "its current members stay, and logins on the former mount no longer remove them; "
+                "to remove them, write member_entity_ids with remove_external_members=true"
+            )
     lost_policies = sorted(set(before.policies or ()).difference(after.policies or ()))
     if lost_policies and _is_in_use(source, before):
         warnings.append(

@@ -116,6 +116,26 @@ async def test_replacing_metadata_that_templates_can_read_returns_a_warning(node
     assert f"former {field}" in (await write(team="prod"))[0]
 
 
+@pytest.mark.parametrize(
+    ("command", "is_kept"),
+    [
+        ("update identity/group-alias/id/{admins_alias} mount_accessor={second}", True),
+        ("update identity/group-alias name=/new mount_accessor={second} canonical_id={admins}", True),
+        ("update identity/group-alias/id/{admins_alias} name=/new", False),
+        ("delete identity/group-alias/id/{admins_alias}", False),
+    ],
+)
+async def test_warning_says_that_members_stay_when_the_alias_moves_to_another_mount(node, ids, command, is_kept):
+    components = node.core.components
+    mount = components.mounts.all()["auth/first/"]
+    await components.identity.sync_external_groups(mount, ids["bob"], ["/admins"])
+    warnings = await send(node, ids, command)
+    await components.identity.sync_external_groups(mount, ids["bob"], [])
+    group = await node.request("read", "identity/group/name/admins")
+    assert bool(group.data["member_entity_ids"]) is is_kept
+    assert ("remove_external_members" in warnings) is is_kept
+
+
 async def test_warning_header_also_names_the_fields_that_had_no_effect(node, ids):
     warnings = await send(node, ids, "update identity/group name=staff policies=b polices=a scim_client_id=x")
     for text in ("no longer get its policies a", "did you mean policies?", "scim_client_id has no effect"):
