@@ -5,6 +5,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from strongroom_client.common.pem_files import describe_path
+from strongroom_client.common.variable_names import describe_variable
+
 CREDENTIAL_SETTINGS: Final[Mapping[str, tuple[str, ...]]] = {
     "awskms": ("access_key", "secret_key", "session_token"),
     "azurekeyvault": ("tenant_id", "client_id", "client_secret"),
@@ -27,7 +30,7 @@ def resolve_bytes(value: str, environ: Mapping[str, str] = os.environ) -> bytes:
     target = value.partition("://")[2]
     if value.startswith("env://"):
         if not environ.get(target):
-            raise ReferenceInvalid(f"refers to {value}, which is empty or not set")
+            raise ReferenceInvalid(f"refers to env://{describe_variable(target)}, which is empty or not set")
         return os.fsencode(environ[target])
     if value.startswith("file://"):
         try:
@@ -35,7 +38,7 @@ def resolve_bytes(value: str, environ: Mapping[str, str] = os.environ) -> bytes:
                 return file.read(FILE_BYTES_MAX + 1)
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or "not a path"
-            raise ReferenceInvalid(f"cannot read {target}: {reason}") from None
+            raise ReferenceInvalid(f"cannot read {describe_path(target)}: {reason}") from None
     return value.removeprefix("string://").encode()
 
 

@@ -1,7 +1,7 @@
 """No error or warning about a configuration quotes a value, which may be a secret in the wrong place.
 
 The exceptions are the name of a file that cannot be used, unless it is the text of a key, an accepted node ID, and
-the name of a template's function.
+the name of a template's function. An unset variable is named only if its name has the usual form.
 """
 
 import json
@@ -35,6 +35,7 @@ from strongroom_node.seals.registry import create_seal
 from strongroom_node.server.listeners import build_listener_settings
 from strongroom_node.server.plan import build_core_config, load_server_plan
 from strongroom_node.server.registrations import create_publishers
+from strongroom_node.server.self_init.evaluation import ValueEvaluator
 from strongroom_node.storages.database import build_dialect
 from strongroom_node.storages.raft_settings import build_join_targets, build_raft_settings
 from strongroom_storage.errors import StorageError
@@ -167,6 +168,7 @@ def check_server(text, environ=None):
         elif config.storage.type != "inmem":
             build_dialect(config)
         build_core_config(config, options, "")
+        ValueEvaluator({}).check_inputs(config.initialize)
     except (ConfigInvalid, StorageError, TLSInvalid) as error:
         messages += [str(error), *getattr(error, "details", ())]
     return messages
@@ -229,6 +231,35 @@ def test_invalid_value_of_a_setting_is_not_quoted(check, text, names):
 def test_invalid_value_of_a_variable_is_not_quoted(check, text, names):
     environs = [{f"VAULT_{name}": value} for name in names for value in list_values(name)]
     assert [(environ, quote) for environ in environs for quote in select_quoting(check(text, environ))] == []
+
+
+SINK = VAULT % "" + f'auto_auth {{ {METHOD} sink "file" {{ config {{ path = "a" }} %s }} }}'
+STATIC_SEAL = BASE + 'seal "static" { current_key_id = "a" current_key = "%s" }\n'
+SOURCE = STATIC_SEAL % ("0" * 64) + 'initialize "a" { request "b" { operation = "read" path = "c" token = { %s } } }'
+
+
+@pytest.mark.parametrize("secret", [f"hvs.{SECRET}", "AB01" * 16, "123456"])
+@pytest.mark.parametrize(
+    ("check", "text", "message"),
+    [
+        (check_server, STATIC_SEAL % "env://%s", "not set"),
+        (check_server, BASE + f'seal "transit" {{ {SEAL_DEFAULTS["transit"]} token = "env://%s" }}', "not set"),
+        (check_server, STATIC_SEAL % "file://-----BEGIN %s", "cannot read"),
+        (
+            check_server,
+            SOURCE % 'eval_source = "env" eval_type = "any" env_var = "%s" require_present = true',
+            "not set",
+        ),
+        (check_server, SOURCE % 'eval_source = "%s" eval_type = "any"', "unknown eval_source"),
+        (check_server, SOURCE % 'eval_source = "env" eval_type = "%s"', "unknown eval_type"),
+        (check_agent, SINK % 'aad_env_var = "%s"', "not set"),
+    ],
+    ids=["static key", "transit token", "file", "env_var", "eval_source", "eval_type", "aad_env_var"],
+)
+def test_secret_in_place_of_a_reference_is_not_quoted(check, text, message, secret):
+    messages = "\n".join(check(text % secret))
+    assert message in messages
+    assert secret not in messages
 
 
 SYNTAX_ERRORS = [

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from strongroom_client.common.variable_names import describe_variable
 from strongroom_node.agent.config.blocks import decode_fields, find_block, list_blocks, read_type
 from strongroom_node.agent.config.methods import METHODS, REPLACEMENTS, explain_unsupported
 from strongroom_node.agent.config.schema import AutoAuthConfig, MethodConfig, SinkConfig, SinkFile
@@ -88,7 +89,7 @@ def _decode_sink(block: Block, collector: NoticeCollector, environ: Mapping[str,
     if sink.aad_env_var:
         sink = replace(sink, aad=environ.get(sink.aad_env_var, ""))
         if not sink.aad:
-            collector.warn(f"aad_env_var names {sink.aad_env_var}, which is not set", block.position)
+            collector.warn(f"aad_env_var names {describe_variable(sink.aad_env_var)}, which is not set", block.position)
     checks = (
         (sink.type == "file", 'unknown sink type; use "file"'),
         (sink.file.path, 'a file sink requires "path" in its config block'),

@@ -100,7 +100,7 @@ def _read_required(block: ObjectValue, name: str) -> str:
 def _read_choice(block: ObjectValue, name: str, choices: Collection[str]) -> str:
     choice = _read_required(block, name)
     if choice not in choices:
-        raise HCLError(block.position, f'unknown {name} "{choice}"', f"valid values: {', '.join(choices)}")
+        raise HCLError(block.position, f"unknown {name}", f"valid values: {', '.join(choices)}")
     return choice
 
 

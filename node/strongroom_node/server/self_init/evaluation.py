@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from strongroom_client.common.variable_names import describe_variable
 from strongroom_node import gotemplate
 from strongroom_node.config.initialize.sources import ValueSource, convert_value, iter_sources
 from strongroom_node.config.initialize.stanza import FIELD_TYPES, OPERATIONS, SelfInitRequest
@@ -114,7 +115,7 @@ class ValueEvaluator:
             case "env":
                 name = parameters["env_var"]
                 if parameters.get("require_present") and name not in self._environ:
-                    raise ValueError(f"the environment variable {name} is not set")
+                    raise ValueError(f"the environment variable {describe_variable(name)} is not set")
                 return self._environ.get(name, "")
             case "file":
                 if parameters["path"] not in self._files:
