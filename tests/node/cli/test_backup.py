@@ -203,6 +203,12 @@ def test_misspelled_name_is_an_error(backup, vault, command):
     assert (outcome.code, list_writes(vault), 'no schedule "dialy"' in outcome.err) == (2, [], True)
 
 
+@pytest.mark.parametrize("line", ["schedule daily -retain=3", "delete daily", "now", "now -to=backup.snap", "status"])
+def test_curl_string_is_rejected_because_the_first_request_does_not_do_the_job(backup, vault, line):
+    outcome = backup(*line.split(), "-output-curl-string")
+    assert (outcome.code, outcome.out, "several requests" in outcome.err) == (1, "", True)
+
+
 @pytest.mark.parametrize(("marker_index", "code"), [(9, 0), (10, 3)])
 def test_now_succeeds_only_once_the_marker_is_archived(backup, vault, marker_index, code):
     prepare_schedule(vault)

@@ -31,6 +31,12 @@ def list_status_rules(name: str) -> dict[str, Sequence[str]]:
     return listing | dict.fromkeys(paths, ("read", "sudo"))
 
 
+def reject_curl_string(context: Context) -> None:
+    """Raise UsageFailed for -output-curl-string. It would print only the first request, which is a read."""
+    if context.flags.get_bool("output-curl-string"):
+        raise UsageFailed("-output-curl-string does not apply to this command, which sends several requests")
+
+
 def parse_name(argument: str) -> str:
     """Return a schedule's name. Raises UsageFailed if it could be a forgotten name's destination or setting."""
     if not argument or argument.startswith((".", "@")) or {"/", "="} & set(argument):

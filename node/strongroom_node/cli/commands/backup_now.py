@@ -21,6 +21,7 @@ from strongroom_node.cli.progress import ProgressLine
 
 
 def _back_up_now(context: Context) -> int:
+    api.reject_curl_string(context)
     has_file = context.flags.is_provided("to")
     if context.flags.get_bool("output-policy"):
         archive_rules = api.list_status_rules("") | {api.MARKER_PATH: ("update", "sudo")}

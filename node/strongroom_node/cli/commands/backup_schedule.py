@@ -29,6 +29,7 @@ _SETTING_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,40}")
 
 
 def _write_schedule(context: Context) -> int:
+    api.reject_curl_string(context)
     name = api.parse_name(context.arguments[0])
     flags = context.flags
     path = api.CONFIG_PATH + name
@@ -97,6 +98,7 @@ def _require_known_names(names: Iterable[str], storage_type: str) -> None:
 
 
 def _delete_schedule(context: Context) -> int:
+    api.reject_curl_string(context)
     name = api.parse_name(context.arguments[0])
     path = api.CONFIG_PATH + name
     if context.flags.get_bool("output-policy"):

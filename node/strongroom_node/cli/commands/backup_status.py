@@ -39,6 +39,7 @@ def print_reports(context: Context, reports: list[Body]) -> str:
 
 
 def _print_status(context: Context) -> int:
+    api.reject_curl_string(context)
     name = api.parse_name(context.arguments[0]) if context.arguments else ""
     if context.flags.get_bool("output-policy"):
         context.streams.print_line(api.format_policy(api.list_status_rules(name)))
