@@ -124,7 +124,8 @@ snapshots, and archives every write in between, so that you can recover to any s
 command waits until the first backup is verified, and prints its status.
 
 Back up to a directory on the server, preferably on another machine's disk. It must exist. Add
-snapshot_dirs = ["/mnt/backups"] to the server's configuration, restart the server, and run:
+snapshot_dirs = ["/mnt/backups"] to the server's configuration, and under systemd
+ReadWritePaths=/mnt/backups to its unit. Restart the server, and run:
 
     $ vault operator backup schedule daily -to=/mnt/backups
 
