@@ -1,10 +1,11 @@
-"""The generated `install.sh`, over SSH on a host with systemd."""
+"""The generated `install.sh`, over SSH on a host with systemd, and the manual's steps that it replaces."""
 
 import io
 import shutil
 from pathlib import Path
 
 import pytest
+from support.harness.manual import PROJECT, find_step
 from support.servers.hosts.network import running_network
 from support.servers.hosts.virtual_environment import boot_with_virtual_environment
 from support.servers.package import build_package
@@ -62,6 +63,22 @@ def check_runs_package(host, kind):
     assert unit.split() == [f"{PREFIXES[kind]}/lib/systemd/system/strongroom.service"] * 2
     assert f"{PREFIXES[kind]}/lib/strongroom/" in host.run(f"readlink /proc/{read_property(host, 'MainPID')}/exe")
     assert host.run("command -v strongroom-diagnose").strip() == f"{PREFIXES[kind]}/bin/strongroom-diagnose"
+
+
+def test_manual_steps_start_the_node_without_the_script(network):
+    host = boot_with_virtual_environment(network, "a", commit=None)
+    host.upload(Path("out/a"), "/root/a")
+    host.run("""
+        ln -s /opt/strongroom/bin/strongroom /usr/local/bin/
+        install -D -m 0644 -t /etc/strongroom a/{ca.pem,tls.pem}
+        install -m 0600 -t /etc/strongroom a/{server.hcl,tls.key}
+        strongroom deploy-files
+    """)
+    step = find_step(PROJECT / "docs/reference/installation.md", "systemd-sysusers")
+    # The diagnosis exits with 2 for warnings: this host cannot lock memory, and its peer does not exist.
+    host.run_step(step.substitute({"\nstrongroom-diagnose\n": "\nstrongroom-diagnose || [ $? = 2 ]\n"}))
+    assert host.run(f"ps -o user:20= -p {read_property(host, 'MainPID')}").strip() == "strongroom"
+    assert "Root Token" in host.run("strongroom operator init -address=https://a:8200 -ca-cert=a/ca.pem")
 
 
 def test_node_from_pip_is_started_then_reloaded_with_a_new_key(network):

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 from support.harness.clients.browser import Tab, running_chromium
-from support.harness.manual import PROJECT, read_steps
+from support.harness.manual import PROJECT, find_step, read_steps
 from support.harness.polling import wait_for
 from support.servers.conda import find_program
 from support.servers.debian import package
@@ -79,6 +79,10 @@ def test_page_leads_from_empty_hosts_to_a_finished_checklist():
             for node in nodes:
                 node.reboot()
             workstation.wait_for_voters(4)
+            wait_until_healthy(workstation)
+            workstation.run_step(find_step(PAGE.with_name("rolling-restart.md"), "systemctl reboot"))
+            for node in (*nodes, spare):
+                node.wait_for_boot()  # fails unless the host has a new init process
             wait_until_healthy(workstation)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.harness.manual import PROJECT, Step, read_quick_start, run_steps
+from support.harness.manual import PROJECT, Step, find_step, read_quick_start, run_steps
 from support.servers.server import clean_environment
 
 import build_version
@@ -69,6 +69,16 @@ def test_manual_installs_a_clone_with_the_tested_versions(tmp_path):
     assert set(installed.lower().replace("_", "-").split()) <= set(
         (PROJECT / "requirements/constraints.txt").read_text().split()
     )
+
+
+def test_manual_installs_a_wheel_with_extras(tmp_path):
+    script = find_step(PROJECT / "docs/reference/installation.md", ".whl[").commands
+    script = script.replace("strongroom-VERSION-py3-none-any.whl", Path(built_package(tmp_path)).name)
+    shutil.copy(PROJECT / "requirements/constraints.txt", tmp_path)
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
+    command = ["bash", "-euc", script.replace("/opt/strongroom", str(tmp_path / "venv"))]
+    subprocess.run(command, cwd=tmp_path, env=clean_environment(tmp_path, {"CC": "false"}), check=True)
+    subprocess.run([tmp_path / "venv/bin/python", "-c", "import aiobotocore, obstore"], check=True)
 
 
 def test_commands_of_the_laptop_job_pass_on_linux(tmp_path):

@@ -31,8 +31,14 @@ _KEYS_BY_FILE = {
             "reference/engines/ssh: default=new",
         ],
     },
+    "deploy/test_install_script.py": {
+        "test_manual_steps_start_the_node_without_the_script": ["reference/installation: systemd-sysusers"],
+    },
     "deploy/test_new_cluster.py": {
-        "test_page_leads_from_empty_hosts_to_a_finished_checklist": ["operations/new-cluster"],
+        "test_page_leads_from_empty_hosts_to_a_finished_checklist": [
+            "operations/new-cluster",
+            "operations/rolling-restart: systemctl reboot",
+        ],
         "test_recover_page_replaces_one_lost_host_and_then_all": ["operations/recover"],
     },
     "deploy/test_supervision.py": {
@@ -206,7 +212,11 @@ RUN_OTHERWISE = {
     "interop/takeover/storages/test_storages.py": ["reference/takeover"],
     "jobs/test_audit.py": ["operations/audit-logging: audit verify"],
     "jobs/test_proxy_outage.py": ["reference/proxy: strongroom run"],
-    "packaging/test_install.py": ["operations/install: pip install", "reference/installation: -m venv"],
+    "packaging/test_install.py": [
+        "operations/install: pip install",
+        "reference/installation: -m venv",
+        "reference/installation: .whl[awskms,backup]",
+    ],
     "packaging/test_plugins.py": ["writing-an-engine: import msgspec"],
 }
 """The files that read their examples from the page, but run them by their own means, or not always. No plugin checks these."""
@@ -217,14 +227,11 @@ NOT_RUN = {
     "operations/health: journalctl": "It only prints the state and the log of the unit, so it has no result to check",
     "operations/health: WARNING": "Sample output for faults that last up to 20 days. `deploy/test_incidents.py` causes faults",
     "operations/install: make package": "The tests build one package for all of them, with the module that this target calls",
-    "operations/rolling-restart: systemctl reboot": "No test yet. `deploy/test_new_cluster.py` reboots hosts, but not with `roll`",
     "reference/engines/database-plugins": "It needs Oracle's database and plugin, for which there is no server or fake",
     "reference/engines/pki: certbot": (
         "certbot is no dependency, and would prompt for how to prove the name."
         " `compat/test_acme_clients.py` runs it with more flags"
     ),
-    "reference/installation: .whl[awskms,backup]": "No test yet. `packaging/test_install.py` installs the wheel without extras",
-    "reference/installation: systemd-sysusers": "No test yet. `deploy/test_install_script.py` installs these files by script",
     "reference/upgrades: Rollback: possible": "Sample output without a command",
     "reference/upgrades: /opt/strongroom": "`pip wheel` needs the package index, which the tests' hosts cannot reach",
     "reference/upgrades: helm upgrade": "It needs a Kubernetes cluster that runs pods. The tests have only an API server",
