@@ -11,7 +11,7 @@ import resource
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import aiohttp
 from drills.stage import Drill
@@ -32,6 +32,7 @@ LEAD_SECONDS = 3
 RECOVERY_SECONDS_MAX = 15
 TAIL_SECONDS = RECOVERY_SECONDS_MAX + 3
 PROBE_INTERVAL_SECONDS = 0.25
+STORM_LOGINS = 60
 BALANCER_FILES_PER_PROCESS = 2 * 10_000  # see docs/operations/load-balancers.md
 
 SETUP = (
@@ -41,6 +42,9 @@ SETUP = (
     ("sys/auth/people", {"type": "userpass"}),
     ("auth/people/users/admin", {"password": "right"}),
 )
+READ = ("kv/a",)
+WRITE = ("kv/w{}", "PUT", '{"value": "x"}')
+LOGIN = ("auth/people/login/admin", "POST", '{"password": "right"}')
 # Each probe is a path, a body and a timeout in seconds.
 PROBES = {
     "health": ("sys/health?standbyok=true", None, 2),
@@ -57,12 +61,14 @@ class Burst:
     seconds: int = 5
     addresses: int = 1
     is_write: bool = False
+    retries: int = 0
 
 
 BURSTS = (
     Burst("reads"),
     Burst("fleet", addresses=200),
     Burst("writes", is_write=True),
+    Burst("retries", seconds=10, is_write=True, retries=2),
     Burst("sustained", seconds=20),
 )
 
@@ -113,6 +119,12 @@ async def run_probe(drill: Drill, port: int, name: str, seconds: float) -> Count
     return Counter(await asyncio.gather(*(send_later(n * interval) for n in range(int(seconds / interval)))))
 
 
+def run_bystander(load: OpenLoop, seconds: int) -> Counter[str]:
+    """Send a few of the load's requests with its TLS library, but from other addresses and with Vault's timeout."""
+    bystander = replace(load, addresses=2 if load.addresses == 1 else 1, timeout=60, retries=0)
+    return sum(bystander.run((seconds, 1 / PROBE_INTERVAL_SECONDS)), Counter())
+
+
 async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
     """Send one burst, and return the number of its requests that were sent but not served."""
     capacity = await asyncio.to_thread(load.measure_capacity)
@@ -120,7 +132,9 @@ async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
     phases = (LEAD_SECONDS, base_rate), (burst.seconds, BURST_LOAD * capacity), (TAIL_SECONDS, base_rate)
     burst_end = LEAD_SECONDS + burst.seconds
     seconds, *probes = await asyncio.gather(
-        asyncio.to_thread(load.run, *phases), *(run_probe(drill, load.port, name, burst_end + 5) for name in PROBES)
+        asyncio.to_thread(load.run, *phases),
+        asyncio.to_thread(run_bystander, replace(load, token=drill.cluster.token), burst_end + 5),
+        *(run_probe(drill, load.port, name, burst_end + 5) for name in PROBES),
     )
     outcomes = sum(seconds, Counter())
     tail = enumerate(seconds[burst_end:], 1)
@@ -141,9 +155,9 @@ async def run_burst(drill: Drill, load: OpenLoop, burst: Burst) -> int:
     return outcomes.total() - outcomes["served"] - outcomes["not sent"]
 
 
-def run_patient_batch(load: OpenLoop) -> None:
-    """Send three seconds' work in one second, from clients that wait for it."""
-    (outcomes,) = load.run((1, 3 * load.measure_capacity()))
+def run_patient_batch(load: OpenLoop, count: float = 0) -> None:
+    """Send a number of requests in one second, from clients that wait for them. The default is three seconds' work."""
+    (outcomes,) = load.run((1, count or 3 * load.measure_capacity()))
     assert set(outcomes) == {"served"}, f"a batch of patient clients did not complete: {dict(outcomes)}"
 
 
@@ -177,11 +191,13 @@ async def overload_loop(drill: Drill) -> None:
     with log_raft_events(drill):
         for number in drill.rounds():
             burst = BURSTS[number % len(BURSTS)]
-            request = ("kv/w{}", "PUT", '{"value": "x"}') if burst.is_write else ("kv/a",)
-            load = OpenLoop(program, port, token, *request, addresses=burst.addresses)
+            request = WRITE if burst.is_write else READ
+            load = OpenLoop(program, port, token, *request, addresses=burst.addresses, retries=burst.retries)
             unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"
-        await asyncio.to_thread(run_patient_batch, OpenLoop(program, port, token, "kv/a", addresses=20, timeout=60))
+        for request, addresses, count in ((READ, 20, 0), (WRITE, 1, 0), (LOGIN, 1, STORM_LOGINS)):
+            patient_load = OpenLoop(program, port, token, *request, addresses=addresses, timeout=60)
+            await asyncio.to_thread(run_patient_batch, patient_load, count)
     assert count_leaderships(drill) == leaderships, "the overload caused an election"
     slow_events = list_slow_events(drill.cluster)
     assert not slow_events, f"a busy node counted as slow: {slow_events}"

@@ -103,7 +103,9 @@ class Acceptor:
         """The sockets that wait for a PROXY header or a ClientHello, oldest first."""
         self._running: OrderedDict[asyncio.Task[None], None] = OrderedDict()
         """The handshakes that have started, oldest first."""
-        self.handshakes = HandshakeQueue(self._start_connection, listener.record_rejection)
+        self.handshakes = HandshakeQueue(
+            self._start_connection, listener.record_rejection, listener.context.early_rejection.record_lost_socket
+        )
         self.open(server_sockets)
 
     def open(self, server_sockets: Sequence[socket.socket]) -> None:

@@ -52,6 +52,7 @@ class Listener:
             now,
             ListenerHealth(responder.is_healthy),
             record_response=responder.components.metrics.record_response,
+            find_limited_route=responder.find_limited_route,
         )
         self._http_server = web.Server(partial(handle_request, responder))
         self._drained = asyncio.Event()
@@ -193,10 +194,10 @@ class Listener:
     def record_impatient_client(self, address: str, group: str, *, is_ambiguous: bool) -> None:
         """Record that a client has left before its response."""
         if self._acceptor is not None:
-            self._acceptor.handshakes.record_abandoned_request(address, group, is_ambiguous=is_ambiguous)
+            self._acceptor.handshakes.record_timeout(address, group, is_ambiguous=is_ambiguous)
 
     def record_rejection(self, queue: str, reason: str) -> None:
-        """Count a connection that was closed before its first request."""
+        """Count a request that was rejected on arrival, or a connection that was closed before its first request."""
         self.responder.components.metrics.record_overload_rejection(queue, reason)
         self.notify_if_drained()
 

@@ -143,9 +143,7 @@ class FairQueue(Generic[T]):
     The owner calls `expire` periodically, and `evict` when it considers the queue full. Times are monotonic seconds.
     """
 
-    def __init__(self, *, detects_by_group: bool = False) -> None:
-        """With `detects_by_group`, the sources of a group share one overload state, however large they are."""
-        self._overload_depth = 2 if detects_by_group else None
+    def __init__(self) -> None:
         self._root: _SourceNode[T] = _SourceNode()
         # Expiry often empties a small source, whose overload would otherwise have to be detected again.
         self._idle_states: dict[tuple[str, ...], _OverloadState] = {}
@@ -184,7 +182,6 @@ class FairQueue(Generic[T]):
         for node in path:
             node.tickets[ticket] = None
             node.rejectable_count += is_rejectable
-        for node in path[: self._overload_depth]:
             if node.overload is None and len(node.tickets) >= BACKLOG_ITEMS:
                 node.overload = _OverloadState()
         return ticket

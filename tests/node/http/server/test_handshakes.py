@@ -13,6 +13,7 @@ import trustme
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import handshakes
+from strongroom_node.http.server.backlog import RETENTION_SECONDS
 from strongroom_node.http.server.handshakes import GROUPS_PER_ADDRESS_MAX, HandshakeQueue
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
 
@@ -31,9 +32,11 @@ class Sockets:
         self.now = self.cpu_seconds = 0.0
         self.started = []
         self.rejections = Counter()
+        self.lost_sockets = Counter()
         self.queue = HandshakeQueue(
             lambda client, _peer, _group: self.started.append(client),
             lambda _queue, reason: self.rejections.update([reason]),
+            lambda address: self.lost_sockets.update([address]),
             lambda: self.now,
             lambda: self.cpu_seconds,
         )
@@ -89,25 +92,17 @@ async def test_handshakes_use_idle_time_and_a_share_of_busy_time(sockets, iterat
     sockets.queue.close()
 
 
-@pytest.mark.parametrize(
-    ("event", "count"),
-    [
-        (lambda queue: queue.record_abandoned_request("app", GROUP), 1),
-        (lambda queue: queue.record_abandoned_request("app", GROUP, is_ambiguous=True), 1),
-        (lambda queue: queue.evict(), 1),
-        (lambda queue: queue.record_abandoned_request("other", GROUP), 4),
-    ],
-    ids=["timeout", "unused connection", "rejection", "client without waiting sockets"],
-)
-async def test_long_iteration_starts_one_handshake_while_sockets_are_wasted(sockets, event, count):
+@pytest.mark.parametrize(("address", "count"), [("app", 1), ("without waiting sockets", 4)])
+async def test_long_iteration_starts_one_handshake_while_clients_time_out(sockets, address, count):
     for _ in range(50):
         sockets.add()
-    event(sockets.queue)
+    sockets.queue.record_timeout(address, GROUP)
     for total in (count, count + 4):
         sockets.cpu_seconds += 0.04
         await asyncio.sleep(0)
         assert len(sockets.started) == total
-        sockets.now += handshakes.SINGLE_HANDSHAKE_SECONDS
+        sockets.now += RETENTION_SECONDS
+        sockets.add()
     sockets.queue.close()
 
 
@@ -119,16 +114,16 @@ async def test_client_that_has_left_gets_no_handshake(sockets):
 
 
 @pytest.mark.parametrize("evidence", ["closed sockets", "abandoned requests", "another address", "none"])
-async def test_sockets_expire_only_if_their_clients_give_up(sockets, evidence):
-    for number in range(60):
-        sockets.add(f"app{number % 5}", has_left=evidence == "closed sockets" and number % 3)
+async def test_sockets_are_closed_only_if_their_clients_give_up(sockets, evidence):
+    for number in range(120):
+        sockets.add(has_left=evidence == "closed sockets" and number % 3)
     patient = [sockets.add("batch", 517) for _ in range(30)]
     while sockets.queue:
-        sockets.now += 0.5
-        address = {"abandoned requests": f"app{int(sockets.now * 2) % 5}", "another address": "b"}.get(evidence, "")
-        sockets.queue.record_abandoned_request(address, GROUP)
+        sockets.now += 0.1
+        address = {"abandoned requests": "app", "another address": "b"}.get(evidence, "")
+        sockets.queue.record_timeout(address, GROUP)
         await asyncio.sleep(0)
-    assert (sockets.rejections["timeout"] > 20) == (evidence in {"closed sockets", "abandoned requests"})
+    assert (sockets.rejections["full"] > 20) == (evidence in {"closed sockets", "abandoned requests"})
     assert set(patient) <= set(sockets.started)
 
 
@@ -148,7 +143,7 @@ async def respond_unless_slow(request):
 @pytest.mark.parametrize("closed_by", ["client", "node"])
 async def test_unused_connection_is_a_possible_timeout_if_its_client_closes_it(tls, monkeypatch, closed_by):
     reports = []
-    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
+    monkeypatch.setattr(HandshakeQueue, "record_timeout", lambda *_, **report: reports.append(report))
     async with edge(tls=tls[0]) as server:
         unused = await server.connect(ssl=tls[1])
         connection = await server.connection()
@@ -161,7 +156,7 @@ async def test_listener_reports_only_clients_that_leave_without_a_response(tls, 
     reports = []
     monkeypatch.setattr(
         HandshakeQueue,
-        "record_abandoned_request",
+        "record_timeout",
         lambda _queue, address, group, **_: reports.append((address, group[:6])),
     )
     async with edge(FakeCore(respond_unless_slow), tls=tls[0]) as server:
@@ -280,19 +275,19 @@ async def test_client_that_sends_no_hello_times_out(tls):
         assert await (await server.connect()).is_closed()
 
 
-@pytest.mark.parametrize("timeout_in", ["same program", "another program", "earlier backlog", "too few"])
-async def test_possible_half_closes_count_only_after_timeouts_of_the_same_program(sockets, timeout_in):
+@pytest.mark.parametrize("timeout_in", ["same program", "another program", "another address", "earlier burst"])
+async def test_possible_half_closes_count_only_after_a_timeout_of_the_same_source(sockets, timeout_in):
     length = 517 if timeout_in == "another program" else 300
-    sockets.add("impatient", length)
-    for _ in range(handshakes.IMPATIENT_TIMEOUTS_MIN - (timeout_in == "too few")):
-        sockets.queue.record_abandoned_request("impatient", build_hello(length).hex())
-    if timeout_in == "earlier backlog":
-        await sockets.drain()
-    for _ in range(30):
+    address = "other" if timeout_in == "another address" else "app"
+    sockets.add(address, length)
+    sockets.queue.record_timeout(address, build_hello(length).hex())
+    if timeout_in == "earlier burst":
+        sockets.now += RETENTION_SECONDS
+    for _ in range(60):
         sockets.add()
     while sockets.queue:
-        sockets.now += 0.5
-        sockets.queue.record_abandoned_request("app", GROUP, is_ambiguous=True)
+        sockets.now += 0.1
+        sockets.queue.record_timeout("app", GROUP, is_ambiguous=True)
         await asyncio.sleep(0)
     assert bool(sockets.rejections) == (timeout_in == "same program")
 
@@ -312,7 +307,7 @@ async def test_listener_distinguishes_timeouts_from_possible_half_closes(
     tls, monkeypatch, batches, waited_seconds, is_reset, is_ambiguous
 ):
     reports = []
-    monkeypatch.setattr(HandshakeQueue, "record_abandoned_request", lambda *_, **report: reports.append(report))
+    monkeypatch.setattr(HandshakeQueue, "record_timeout", lambda *_, **report: reports.append(report))
     async with edge(FakeCore(respond_unless_slow), tls=tls[0]) as server:
         client = await server.connect(ssl=tls[1])
         for batch in batches:
@@ -355,23 +350,23 @@ async def test_empty_queue_lets_the_event_loop_sleep(sockets):
 async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(sockets):
     sockets.add()
     await sockets.drain()
-    sockets.queue.record_abandoned_request("app", GROUP)
-    assert not sockets.rejections
+    sockets.queue.record_timeout("app", GROUP)
+    assert not sockets.lost_sockets
 
 
-async def start_shedding(sockets):
-    for _ in range(30):
-        sockets.add()
-    for _ in range(8):
-        sockets.now += 0.5
-        sockets.queue.record_abandoned_request("app", GROUP)
+async def start_overload(sockets):
+    flood = [sockets.add() for _ in range(30)]
+    for _ in range(11):
+        sockets.now += 0.11
+        sockets.queue.record_timeout("app", GROUP)
     await sockets.drain()
-    assert sockets.rejections.pop("timeout") == 30
+    assert sockets.rejections.pop("full") == 30 - handshakes.LIGHT_SOCKETS_MAX
+    sockets.started[:] = [client for client in sockets.started if client not in flood]
 
 
 async def test_impatient_address_gets_no_socket_of_the_same_program_elsewhere_closed(sockets):
     patient = [sockets.add(f"patient{number}") for number in range(30)]
-    await start_shedding(sockets)
+    await start_overload(sockets)
     patient += [sockets.add("batch") for _ in range(30)]
     await sockets.drain()
     assert (set(sockets.started), sockets.rejections) == (set(patient), {})
@@ -379,32 +374,41 @@ async def test_impatient_address_gets_no_socket_of_the_same_program_elsewhere_cl
 
 async def test_impatient_program_gets_no_socket_of_another_program_at_its_address_closed(sockets):
     patient = [sockets.add("app", 517) for _ in range(30)]
-    await start_shedding(sockets)
+    await start_overload(sockets)
     assert set(sockets.started) == set(patient)
 
 
 async def test_surplus_dials_of_an_overloaded_program_are_closed_on_arrival(sockets):
-    await start_shedding(sockets)
-    dials = [sockets.add() for _ in range(handshakes.SHEDDING_SOCKETS_MAX + 3)]
+    await start_overload(sockets)
+    dials = [sockets.add() for _ in range(handshakes.LIGHT_SOCKETS_MAX + 3)]
     others = [sockets.add("quiet"), *(sockets.add("app", 517) for _ in range(30))]
     assert [dial.fileno() for dial in dials[-3:]] == [-1] * 3
     await sockets.drain()
-    assert (set(sockets.started), sockets.rejections) == ({*dials[:-3], *others}, {"full": 3})
+    assert set(others) <= set(sockets.started)
+    assert len(set(dials) & set(sockets.started)) >= handshakes.LIGHT_SOCKETS_MAX - 1
+    assert sockets.lost_sockets.keys() == {"app"}
 
 
-@pytest.mark.parametrize(
-    ("length", "waited_seconds", "is_shedding"), [(300, 0.1, False), (300, 1, True), (517, 1, False)]
-)
-async def test_shedding_lasts_only_while_the_overloaded_program_waits(sockets, length, waited_seconds, is_shedding):
-    await start_shedding(sockets)
-    sockets.add("app", length)
-    sockets.now += waited_seconds
+async def test_overloading_address_may_always_have_one_waiting_socket(sockets):
+    await start_overload(sockets)
+    for number in range(30):
+        sockets.add(f"other{number}")
+    first = sockets.add()
+    assert sockets.add().fileno() == -1
     await sockets.drain()
-    sockets.now += handshakes.SHEDDING_SECONDS - 0.05
-    for _ in range(30):
-        sockets.add("app", length)
+    assert first in sockets.started
+
+
+@pytest.mark.parametrize(("dial_count", "is_overloaded"), [(25, True), (10, False), (0, False)])
+async def test_overload_lasts_only_while_the_program_keeps_dialing_a_surplus(sockets, dial_count, is_overloaded):
+    await start_overload(sockets)
+    for _ in range(12):
+        sockets.now += 0.25
+        for _ in range(dial_count):
+            sockets.add()
+        await sockets.drain()
+    assert (min(sockets.add().fileno() for _ in range(30)) == -1) == is_overloaded
     await sockets.drain()
-    assert bool(sockets.rejections) == is_shedding
 
 
 async def run_busy_iterations(sockets, count):
@@ -443,13 +447,43 @@ async def test_light_programs_share_one_limited_budget(sockets):
     sockets.queue.close()
 
 
-async def test_program_is_not_light_while_shedding_keeps_its_queue_short(sockets):
-    await start_shedding(sockets)
+async def test_overloading_program_is_not_light_although_its_queue_is_short(sockets):
+    await start_overload(sockets)
     for _ in range(10):
         sockets.add()
     await run_busy_iterations(sockets, 3)
     assert len(sockets.started) == 3
     sockets.queue.close()
+
+
+async def test_overloading_address_gets_its_turn_beside_the_backlog_of_others(sockets):
+    for _ in range(30):
+        sockets.add("patient")
+    flood = [sockets.add() for _ in range(30)]
+    for _ in range(11):
+        sockets.now += 0.11
+        sockets.queue.record_timeout("app", GROUP)
+    await run_busy_iterations(sockets, 2)
+    assert (flood[0] in sockets.started, sockets.rejections) == (True, {"full": 29})
+    sockets.queue.close()
+
+
+async def test_program_stays_light_after_one_timeout(sockets):
+    for _ in range(10):
+        sockets.add()
+    sockets.queue.record_timeout("app", GROUP)
+    await run_busy_iterations(sockets, 3)
+    assert len(sockets.started) == 6
+    sockets.queue.close()
+
+
+async def test_patient_address_that_closes_an_unused_connection_keeps_its_sockets(sockets):
+    await start_overload(sockets)
+    patient = [sockets.add("batch")]
+    sockets.queue.record_timeout("batch", GROUP, is_ambiguous=True)
+    patient += [sockets.add("batch") for _ in range(30)]
+    await sockets.drain()
+    assert set(sockets.started) == set(patient)
 
 
 @pytest.mark.parametrize(("connections_max", "batch"), [(8192, 128), (20, RESERVE // 2)])

@@ -191,9 +191,8 @@ def test_burst_of_patient_clients_loses_only_what_does_not_fit(addresses, arriva
     assert len(rejected) == excess_count > 0
 
 
-@pytest.mark.parametrize("detects_by_group", [False, True])
-def test_source_that_keeps_the_queue_full_gets_no_other_source_rejected(detects_by_group):
-    queue = FairQueue(detects_by_group=detects_by_group)
+def test_source_that_keeps_the_queue_full_gets_no_other_source_rejected():
+    queue = FairQueue()
     for now in range(40):
         for _ in range(30):
             queue.add(None, FLOOD, now, is_rejectable=True)

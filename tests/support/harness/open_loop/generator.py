@@ -57,6 +57,8 @@ class OpenLoop:
     body: str = ""
     addresses: int = 1
     timeout: float = 2.0
+    connections_max: int = 0
+    retries: int = 0
 
     def run(self, *phases: tuple[int, float]) -> list[Counter[str]]:
         """Send each phase's (seconds, requests per second), and return the outcomes of each second."""

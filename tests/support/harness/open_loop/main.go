@@ -9,10 +9,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +31,8 @@ type job struct {
 	Port                      int
 	Method, Path, Body, Token string
 	Addresses                 int // 1 uses 127.0.0.1; more use 127.1.x.y
+	ConnectionsMax            int `json:"connections_max"` // of each address; 0 means no limit
+	Retries                   int
 	Timeout                   float64
 	Phases                    []phase
 }
@@ -43,13 +47,29 @@ func createClient(j job, number int) *http.Client {
 	return &http.Client{Timeout: toDuration(j.Timeout), Transport: &http.Transport{
 		DialContext:         dialer.DialContext,
 		MaxIdleConnsPerHost: 1024,
+		MaxConnsPerHost:     j.ConnectionsMax,
 		TLSHandshakeTimeout: 10 * time.Second,
 		// The generator shares a machine with the servers, so it saves the CPU time of verification and of ML-KEM.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}},
 	}}
 }
 
+// send retries as Vault's client does: after the response's Retry-After, or otherwise after a growing backoff.
 func send(j job, client *http.Client, number int) string {
+	for retry := 0; ; retry++ {
+		outcome, retryAfter := sendOnce(j, client, number)
+		if retry == j.Retries || outcome == "served" {
+			return outcome
+		}
+		seconds, err := strconv.ParseFloat(retryAfter, 64)
+		if err != nil {
+			seconds = float64(retry+1) * (1 + rand.Float64()/2)
+		}
+		time.Sleep(toDuration(seconds))
+	}
+}
+
+func sendOnce(j job, client *http.Client, number int) (outcome, retryAfter string) {
 	url := fmt.Sprintf("https://127.0.0.1:%d/v1/%s", j.Port, strings.ReplaceAll(j.Path, "{}", fmt.Sprint(number%1000)))
 	request, _ := http.NewRequest(j.Method, url, strings.NewReader(j.Body))
 	request.Header.Set("X-Vault-Token", j.Token)
@@ -60,15 +80,15 @@ func send(j job, client *http.Client, number int) string {
 	}
 	switch {
 	case os.IsTimeout(err):
-		return "timed out"
+		return "timed out", ""
 	case err != nil:
-		return "closed"
+		return "closed", ""
 	case response.StatusCode < 300:
-		return "served"
+		return "served", ""
 	case response.StatusCode == 503 && response.Header.Get("Retry-After") != "":
-		return "rejected"
+		return "rejected", response.Header.Get("Retry-After")
 	}
-	return fmt.Sprint("status ", response.StatusCode)
+	return fmt.Sprint("status ", response.StatusCode), ""
 }
 
 func main() {
