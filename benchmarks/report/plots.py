@@ -93,21 +93,6 @@ def plot_scale() -> Any:
     return figure
 
 
-def plot_overload() -> Any:
-    """Plot the successful requests against the offered load, in absolute terms and relative to each capacity."""
-    result = load_latest("overload") or {"rows": []}
-    figure, (absolute, relative) = plt.subplots(1, 2, figsize=(WIDTH, 3.0), layout="constrained")
-    for peer, colour in (("Strongroom", OURS), ("OpenBao", THEIRS)):
-        rows = [row for row in result["rows"] if row["server"] == peer]
-        style = {"color": colour, "marker": "o", "markersize": 3, "label": peer}
-        absolute.plot(*([row[name] for row in rows] for name in ("offered", "served")), **style)
-        relative.plot(*([100 * row[name] / row["capacity"] for row in rows] for name in ("offered", "served")), **style)
-    for axes, unit in ((absolute, "requests a second"), (relative, "% of capacity")):
-        axes.set(xlabel=f"offered, {unit}", ylabel=f"successful, {unit}", xlim=(0, None), ylim=(0, None))
-    figure.legend(*absolute.get_legend_handles_labels(), frameon=False, ncols=2, loc="outside upper center")
-    return figure
-
-
 def plot_sizes() -> Any:
     """Plot each operation against the size of its value, and below that against the size of its batch."""
     result = load_latest("sizes") or {"rows": []}
@@ -144,7 +129,6 @@ def _plot_series(axes: Any, rows: Sequence[dict[str, Any]], field: str) -> None:
 PLOTTERS: dict[str, Callable[[], Any]] = {
     "cpu": plot_cpu,
     "latency": plot_latency,
-    "overload": plot_overload,
     "steps": plot_steps,
     "scale": plot_scale,
     "sizes": plot_sizes,

@@ -8,7 +8,13 @@ from collections.abc import Mapping, Sequence
 
 from benchmarks.report.plots import draw
 from benchmarks.report.sections import Part, Plot, Section, Table, build_sections
-from benchmarks.report.summary import build_headline, build_postgresql_summary, build_size_summary, build_summary
+from benchmarks.report.summary import (
+    build_headline,
+    build_overload_summary,
+    build_postgresql_summary,
+    build_size_summary,
+    build_summary,
+)
 from benchmarks.results import FOLDER, PROJECT, load_latest_results
 
 PAGE = PROJECT / "docs" / "performance.md"
@@ -88,6 +94,8 @@ def main(arguments: Sequence[str]) -> int:
     text = "\n\n".join(f"## {section.title}\n\n" + "\n\n".join(map(as_markdown, section.parts)) for section in sections)
     DETAILS.write_text(f"# Benchmark results\n\n{INTRODUCTION}\n\n{text}\n")
     summary = [*build_summary(latest["cost"]), *build_size_summary(latest["sizes"])]
+    if "overload" in latest:
+        summary += build_overload_summary(latest["overload"])
     if "postgresql" in latest:
         summary += build_postgresql_summary(latest["postgresql"])
     PAGE.write_text(replace_generated_part(PAGE.read_text(), summary))

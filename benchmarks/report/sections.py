@@ -280,15 +280,12 @@ def tabulate_users(method: dict[str, Any], row: dict[str, Any]) -> Table:
 
 
 def report_overload(result: Result) -> list[Part]:
-    method = result["method"]
-    return [
-        (
-            "One node on a third of a CPU serves audited reads over TLS. Go clients send them at a fixed rate, and time out "
-            f"after {method['timeout_seconds']:g} s. Each point is the second half of {method['seconds']} s at that rate. "
-            "The capacity is that of 32 clients in a closed loop."
-        ),
-        Plot(name="overload", title="Successful requests against offered load"),
+    lines = [["Requests a second", "server", "capacity", "offered", "served"]]
+    lines += [
+        [row["load"], row["server"], *(f"{row[name]:,.0f}" for name in ("capacity", "offered", "served"))]
+        for row in result["rows"]
     ]
+    return ["`docs/performance.md` has the method of this run, and its machine.", Table(lines)]
 
 
 KINDS: Sequence[tuple[str, str, Callable[[Result], list[Part]]]] = (

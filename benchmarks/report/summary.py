@@ -1,4 +1,4 @@
-"""The tables of the performance page and of the README, from the benchmarks `cost`, `sizes` and `postgresql`."""
+"""The tables of the performance page and of the README, from `cost`, `sizes`, `overload` and `postgresql`."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -97,6 +97,29 @@ def build_size_summary(result: Result) -> list[Part]:
         "## Sizes, batches, the CLI and memory",
         "![CPU time per request on one node, by the size of the value and of the batch](images/sizes.png)",
         tabulate_costs(list_size_costs(result), "One node: CPU time or memory"),
+        describe_conditions(result),
+    ]
+
+
+def build_overload_summary(result: Result) -> list[Part]:
+    """Return the performance page's section on the benchmark `overload`."""
+    method = result["method"]
+    shares: dict[str, list[str]] = {}
+    for row in result["rows"]:
+        shares.setdefault(row["load"], []).append(f"{row['served'] / row['capacity']:.0%}")
+    servers = dict.fromkeys(row["server"] for row in result["rows"])
+    return [
+        "## Overload",
+        (
+            "One Go client sends requests to the active node at a fixed rate, times out after "
+            f"{method['timeout_seconds']:g} s, and does not retry. The three nodes share one CPU with two busy programs. "
+            "A server's capacity is what it completes for 32 clients in a closed loop, so more clients can exceed it. "
+            f"Each figure is the second half of one burst of {method['seconds']} s. "
+            '`make bench B="overload report"` rewrites this table, and needs Go.'
+        ),
+        Table(
+            [["Share of the capacity that is served", *servers], *([load, *cells] for load, cells in shares.items())]
+        ),
         describe_conditions(result),
     ]
 
