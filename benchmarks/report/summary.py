@@ -120,6 +120,11 @@ def build_overload_summary(result: Result) -> list[Part]:
         Table(
             [["Share of the capacity that is served", *servers], *([load, *cells] for load, cells in shares.items())]
         ),
+        (
+            "0.8.0 only closes new sockets, which is cheaper than a 503. That works while the client has the CPU time "
+            "to dial for every request, and until its pool is full or too large. Its requests then time out again. "
+            "The design page lists the [limits of overload control](design/requests.md#limits-of-overload-control)."
+        ),
         describe_conditions(result),
     ]
 
