@@ -188,7 +188,7 @@ _NAMES_BY_TYPE: Final = {
         aws_s3_bucket aws_s3_disable_tls aws_s3_enable_kms aws_s3_endpoint aws_s3_force_path_style aws_s3_kms_key
         aws_s3_region aws_s3_server_side_encryption azure_account_name azure_auth_mode azure_blob_environment
         azure_client_id azure_container_name azure_endpoint backup batched block_interval bytes ca_cert ca_file ca_path
-        caller cas_required cleanup_dead_servers client_id cloud command config.allowed_response_headers
+        caller cas_required check cleanup_dead_servers client_id cloud command config.allowed_response_headers
         config.audit_non_hmac_request_keys config.audit_non_hmac_response_keys config.default_lease_ttl
         config.listing_visibility config.max_lease_ttl config.passthrough_request_headers config.plugin_name
         config.plugin_version config.token_type copy daily days dead_server_last_contact_threshold debug
@@ -197,20 +197,19 @@ _NAMES_BY_TYPE: Final = {
         expiration external_entropy_access file_prefix filter force force_delete format from global_kms_key
         google_disable_tls google_endpoint google_gcs_bucket granularity group_by hmac id include_child_namespaces
         increment inheritable interval json keep_log_bytes keep_tokens key_vault_uri kind last_contact_threshold
-        leader_changes
-        lease_id level limit listing_visibility local local_max_space log_format log_level loss_window_seconds max_bytes
-        max_lease_ttl max_leases max_mounts max_namespaces max_operations max_staleness max_trailing_logs max_ttl
-        min_quorum mount mount_accessor mounts multivalue name namespaces operation options.file_path
-        options.hmac_accessor options.log_raw options.version overlap partial passthrough_request_headers path
-        path_prefix paths pgp_key pgp_keys plugin plugin_name plugin_version policies policy prefix primary_api_addr
-        problems project_id purge queue_capacity rate rate_limit_exempt_paths recovered_with recovery_seconds
-        recovery_unseal region replication_locations report require_verification retain role role_arn rules schedule
-        scope secondary_rate
-        seal_wrap secondary_api_addr seconds secret_name secret_name_template secret_shares secret_threshold serve_reads
-        server_id server_stabilization_time sha256 sha_256 since skip_nodes skip_seals source storage_type sync
-        tags_to_remove tenant_id to token_type trim_request_trailing_slashes ttl type url_lease_id
-        user_lockout_config.lockout_counter_reset_duration user_lockout_config.lockout_disable
-        user_lockout_config.lockout_duration user_lockout_config.lockout_threshold values verify version
+        leader_changes lease_id level limit listing_visibility local local_max_space log_format log_level
+        loss_window_seconds max_bytes max_lease_ttl max_leases max_mounts max_namespaces max_operations max_staleness
+        max_trailing_logs max_ttl min_quorum mount mount_accessor mounts multivalue name namespaces operation
+        options.file_path options.hmac_accessor options.log_raw options.version overlap partial
+        passthrough_request_headers path path_prefix paths pgp_key pgp_keys plugin plugin_name plugin_version policies
+        policy prefix primary_api_addr problems project_id purge queue_capacity rate rate_limit_exempt_paths
+        recovered_with recovery_seconds recovery_unseal region replication_locations report require_verification retain
+        role role_arn rules schedule scope seal_wrap secondary_api_addr secondary_rate seconds secret_name
+        secret_name_template secret_shares secret_threshold serve_reads server_id server_stabilization_time sha256
+        sha_256 since skip_nodes skip_seals source storage_type sync tags_to_remove tenant_id to token_type
+        trim_request_trailing_slashes ttl type url_lease_id user_lockout_config.lockout_counter_reset_duration
+        user_lockout_config.lockout_disable user_lockout_config.lockout_duration user_lockout_config.lockout_threshold
+        values verify version
     """,
     "totp": "account_name after algorithm digits exported generate issuer key_size limit period qr_size skew",
     "transit": """
