@@ -46,10 +46,11 @@ def test_check_reports_every_error_with_its_line(strongroom, tmp_path):
     outcome = strongroom("agent", "-check", f"-config={tmp_path}/a.hcl")
     assert outcome.code == 1
     for line, text in zip(
-        outcome.err.splitlines(), ("a.hcl:5:", "a.hcl:10:", "a.tpl:2", "a.hcl:17:", "loud"), strict=True
+        outcome.err.splitlines(), ("a.hcl:5:", "a.hcl:10:", "a.tpl:2", "a.hcl:17:", "unknown log level"), strict=True
     ):
         assert text in line
     assert "MARKED" not in outcome.err
+    assert "loud" not in outcome.err
 
 
 def test_environment_overrides_the_file_and_vault_agent_addr_is_ignored(tmp_path):
