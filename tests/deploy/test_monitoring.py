@@ -96,6 +96,7 @@ def test_on_call_policy_allows_the_runbook_commands():
     for_administrators = {
         ("secrets", "disable"),
         ("secrets", "restore"),
+        ("operator", "backup", "schedule"),
         *(("operator", name) for name in ("activate", "seal", "change-seal", "drill", "generate-root")),
     }
     for_anybody = {
