@@ -1,6 +1,7 @@
 """The policy a request needs, for `-output-policy`."""
 
 import re
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from strongroom_client.request import Request
@@ -99,8 +100,17 @@ def build_policy(request: Request) -> str:
     capabilities = [listing] if listing else list(CAPABILITIES_BY_METHOD.get(request.method, ["read"]))
     if is_sudo_path(request.path):
         capabilities.append("sudo")
+    return _format_stanza(request.path, capabilities)
+
+
+def format_policy(rules: Mapping[str, Sequence[str]]) -> str:
+    """Return a policy with the given capabilities by path, for commands that send several requests."""
+    return "\n".join(_format_stanza(path, capabilities) for path, capabilities in rules.items())
+
+
+def _format_stanza(path: str, capabilities: Sequence[str]) -> str:
     quoted_capabilities = ", ".join(f'"{capability}"' for capability in capabilities)
-    path = request.path.replace("\\", "\\\\").replace('"', '\\"')
+    path = path.replace("\\", "\\\\").replace('"', '\\"')
     return f'path "{path}" {{\n  capabilities = [{quoted_capabilities}]\n}}'
 
 

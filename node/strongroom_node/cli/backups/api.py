@@ -18,12 +18,6 @@ MARKER_PATH: Final = "sys/drill/recovery/marker"
 POLL_INTERVAL_SECONDS: Final = 0.25
 
 
-def format_policy(rules: dict[str, Sequence[str]]) -> str:
-    """Return a policy with the given capabilities by path, for commands that send several requests."""
-    quoted = {path: ", ".join(f'"{name}"' for name in capabilities) for path, capabilities in rules.items()}
-    return "\n".join(f'path "{path}" {{\n  capabilities = [{names}]\n}}' for path, names in quoted.items())
-
-
 def list_status_rules(name: str) -> dict[str, Sequence[str]]:
     """Return the capabilities that `collect_reports` needs for one schedule, or for all if `name` is empty."""
     listing: dict[str, Sequence[str]] = {} if name else {CONFIG_PATH: ("list", "sudo")}

@@ -17,6 +17,7 @@ from strongroom_node.cli.errors import OK, CommandFailed, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output_policy import format_policy
 from strongroom_node.cli.progress import ProgressLine
 
 
@@ -26,7 +27,7 @@ def _back_up_now(context: Context) -> int:
     if context.flags.get_bool("output-policy"):
         archive_rules = api.list_status_rules("") | {api.MARKER_PATH: ("update", "sudo")}
         rules = {SNAPSHOT_PATH: ("read",), VERIFY_PATH: ("update",)} if has_file else archive_rules
-        context.streams.print_line(api.format_policy({**rules}))
+        context.streams.print_line(format_policy(rules))
         return OK
     return _save_file(context) if has_file else _update_archives(context)
 

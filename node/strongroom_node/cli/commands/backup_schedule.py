@@ -24,6 +24,7 @@ from strongroom_node.cli.errors import OK, UsageFailed
 from strongroom_node.cli.flags import FORMAT, Flag, Flags
 from strongroom_node.cli.formats.go_format import wrap_text
 from strongroom_node.cli.output import print_response_warnings
+from strongroom_node.cli.output_policy import format_policy
 
 _SETTING_NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,40}")
 
@@ -35,7 +36,7 @@ def _write_schedule(context: Context) -> int:
     path = api.CONFIG_PATH + name
     if flags.get_bool("output-policy"):
         rules = api.list_status_rules(name) | {path: ("create", "read", "update", "sudo")}
-        context.streams.print_line(api.format_policy(rules))
+        context.streams.print_line(format_policy(rules))
         return OK
     body = parse_destination(flags.get_string("to")) if flags.is_provided("to") else {}
     stored = api.find_config(context, name)
@@ -102,7 +103,7 @@ def _delete_schedule(context: Context) -> int:
     name = api.parse_name(context.arguments[0])
     path = api.CONFIG_PATH + name
     if context.flags.get_bool("output-policy"):
-        context.streams.print_line(api.format_policy({path: ("read", "delete", "sudo")}))
+        context.streams.print_line(format_policy({path: ("read", "delete", "sudo")}))
         return OK
     destination = format_destination(api.read_config(context, name))
     context.call(f"Error deleting the schedule {name}", "DELETE", path)

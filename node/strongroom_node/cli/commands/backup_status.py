@@ -15,6 +15,7 @@ from strongroom_node.cli.flags import FORMAT, Flag
 from strongroom_node.cli.formats.go_format import format_seconds
 from strongroom_node.cli.formats.table import escape_controls
 from strongroom_node.cli.output import print_value
+from strongroom_node.cli.output_policy import format_policy
 
 EXIT_CODES: Final = {GOOD: OK, WARNING: 3, UNKNOWN: 3, BAD: 4}
 """The codes of `operator health`."""
@@ -42,7 +43,7 @@ def _print_status(context: Context) -> int:
     api.reject_curl_string(context)
     name = api.parse_name(context.arguments[0]) if context.arguments else ""
     if context.flags.get_bool("output-policy"):
-        context.streams.print_line(api.format_policy(api.list_status_rules(name)))
+        context.streams.print_line(format_policy(api.list_status_rules(name)))
         return OK
     configs = {each: api.read_config(context, each) for each in ([name] if name else api.list_names(context))}
     return EXIT_CODES[print_reports(context, api.collect_reports(context, configs, compute_deadline(context)))]
@@ -51,7 +52,7 @@ def _print_status(context: Context) -> int:
 def _print_schedules(context: Context) -> int:
     if context.flags.get_bool("output-policy"):
         rules = {api.CONFIG_PATH: ["list", "sudo"], api.CONFIG_PATH + "*": ["read", "sudo"]}
-        context.streams.print_line(api.format_policy({**rules}))
+        context.streams.print_line(format_policy(rules))
         return OK
     configs = {name: api.read_config(context, name) for name in api.list_names(context)}
     if context.format != "table":
