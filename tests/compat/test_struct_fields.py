@@ -33,7 +33,8 @@ RELEASES = PINNED.with_name("releases")
 IGNORABLE = "ignorable"
 
 RENAMED_TYPES: dict[str, str | None] = {
-    "strongroom_node.ha.clock.monitor._ClockReport": "strongroom_node.ha.peers.report.PeerReport"
+    "strongroom_node.ha.clock.monitor._ClockReport": "strongroom_node.ha.peers.report.PeerReport",
+    "strongroom_node.engines.pki.x509.name_syntax.ParsedName": "strongroom_node.sdk.names._hosts.ParsedName",
 }
 """The current name of each released type that has moved, or None if it was removed."""
 

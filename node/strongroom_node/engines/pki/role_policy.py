@@ -10,8 +10,18 @@ import msgspec
 
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.x509.keypair import RSA_BITS_MIN, KeySpec
-from strongroom_node.engines.pki.x509.name_syntax import (
-    HOST_CHARACTERS_MAX,
+from strongroom_node.engines.pki.x509.template import PLACEHOLDER_VALIDITY, ApprovedRequest
+from strongroom_node.engines.pki.x509.validity import (
+    IssuanceRejected,
+    RuleViolation,
+    ValidityLimits,
+    ValidityPeriod,
+    ValidityRequest,
+    compute_validity,
+    format_timestamp,
+)
+from strongroom_node.sdk.names._domains import match_domains
+from strongroom_node.sdk.names._hosts import (
     NameInvalid,
     ParsedName,
     canonicalize_ip_address,
@@ -24,17 +34,6 @@ from strongroom_node.engines.pki.x509.name_syntax import (
     parse_name,
     to_ascii,
 )
-from strongroom_node.engines.pki.x509.template import PLACEHOLDER_VALIDITY, ApprovedRequest
-from strongroom_node.engines.pki.x509.validity import (
-    IssuanceRejected,
-    RuleViolation,
-    ValidityLimits,
-    ValidityPeriod,
-    ValidityRequest,
-    compute_validity,
-    format_timestamp,
-)
-from strongroom_node.sdk.memo import memoize
 from strongroom_node.sdk.parsing.cidr import is_address_allowed
 from strongroom_node.sdk.parsing.globs import GlobIndex, matches_any
 
@@ -361,38 +360,22 @@ def _matches_display_name(role: Role, name: ParsedName, display_name: str) -> bo
     return name.host.endswith(f".{display_name}") or (bool(name.wildcard) and name.host == display_name)
 
 
-@memoize
-def _index_domains(allowed_domains: tuple[str, ...]) -> tuple[frozenset[str], GlobIndex]:
-    domains = [domain.lower() for domain in allowed_domains if domain]
-    return frozenset(domains), GlobIndex(domain for domain in domains if "*" in domain)
-
-
-def _iter_parent_domains(name: ParsedName) -> Iterator[str]:
-    """Yield the domains that a name is a subdomain of, up to the length of a valid host name."""
-    if name.wildcard:
-        yield name.host
-    parent = name.host[-HOST_CHARACTERS_MAX - 1 :]
-    while parent := parent.partition(".")[2]:
-        yield parent
-
-
 def _find_violated_domain_rule(role: Role, name: ParsedName) -> str:
     """Return the rule that excludes a name from the role's domains, or "" if the name belongs to one."""
-    domains, globs = _index_domains(role.allowed_domains)
-    text = name.text.lower()
+    match = match_domains(role.allowed_domains, name)
     reason = ""
-    if text in domains or name.mail_domain in domains:
+    if match.is_bare:
         if role.allow_bare_domains:
             return ""
         reason = f"allow_bare_domains: {name.text} is a bare allowed domain, and the role has allow_bare_domains=false"
-    if parent := next(filter(domains.__contains__, _iter_parent_domains(name)), ""):
+    if parent := match.parent:
         if role.allow_subdomains:
             return ""
         reason = (
             reason
             or f"allow_subdomains: {name.text} is a subdomain of {parent}, and the role has allow_subdomains=false"
         )
-    if glob := globs.find(text):
+    if glob := match.glob:
         if role.allow_glob_domains:
             return ""
         reason = reason or f"allow_glob_domains: {name.text} matches {glob}, and the role has allow_glob_domains=false"

@@ -36,7 +36,6 @@ from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import CertificateRequest
 from strongroom_node.engines.pki.x509.csr import CSR
 from strongroom_node.engines.pki.x509.keypair import ExternalKey, encode_public_der
-from strongroom_node.engines.pki.x509.name_syntax import canonicalize_ip_address, is_hostname
 from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.template import ApprovedRequest
 from strongroom_node.engines.pki.x509.validity import (
@@ -47,6 +46,7 @@ from strongroom_node.engines.pki.x509.validity import (
 )
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, RequestError
+from strongroom_node.sdk.names._hosts import canonicalize_ip_address, is_hostname
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
 from strongroom_node.sdk.response import EncodedResponse, Response
 from strongroom_storage.crypto.entropy import random_base62, random_bytes

@@ -12,7 +12,6 @@ from strongroom_node.engines.pki.paths.form_sections import FORM_SECTIONS
 from strongroom_node.engines.pki.records import Role
 from strongroom_node.engines.pki.role_policy import parse_other_san
 from strongroom_node.engines.pki.x509.keypair import HASHES, parse_key_spec, validate_hash_bits
-from strongroom_node.engines.pki.x509.name_syntax import NameInvalid
 from strongroom_node.engines.pki.x509.policies import PolicyListField, parse_oid, parse_policy
 from strongroom_node.engines.pki.x509.template import ENCRYPTION_USAGES, list_country_warnings, parse_key_usage
 from strongroom_node.engines.pki.x509.validity import (
@@ -24,6 +23,7 @@ from strongroom_node.engines.pki.x509.validity import (
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, StringList, Text
 from strongroom_node.sdk.internal._field_aliases import ConditionalAlias
+from strongroom_node.sdk.names._hosts import NameInvalid
 from strongroom_node.sdk.parsing.cidr import parse_cidr_blocks
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request

@@ -10,7 +10,6 @@ from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX, build_name_prefix, extract_indexed_names
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.name_syntax import is_hostname, parse_ip_address
 from strongroom_node.engines.pki.x509.serials import (
     MINUTE_PREFIX_DIGITS,
     format_serial,
@@ -22,6 +21,7 @@ from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
+from strongroom_node.sdk.names._hosts import is_hostname, parse_ip_address
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response, listing

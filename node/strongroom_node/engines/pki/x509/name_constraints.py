@@ -21,9 +21,9 @@ from strongroom_node.engines.pki.x509.extensions import (
     ParsedExtensions,
     decode_name_constraints,
 )
-from strongroom_node.engines.pki.x509.name_syntax import is_mailbox, parse_ip_address
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, StringList
+from strongroom_node.sdk.names._hosts import is_mailbox, parse_ip_address
 
 SUBTREES_MAX: Final = 1000
 """Maximum total number of items in a request's `permitted_*` and `excluded_*` fields."""

@@ -8,7 +8,6 @@ from strongroom_node.engines.pki.x509 import (
     csr,
     extensions,
     keypair,
-    name_syntax,
     policies,
     signer,
     subjects,
@@ -27,7 +26,7 @@ from strongroom_node.lease_index.lease import Lease
 
 NOT_RETURNED: Final = (
     *(algorithms.RSASignatureOptions, csr.CSR, extensions.Extension, extensions.GeneralName, issuance.SigningIssuer),
-    *(keypair.KeySpec, name_syntax.ParsedName, policies.CertificatePolicy, role_policy.CertificateRequest),
+    *(keypair.KeySpec, policies.CertificatePolicy, role_policy.CertificateRequest),
     *(signer.IssuedCertificate, subjects.DistinguishedName, template.ApprovedRequest, template.CertificateTemplate),
     *(validity.ValidityLimits, validity.ValidityPeriod, validity.ValidityRequest),
 )
