@@ -20,6 +20,7 @@ from support.harness.faults.pauses import gc_disabled
 from support.pytest_plugins import (
     examples,
     key_ownership,
+    loopback_only,
     parts,
     request_observer,
     scopes,
@@ -36,7 +37,7 @@ from support.pytest_plugins.process_tracker import ProcessTracker
 from support.pytest_plugins.sweep_progress import SweepProgress
 from support.servers.databases.mariadb import MariaDB, running_mariadb
 from support.servers.databases.postgres import Postgres, running_postgres
-from support.servers.debian import PROGRAMS, fetch
+from support.servers.debian import PROGRAMS, Package, fetch, package
 from support.servers.freeradius import RADIUSServer, running_freeradius
 from support.servers.server import Server, running_dev
 from support.servers.slapd import Directory, running_slapd
@@ -96,6 +97,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(request_observer)
     config.pluginmanager.register(key_ownership)
     config.pluginmanager.register(examples)
+    config.pluginmanager.register(loopback_only)
     config.pluginmanager.register(CredentialChecks())
     # On newer Pythons, `gc.freeze` hides the reference that Hypothesis has to its own random generator.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random`")
@@ -239,3 +241,15 @@ def _own_logging() -> Iterator[None]:
     structlog.reset_defaults()
     yield
     structlog.reset_defaults()
+
+
+@pytest.fixture
+def pebble() -> Package:
+    """The program for `support.servers.public_ca.pebble`."""
+    return package("pebble")
+
+
+@pytest.fixture
+def knot() -> Package:
+    """The program for `support.servers.public_ca.zone`."""
+    return package("knot")

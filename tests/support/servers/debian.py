@@ -25,6 +25,8 @@ PROGRAMS = {
     "pgbouncer": ("pgbouncer", "usr/sbin/pgbouncer"),
     "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
     "haproxy": ("haproxy", "usr/sbin/haproxy"),
+    "pebble": ("pebble", "usr/bin/pebble"),
+    "knot": ("knot", "usr/sbin/knotd"),
     "logrotate": ("logrotate", "usr/sbin/logrotate"),
     "needrestart": ("needrestart", "usr/sbin/needrestart"),
     "nginx": ("libnginx-mod-stream", "usr/sbin/nginx"),
