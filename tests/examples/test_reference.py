@@ -64,6 +64,16 @@ VAULT_TOKEN=$(strongroom token create -policy=listener -field=token) \\
     run_on_dev_server([create_ca, describe, acme, check_acme, find_step(page, "pki/roles/node"), sign], tmp_path)
 
 
+def test_pki_keystore_opens_with_the_default_password(tmp_path):
+    create_ca = Step("""
+strongroom secrets enable pki
+strongroom write pki/root/generate/internal common_name=Root key_type=ec ttl=750h
+strongroom write pki/roles/web allowed_domains=example.com allow_subdomains=true key_type=ec ttl=1h
+""")
+    count_blocks = Step("openssl pkcs12 -in app.p12 -passin pass:changeit -nodes | grep -c BEGIN\n", "3")
+    run_on_dev_server([create_ca, find_step(PAGES / "engines/pki.md", "pkcs12_bundle"), count_blocks], tmp_path)
+
+
 def test_quotas_reject_a_burst_of_logins_and_of_reads(tmp_path):
     prepare = Step("""
 strongroom auth enable approle

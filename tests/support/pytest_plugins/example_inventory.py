@@ -118,6 +118,7 @@ _KEYS_BY_FILE = {
         ],
         "test_generated_agent_configuration_and_the_proxy_deliver_a_secret": ["reference/agent", "reference/proxy"],
         "test_kv_secret_is_readable_in_a_new_mount_and_after_an_upgrade": ["reference/engines/kv"],
+        "test_pki_keystore_opens_with_the_default_password": ["reference/engines/pki: pkcs12_bundle"],
         "test_pki_describes_its_api_offers_acme_and_signs_for_listeners": [
             "reference/api/README",
             "reference/engines/pki",

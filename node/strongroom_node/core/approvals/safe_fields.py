@@ -155,14 +155,14 @@ _NAMES_BY_TYPE: Final = {
         enable_delta enable_templating enabled ends_before enforce_hostnames enforce_leaf_not_after_behavior
         exclude_cn_from_sans excluded_dns_domains excluded_email_addresses excluded_ip_ranges excluded_uri_domains
         expiry ext_key_usage ext_key_usage_oids external_key_ref format generate_lease interval_duration ip_sans issuer
-        issuer_name issuer_ref issuer_safety_buffer issuing_certificates key_bits key_name key_ref key_type key_usage
-        leaf_not_after_behavior limit locality maintain_stored_certificate_counts manual_chain max_crl_entries
-        max_path_length max_startup_backoff_duration max_ttl min_startup_backoff_duration name next_update no_store
-        not_after not_after_bound not_before not_before_bound not_before_duration ocsp_disable ocsp_expiry ocsp_servers
-        organization other_sans ou page_size path pause_duration permitted_dns_domains permitted_email_addresses
-        permitted_ip_ranges permitted_uri_domains policy_identifiers postal_code private_key_format province
-        publish_stored_certificate_count_metrics remove_roots_from_chain require_cn
-        require_matching_certificate_algorithms revocation_queue_safety_buffer revocation_signature_algorithm
+        issuer_name issuer_ref issuer_safety_buffer issuing_certificates jks_private_key_alias key_bits key_name key_ref
+        key_type key_usage leaf_not_after_behavior limit locality maintain_stored_certificate_counts manual_chain
+        max_crl_entries max_path_length max_startup_backoff_duration max_ttl min_startup_backoff_duration name
+        next_update no_store not_after not_after_bound not_before not_before_bound not_before_duration ocsp_disable
+        ocsp_expiry ocsp_servers organization other_sans ou page_size path pause_duration permitted_dns_domains
+        permitted_email_addresses permitted_ip_ranges permitted_uri_domains pkcs12_encoder policy_identifiers
+        postal_code private_key_format province publish_stored_certificate_count_metrics remove_roots_from_chain
+        require_cn require_matching_certificate_algorithms revocation_queue_safety_buffer revocation_signature_algorithm
         revoked_safety_buffer role safety_buffer serial_number serial_number_source server_flag signature_bits skid
         status street_address tidy_acme tidy_cert_store tidy_cross_cluster_revoked_certs tidy_expired_issuers
         tidy_invalid_certs tidy_move_legacy_ca_bundle tidy_revocation_list tidy_revocation_queue

@@ -1,22 +1,26 @@
-"""Formatting of certificates, chains and keys for responses: PEM, PEM bundle or DER."""
+"""Formatting of certificates, chains and keys for responses: PEM, PEM bundle, DER or a keystore."""
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
+from strongroom_node.engines.pki.x509.keypair import PrivateKey
 from strongroom_node.engines.pki.x509.serials import format_serial
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
-from strongroom_node.sdk.crypto.certificates import Block, encode_pem
+from strongroom_node.sdk.crypto.certificates import Block, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text
 from strongroom_node.sdk.parsing.encoding import encode_base64
+from strongroom_node.sdk.request import Request
 
-FORMATS: Final = ("pem", "der", "pem_bundle")
-FIELDS: Final[dict[str, Field]] = {
+if TYPE_CHECKING:
+    from strongroom_node.sdk.crypto._keystores import KeystoreOptions
+
+FORMATS: Final = ("pem", "pem_bundle", "der")
+KEYSTORE_FORMATS: Final = ("pkcs12_bundle", "jks_bundle")
+CSR_FIELDS: Final[dict[str, Field]] = {
     "format": Text(
-        "Format of certificates: pem, der, or pem_bundle for a single concatenated PEM.",
-        default="pem",
-        options=("pem", "pem_bundle", "der"),
+        "Format of the CSR: pem, der, or pem_bundle for a single concatenated PEM.", default="pem", options=FORMATS
     ),
     "private_key_format": Text(
         "Format of the private key: der for the key type's traditional format, or pkcs8.",
@@ -24,10 +28,79 @@ FIELDS: Final[dict[str, Field]] = {
         options=("der", "pkcs8"),
     ),
 }
+_KEYSTORE_FIELDS: Final[dict[str, Field]] = {
+    "pkcs12_password": Text(
+        "Password of a pkcs12_bundle; `changeit` if omitted. Java 17 accepts only printable ASCII.",
+        secret=True,
+        ignores_null=True,
+        label="PKCS #12 password",
+    ),
+    "pkcs12_encoder": Text(
+        "Integrity check of a pkcs12_bundle: modern2023, or modern2026 for PBMAC1, which older programs cannot read.",
+        default="modern2023",
+        options=("modern2023", "modern2026"),
+        ignores_null=True,
+        label="PKCS #12 encoder",
+    ),
+    "jks_password": Text(
+        "Password of a jks_bundle and of its key; `changeit` if omitted.",
+        secret=True,
+        ignores_null=True,
+        label="JKS password",
+    ),
+    "jks_private_key_alias": Text(
+        "Alias of the key in a jks_bundle. It is converted to lower case.", default="1", label="JKS key alias"
+    ),
+}
+FIELDS: Final[dict[str, Field]] = {
+    **CSR_FIELDS,
+    "format": Text(
+        "Format of certificates: pem, der, pem_bundle for a single concatenated PEM, or pkcs12_bundle or jks_bundle "
+        "for a keystore in base64.",
+        default="pem",
+        options=(*FORMATS, *KEYSTORE_FORMATS),
+    ),
+    **_KEYSTORE_FIELDS,
+}
 
 
-def check_format(output_format: str) -> str:
-    """Return the format name, or raise BadRequest if it is unknown."""
+def parse_format(request: Request) -> tuple[str, "KeystoreOptions | None"]:
+    """Return the format of a certificate's response, and the options if it is a keystore. Raises BadRequest."""
+    output_format = request.get("format")
+    if output_format in FORMATS:
+        return output_format, None
+    if output_format not in KEYSTORE_FORMATS:
+        raise BadRequest('the "format" parameter must be "pem", "der", "pem_bundle", "pkcs12_bundle" or "jks_bundle"')
+    from strongroom_node.sdk.crypto import _keystores  # noqa: PLC0415 - most servers never need it
+
+    fields = {name: request.fields[name] for name in ("format", *_KEYSTORE_FIELDS) if request.has(name)}
+    try:
+        return "pem", _keystores.parse_keystore_options(fields)
+    except _keystores.KeystoreInvalid as error:
+        raise BadRequest(str(error)) from None
+
+
+async def convert_to_keystore(
+    engine: PKIEngine, data: dict[str, Any], options: "KeystoreOptions", key: PrivateKey | None
+) -> None:
+    """Replace `certificate` in PEM response data with a keystore of it, `ca_chain` and the key. Raises BadRequest.
+
+    Call this before the certificate is stored, so that a failure issues nothing.
+    """
+    from strongroom_node.sdk.crypto import _keystores  # noqa: PLC0415 - most servers never need it
+
+    blocks = parse_pem_blocks("\n".join([data["certificate"], *data.get("ca_chain", ())]))
+    try:
+        keystore = await engine.system.run_blocking(
+            _keystores.encode_keystore, options, key, [block.der for block in blocks], engine.now()
+        )
+    except _keystores.KeystoreInvalid as error:
+        raise BadRequest(str(error)) from None
+    data["certificate"] = encode_base64(keystore)
+
+
+def check_csr_format(output_format: str) -> str:
+    """Return the format of a CSR's response, or raise BadRequest. A keystore cannot hold a CSR."""
     if output_format not in FORMATS:
         raise BadRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
     return output_format

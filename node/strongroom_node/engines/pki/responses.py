@@ -24,6 +24,7 @@ _ISSUER_ID_AND_NAME: Final[Fields] = {
 
 SIGNED: Final[Fields] = {
     **_CERTIFICATE,
+    "certificate": Text("The certificate, or the bundle that `format` selects."),
     "issuing_ca": Text("The issuer's certificate."),
     "serial_number": Text("Serial number of the certificate."),
     "not_before": UnixTime("Start of the certificate's validity."),
@@ -38,7 +39,7 @@ REVOCATION: Final[Fields] = {
     "state": Text("`revoked` once the revocation is stored."),
 }
 STORED_CERTIFICATE: Final[Fields] = {
-    "certificate": SIGNED["certificate"],
+    "certificate": _CERTIFICATE["certificate"],
     "revocation_time": REVOCATION["revocation_time"],
     "issuer_id": _ISSUER_ID_AND_NAME["issuer_id"],
     "authority_key_id": SIGNED["authority_key_id"],

@@ -12,5 +12,5 @@ FORM_SECTIONS: Final = {
     "Subject": "organization ou country locality province street_address postal_code serial_number*",
     "Name constraints": "permitted_* excluded_* max_path_length",
     "Usage": "*key_usage* *_flag policy_identifiers *basic_constraints*",
-    "Output and storage": "*format remove_roots_from_chain dry_run generate_lease no_store",
+    "Output and storage": "*format pkcs12_* jks_* remove_roots_from_chain dry_run generate_lease no_store",
 }

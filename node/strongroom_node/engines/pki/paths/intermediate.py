@@ -17,7 +17,12 @@ from strongroom_node.engines.pki.ca_profile import (
 from strongroom_node.engines.pki.cert_request import CSR_FIELD, FIELDS, load_csr, parse_certificate_request
 from strongroom_node.engines.pki.engine import PKIEngine
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.formats import build_certificate_data, check_format, format_certificates
+from strongroom_node.engines.pki.formats import (
+    build_certificate_data,
+    convert_to_keystore,
+    format_certificates,
+    parse_format,
+)
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuance import (
     SigningIssuer,
@@ -65,7 +70,8 @@ _NAME_FIELDS: Final = ("common_name", "alt_names", "ip_sans", "uri_sans")
 
 async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | None:
     """Sign the CSR of an intermediate CA."""
-    output_format, csr = check_format(request.get("format")), await load_csr(engine, request.get("csr", ""))
+    output_format, keystore_options = parse_format(request)
+    csr = await load_csr(engine, request.get("csr", ""))
     signing_issuer, role = await select_issuer(engine, request), build_ca_role(request)
     issuer, verbatim_csr = signing_issuer.issuer, csr if request.get("use_csr_values", False) else None
     if issuer.path_length == 0:
@@ -83,6 +89,9 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         signing_issuer.signer.key,
         signing_issuer.signer.sign_certificate(template, generate_serial(signing_issuer.now), csr.key, options),
     )
+    data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.chain), output_format)
+    if keystore_options is not None:
+        await convert_to_keystore(engine, data, keystore_options, None)
     entries = build_storage_entries(
         issued, signing_issuer.issuer_id, extract_indexed_names(ParsedCertificate(issued.der))
     )
@@ -90,7 +99,6 @@ async def sign_intermediate(engine: PKIEngine, request: Request) -> Response | N
         require_unrevoked_issuer(tx, signing_issuer.issuer_id)
         put_certificate(tx, entries)
     await tx.commit()
-    data = build_certificate_data(issued, issuer.pem, format_certificates(signing_issuer.chain), output_format)
     certificate_data = build_certificate_data(issued, issuer.pem, (), "der" if output_format == "der" else "pem")[
         "certificate"
     ]

@@ -20,8 +20,9 @@ from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import (
     add_private_key,
     build_certificate_data,
-    check_format,
+    convert_to_keystore,
     format_certificates,
+    parse_format,
 )
 from strongroom_node.engines.pki.issuance import (
     SigningIssuer,
@@ -176,7 +177,7 @@ async def _issue_certificate(
     engine: PKIEngine, request: Request, role: Role, csr: CSR | None, *, is_verbatim: bool = False
 ) -> Response:
     """Check the request against the role, generate a key if needed, sign and store. A dry run only checks."""
-    output_format = check_format(request.get("format"))
+    output_format, keystore_options = parse_format(request)
     if is_verbatim:
         signing_issuer = await select_issuer(engine, request, role.issuer_ref)
     else:  # the role chooses the issuer, unless the path does
@@ -209,11 +210,7 @@ async def _issue_certificate(
         else None
     )
     intent = None if secret is None else engine.system.prepare_intent(request, secret)
-    key: CSR | keypair.PrivateKey
-    if csr is None:
-        key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits))
-    else:
-        key = csr
+    key = await generate_private_key(engine, KeySpec(role.key_type, role.key_bits)) if csr is None else csr
     if csr is None or is_expensive_to_evaluate(role, cert_request):
         # The issuer may have been revoked in the meantime.
         signing_issuer = resolve_signing_issuer(engine, signing_issuer.issuer_id)
@@ -221,6 +218,8 @@ async def _issue_certificate(
         request, signing_issuer, role, decision, key, output_format, is_verbatim=is_verbatim
     )
     data, store_certificate = await engine.run_steps(signing_issuer.signer.key, steps)
+    if keystore_options is not None:
+        await convert_to_keystore(engine, data, keystore_options, None if isinstance(key, CSR) else key)
     if store_certificate is None and signing_issuer.signer.is_external:
         require_unrevoked_issuer(engine.view, signing_issuer.issuer_id)
     if secret is not None:

@@ -17,8 +17,16 @@ from strongroom_node.engines.pki.ca_profile import (
 from strongroom_node.engines.pki.cert_request import FIELDS, parse_certificate_request
 from strongroom_node.engines.pki.crl_publisher import publish_missing_crls
 from strongroom_node.engines.pki.engine import ISSUER_DIRECTORY, KEY_DIRECTORY, PKIEngine, load_directory
+from strongroom_node.engines.pki.formats import CSR_FIELDS as CSR_FORMAT_FIELDS
 from strongroom_node.engines.pki.formats import FIELDS as FORMAT_FIELDS
-from strongroom_node.engines.pki.formats import add_private_key, build_certificate_data, check_format, strip_pem_armor
+from strongroom_node.engines.pki.formats import (
+    add_private_key,
+    build_certificate_data,
+    check_csr_format,
+    convert_to_keystore,
+    parse_format,
+    strip_pem_armor,
+)
 from strongroom_node.engines.pki.inventory import build_storage_entries, extract_indexed_names, put_certificate
 from strongroom_node.engines.pki.issuance import evaluate_against_role
 from strongroom_node.engines.pki.issuer_store import add_issuer, add_key, check_name
@@ -101,7 +109,8 @@ def _resolve_root_urls(engine: PKIEngine) -> CertificateURLs:
 
 async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     """Generate a self-signed root CA."""
-    output_format, role = check_format(request.get("format")), build_ca_role(request)
+    output_format, keystore_options = parse_format(request)
+    role = build_ca_role(request)
     issuer_name = check_name(engine.get_issuer_directory(), ISSUER_DIRECTORY, _choose_issuer_name(engine, request))
     approved, urls = await _approve_ca_request(engine, request, role), _resolve_root_urls(engine)
     template, _ = await engine.system.run_blocking(build_ca_template, request, role, approved, urls)
@@ -113,6 +122,10 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
     issued = await engine.run_steps(
         key, signer.sign_certificate(template, generate_serial(engine.now()), key_der, options)
     )
+    data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
+    _add_private_key_if_exported(data, request, key, output_format)
+    if keystore_options is not None:
+        await convert_to_keystore(engine, data, keystore_options, _get_exported_key(request, key))
     certificate = ParsedCertificate(issued.der)
     with engine.view.transaction() as tx:
         key_id, _ = add_key(tx, key, request.get("key_name", ""))
@@ -121,8 +134,6 @@ async def generate_root(engine: PKIEngine, request: Request) -> Response | None:
         key_name = load_directory(tx, KEY_DIRECTORY).names[key_id]
     await tx.commit()
     warnings = await publish_missing_crls(engine, key_id)
-    data = build_certificate_data(issued, encode_pem("CERTIFICATE", issued.der), (), output_format)
-    _add_private_key_if_exported(data, request, key, output_format)
     data |= {"issuer_id": issuer_id, "issuer_name": issuer_name, "key_id": key_id, "key_name": key_name}
     warnings += [*list_ca_warnings(request, role, approved), *_list_key_warnings(request, key)]
     response = Response(data=data, warnings=warnings)
@@ -137,10 +148,15 @@ def _choose_issuer_name(engine: PKIEngine, request: Request) -> str:
     return "next" if is_rotation and not name and engine.get_issuer_directory().find("next") is None else name
 
 
+def _get_exported_key(request: Request, key: SigningKey) -> keypair.PrivateKey | None:
+    """Return the private key only if the path exports it."""
+    return key if _get_key_source(request) == "exported" and not isinstance(key, ExternalKey) else None
+
+
 def _add_private_key_if_exported(data: dict[str, Any], request: Request, key: SigningKey, output_format: str) -> None:
     """Add the new private key to a response if the path exports it."""
-    if _get_key_source(request) == "exported" and not isinstance(key, ExternalKey):
-        block = keypair.encode_key_block(key, request.get("private_key_format"))
+    if (exported_key := _get_exported_key(request, key)) is not None:
+        block = keypair.encode_key_block(exported_key, request.get("private_key_format"))
         add_private_key(data, block, keypair.get_key_type(key), output_format)
 
 
@@ -161,7 +177,7 @@ def _parse_signing_options(request: Request, signer: CASigner) -> RSASignatureOp
 
 async def generate_csr(engine: PKIEngine, request: Request) -> Response | None:
     """Generate the CSR of an intermediate CA, for another CA to sign."""
-    output_format, role = check_format(request.get("format")), build_ca_role(request)
+    output_format, role = check_csr_format(request.get("format")), build_ca_role(request)
     approved = await _approve_ca_request(engine, request, role)
     template = await engine.system.run_blocking(build_csr_template, request, role, approved)
     key = await _generate_or_load_key(engine, request)
@@ -197,7 +213,7 @@ _NEW_KEY_FIELDS: Final[dict[str, Field]] = {
     **KEY_FIELDS,
     **FIELDS,
     **CA_FIELDS,
-    **FORMAT_FIELDS,
+    **CSR_FORMAT_FIELDS,
     "exported": Text(
         "`internal`, `exported` to return the private key once, `existing` to use the key of `key_ref`, or `kms` to "
         "use that of `external_key_ref`.",
@@ -212,6 +228,7 @@ _NEW_KEY_FIELDS: Final[dict[str, Field]] = {
 }
 _ROOT_FIELDS: Final[dict[str, Field]] = {
     **_NEW_KEY_FIELDS,
+    **FORMAT_FIELDS,
     "ttl": Duration(
         "TTL of the CA, up to the mount's max lease TTL. The CA must outlive the certificates that it issues, "
         "so the default, the mount's default lease TTL, is usually too short.",
