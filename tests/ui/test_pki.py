@@ -1,8 +1,12 @@
 """The PKI pages: intermediate CAs, the fields of a certificate, and what a restricted token is offered."""
 
+import base64
+
+import pytest
 from cryptography import x509
 from playwright.sync_api import expect
 from support.harness.clients.browser import unique
+from support.samples.keystores import open_keystore
 
 HOSTILE = "<img src=x> Grüße"
 
@@ -89,3 +93,25 @@ def test_issue_only_token_can_issue_a_certificate_and_sees_no_revoke_button(tab,
     expect(tab.page.get_by_role("button", name="Revoke")).to_have_count(0)
     tab.go(f"{mount}/issuers/")
     expect(tab.page.locator("main .button:not(.square)")).to_have_text(["Copy as", "Details"])
+
+
+@pytest.mark.parametrize(
+    ("output_format", "label", "file_name"),
+    [("pkcs12_bundle", "PKCS #12 password", "keystore.p12"), ("jks_bundle", "JKS password", "keystore.jks")],
+)
+def test_keystore_is_masked_and_downloaded_as_a_binary_file(tab, api, output_format, label, file_name):
+    mount, main = unique("pki"), tab.page.locator("main")
+    create_root(api, mount)
+    api.write(f"{mount}/roles/web", allow_any_name=True, key_type="ec", ttl="1h")
+    tab.go(f"{mount}/issue/web?view=all")
+    tab.fill("Common name", "web")
+    main.get_by_text("Output and storage").click()
+    main.get_by_label("Format", exact=True).select_option(output_format)
+    tab.fill(label, "secret")
+    main.locator("button[type=submit]").click()
+    with tab.page.expect_download() as download:
+        tab.click("Download keystore")
+    contents = download.value.path().read_bytes()
+    assert download.value.suggested_filename == file_name
+    assert open_keystore(output_format, contents, "secret").key
+    assert base64.b64encode(contents).decode() not in tab.page.content()

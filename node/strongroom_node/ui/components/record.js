@@ -34,6 +34,22 @@ const DownloadButton = (name, text) =>
 		onclick: () => download(`${name}.pem`, `${text.trim()}\n`),
 	});
 
+/** How a keystore starts in base64, by file extension: PKCS #12 with its version 3, and JKS with its magic number. */
+const KEYSTORE_PREFIXES = { p12: /^MI.{4}IBAzCC/, jks: /^\/u3\+7Q/ };
+const findKeystoreExtension = (text) => Object.keys(KEYSTORE_PREFIXES).find((key) => KEYSTORE_PREFIXES[key].test(text));
+
+/** Draw a keystore in base64. It is masked, because its password hardly protects the private key. */
+function Keystore(encoded) {
+	const decode = () => Uint8Array.from(atob(encoded), (character) => character.charCodeAt(0));
+	const onclick = () => download(`keystore.${findKeystoreExtension(encoded)}`, decode());
+	return h(
+		"div",
+		{ class: "value" },
+		SecretValue("keystore", encoded),
+		Button({ kind: "quiet", icon: "download", label: "Download keystore", onclick }),
+	);
+}
+
 /** Draw an exact time, followed by the relative one. */
 export const Moment = (time) =>
 	new Date(time).getTime() > 0
@@ -94,6 +110,7 @@ export function Cell(field, value) {
 /** Draw one value. `field` is its declaration, if there is one. */
 export function Value(name, value, field) {
 	if (isEmpty(value)) return h("span", { class: "muted" }, "None");
+	if (name === "certificate" && typeof value === "string" && findKeystoreExtension(value)) return Keystore(value);
 	if (field ? field.isSecret : hasText(value)) {
 		const text = field?.isBase64 && decodeBase64(value);
 		return [
