@@ -1,11 +1,11 @@
 """The certificate record: a file beside a template's destination that maps `pkiCert` certificates to their requests.
 
 A certificate does not show the role or the arguments of its request, and a file may hold several certificates or only
-parts of one. The record holds everything except the private keys, which stay only where the template puts them.
+parts of one. The record omits private keys and keystores, which stay only where the template puts them.
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -15,7 +15,7 @@ import msgspec
 
 from strongroom_node.agent.atomic_file import build_hidden_path, read_regular_file
 from strongroom_node.agent.errors import describe_error
-from strongroom_node.agent.template import PEMBundle, Result
+from strongroom_node.agent.template import PEMBundle, PKICertificate, Result
 from strongroom_node.agent.template.certificates import find_private_key
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
@@ -43,7 +43,7 @@ def encode_record(destination: str, result: Result) -> bytes:
     """Return the record of the certificates that a template evaluation used, or empty bytes if none is reusable."""
     outputs = (result.output, *(write.contents for write in result.writes))
     certificates = tuple(
-        replace(bundle, private_key="")
+        replace(bundle, private_key="", keystore=b"")
         for bundle in result.certificates
         if not bundle.private_key or any(find_private_key(output, bundle.key_digest) for output in outputs)
     )
@@ -54,14 +54,14 @@ def encode_record(destination: str, result: Result) -> bytes:
     return msgspec.json.encode(_Record(certificates, files))
 
 
-def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEMBundle:
-    """Return the latest certificate for a request, with its key if a file holds it.
+def restore_certificate(request: PKICertificate, request_digest: str) -> PEMBundle:
+    """Return the latest certificate for a request, with its key and its keystore if files hold them.
 
-    This does blocking I/O. Raises CertificateNotReusable.
+    This does blocking I/O. Raises CertificateNotReusable, or LocalError for invalid keystore arguments.
     """
     records: list[_Record] = []
     reason = ""
-    for destination in filter(os.path.lexists, destinations):
+    for destination in filter(os.path.lexists, request.destinations):
         try:
             records.append(_read_record(destination))
         except CertificateNotReusable as error:  # this destination may belong to another request
@@ -74,11 +74,21 @@ def restore_certificate(destinations: Iterable[str], request_digest: str) -> PEM
             reason = "the path, the arguments or the server changed, or the key is not stored as PEM"
         raise CertificateNotReusable(reason)
     bundle = max(bundles, key=lambda bundle: bundle.not_after)
+    if request.has_keystore:
+        from strongroom_node.agent import keystores  # noqa: PLC0415 - most agents never need it
+
+        bundle = keystores.restore_keystore(bundle, keystores.parse_options(request), _read_files(records))
+    for contents in _read_files(records):
+        if key := find_private_key(contents, bundle.key_digest):
+            return replace(bundle, private_key=key)
+    return bundle
+
+
+def _read_files(records: Iterable[_Record]) -> Iterator[bytes]:
+    """Yield the contents of each readable file that the templates wrote."""
     for path in (unquote(path, errors="surrogateescape") for record in records for path in record.files):
         with suppress(OSError):
-            if key := find_private_key(read_regular_file(Path(path))[0], bundle.key_digest):
-                return replace(bundle, private_key=key)
-    return bundle
+            yield read_regular_file(Path(path))[0]
 
 
 def _read_record(destination: str) -> _Record:

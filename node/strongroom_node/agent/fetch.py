@@ -19,6 +19,7 @@ from strongroom_node.agent.template import (
     DependencyValue,
     FileContents,
     LocalDependency,
+    PEMBundle,
     PKICertificate,
     PluginOutput,
     Secret,
@@ -127,9 +128,7 @@ class Fetcher:
 
         clock = self._runtime.clock
         try:
-            bundle = await asyncio.to_thread(
-                restore_certificate, dependency.destinations, self._hash_request(dependency)
-            )
+            bundle = await asyncio.to_thread(restore_certificate, dependency, self._hash_request(dependency))
         except CertificateNotReusable as error:
             reason = str(error)
         else:
@@ -143,16 +142,27 @@ class Fetcher:
 
     def _hash_request(self, request: PKICertificate) -> str:
         settings = self._session.settings
-        description = json.dumps([settings.address, settings.namespace, request.path, request.data])
+        description = json.dumps([settings.address, settings.namespace, request.path, request.data_without_passwords])
         return hashlib.sha256(description.encode()).hexdigest()
 
-    async def _issue_certificate(self, request: PKICertificate, token: str) -> FetchResult:
+    async def _request_pem(self, request: PKICertificate, token: str) -> PEMBundle:
         from strongroom_node.agent.template.certificates import parse_secret_bundle  # noqa: PLC0415
 
-        response = await self._session.request("PUT", request.path, dict(request.data), token=token)
+        response = await self._session.request("PUT", request.path, request.build_body(), token=token)
         bundle = replace(parse_secret_bundle(_parse_secret(response)), request_digest=self._hash_request(request))
         if not bundle.certificate and not bundle.ca:
             raise ResponseInvalid("the response contains no certificate in PEM format")
+        return bundle
+
+    async def _request_keystore(self, request: PKICertificate, token: str) -> PEMBundle:
+        from strongroom_node.agent import keystores  # noqa: PLC0415 - most agents never need it
+
+        options = keystores.parse_options(request)  # first, or each retry would issue a certificate
+        bundle = await self._request_pem(request, token)
+        return await asyncio.to_thread(keystores.add_keystore, bundle, options, self._runtime.clock.time())
+
+    async def _issue_certificate(self, request: PKICertificate, token: str) -> FetchResult:
+        bundle = await (self._request_keystore if request.has_keystore else self._request_pem)(request, token)
         clock = self._runtime.clock
         if bundle.not_after <= clock.time():  # no leaf certificate, or a wrong clock: do not issue in a loop
             return FetchResult(bundle, self._build_poll_refresh())

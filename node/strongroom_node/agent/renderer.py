@@ -129,7 +129,7 @@ class Renderer:
             _log.info(
                 "issuing a new certificate",
                 secret=str(certificate),
-                reason="its private key was not found in any output file",
+                reason="no output file has its private key, or its keystore with the current password",
             )
             self._store.discard(certificate)
         if result.missing:

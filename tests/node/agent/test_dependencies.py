@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 from support.harness.clients.agents import add_leased_secret, running_agent
 from support.harness.clocks import ManualClock
+from support.samples.keystores import PASSWORD_FIELDS, open_keystore
 from support.servers.databases.base import ADMIN, ADMIN_PASSWORD, DATABASE
 from support.servers.loopback import LoopbackServer
 
@@ -105,6 +106,22 @@ async def test_a_certificate_is_reused_after_a_restart_and_replaced_before_it_ex
         clock.advance(3300)
         await wait_for_new(agent, app, "cert", certificate, step=0.05)
         assert app.read("key") not in ("", key)
+
+
+@pytest.mark.parametrize("output_format", PASSWORD_FIELDS)
+async def test_keystore_is_reused_after_a_restart_and_replaced_before_it_expires(app, output_format):
+    call = f'{add_pki(app)} "format={output_format}" "{PASSWORD_FIELDS[output_format]}=MARKED"'
+    config, path = app.configure(app.template("out", f"{{{{ ({call}).Keystore }}}}")), app.directory / "out"
+    async with running_agent(config) as agent:
+        await agent.wait_for(path.exists)
+    first, clock = path.read_bytes(), WallClock()
+    async with running_agent(config, clock) as agent:
+        await agent.wait_for(agent.agent._renderer.all_templates_delivered.is_set, step=0.05)
+        assert path.read_bytes() == first
+        clock.advance(3300)
+        await agent.wait_for(lambda: path.read_bytes() != first, step=0.05)
+    old, new = (open_keystore(output_format, contents, "MARKED") for contents in (first, path.read_bytes()))
+    assert old.key.public_key() != new.key.public_key() == new.certificates[0].public_key()
 
 
 async def test_a_rejected_write_does_not_log_its_arguments(app, log):

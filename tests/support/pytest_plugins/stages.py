@@ -103,7 +103,7 @@ RULES = (
         " interop/test_client.py interop/test_namespaces.py interop/test_kubernetes.py interop/test_consul.py"
         " interop/test_consul_engine.py interop/test_seal_pkcs11.py interop/test_database_redis.py"
         " interop/test_libpq.py interop/test_parameter_constraints.py interop/test_snapshot_buckets.py"
-        " interop/test_workflows.py",
+        " interop/test_workflows.py interop/test_keystores.py",
     ),
     # The gate opens every page of the web UI, and tests its secrets and its isolation.
     Rule("ui", ANY, "ui/test_all_pages.py ui/test_origin.py ui/test_secrets.py ui/test_units.py"),

@@ -18,6 +18,7 @@ ENVIRONMENTS = {
     "services": ("kubernetes-server=1.34", "etcd", "consul"),
     "kubectl": ("kubernetes-client=1.34",),
     "helm": ("kubernetes-helm=3",),
+    "java": ("openjdk=17",),
     "mysql": ("mysql-server=9",),
     "mysql-8": ("mysql-server=8.0",),
     "mongodb": ("mongodb=8",),

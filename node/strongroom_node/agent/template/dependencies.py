@@ -47,12 +47,30 @@ class SecretList:
 
 @dataclass(frozen=True, slots=True)
 class PKICertificate:
-    """`pkiCert "path" "key=value"`: a `PEMBundle`, reused after a restart or issued by a PUT of `dict(data)`."""
+    """`pkiCert "path" "key=value"`: a `PEMBundle`, reused after a restart or issued by a PUT of `build_body()`."""
 
     path: str
     data: Pairs = field(repr=False)
     destinations: tuple[str, ...]
     """The destinations of the templates that share the certificate; usually one."""
+
+    @property
+    def has_keystore(self) -> bool:
+        """Whether `format` selects a keystore, which the agent encodes itself."""
+        return dict(self.data).get("format") in {"pkcs12_bundle", "jks_bundle"}
+
+    @property
+    def data_without_passwords(self) -> Pairs:
+        """The arguments, except for the keystore passwords, which the agent neither sends nor records."""
+        return tuple((name, value) for name, value in self.data if name not in {"pkcs12_password", "jks_password"})
+
+    def build_body(self) -> dict[str, str]:
+        """Return the body of the request. For a keystore it requests PEM, which every server supports."""
+        body = dict(self.data_without_passwords)
+        if self.has_keystore:
+            for name in ("format", "pkcs12_encoder", "jks_private_key_alias"):
+                body.pop(name, None)
+        return body
 
     def __str__(self) -> str:
         """Describe the certificate as Vault's agent does."""

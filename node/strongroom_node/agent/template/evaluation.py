@@ -105,7 +105,7 @@ class Template:
             key_only_certificates=tuple(
                 request
                 for request, (_, accessed_fields) in external.certificates.items()
-                if accessed_fields & {"Cert", "Key"} == {"Key"}
+                if accessed_fields & {"Cert", "Key", "Keystore"} == {"Key"}
             ),
         )
 
@@ -118,9 +118,13 @@ class Template:
         return f"line {line}: map has no entry for key {missing.key}{hint}"
 
     def list_certificate_fields(self) -> set[str]:
-        """Return which of the fields `Cert` and `Key` occur in the source, or none if it does not call `pkiCert`."""
+        """Return which of the fields `Cert` and `Key` occur in the source, or none if it does not call `pkiCert`.
+
+        `Keystore` counts as both.
+        """
         source = self._tree.source
-        return set(re.findall(r"\.(Cert|Key)\b", source)) if "pkiCert" in source else set()
+        names = set(re.findall(r"\.(Cert|Key|Keystore)\b", source)) if "pkiCert" in source else set()
+        return {"Cert", "Key"} if "Keystore" in names else names
 
     def with_shared_certificates(self, destinations: tuple[str, ...]) -> "Template":
         """Return a copy that gets the same certificates as the templates of these destinations."""

@@ -16,6 +16,7 @@ from strongroom_node.gotemplate.values import (
     StringList,
     StringMap,
     Struct,
+    from_bytes,
 )
 
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
@@ -123,16 +124,27 @@ class PEMBundle:
     """
     request_digest: str = ""
     """Identifies the request that the certificate was issued for."""
+    keystore: bytes = field(default=b"", repr=False)
+    """The PKCS #12 or JKS file, if the request's `format` selects one."""
+    keystore_bytes: int = 0
+    keystore_digest: str = ""
+    """With `keystore_bytes`, identifies the keystore in a rendered file. Both are also set if it was not found."""
 
     @property
-    def is_key_lost(self) -> bool:
-        """Whether the certificate was issued with a private key that was not found in any rendered file."""
-        return bool(self.key_digest) and not self.private_key
+    def lost_fields(self) -> set[str]:
+        """The fields with the private key that the certificate was issued with, but that no rendered file has."""
+        is_lost = {
+            "Key": self.key_digest and not self.private_key,
+            "Keystore": self.keystore_digest and not self.keystore,
+        }
+        return {name for name in is_lost if is_lost[name]}
 
     def build_struct(self, accessed_fields: set[str]) -> Struct:
         """Return the value of `pkiCert`. When a template reads a field, its name is added to `accessed_fields`."""
         chain = _build_strings(list(self.ca_chain))
         fields = {"Cert": self.certificate, "Key": self.private_key, "CA": self.ca, "CAChain": chain}
+        if self.keystore_digest:  # otherwise `.Keystore` fails, instead of rendering an empty file
+            fields["Keystore"] = from_bytes(self.keystore)
         return _PEMStruct("dependency.PemEncoded", _TrackedFields(fields, accessed_fields))
 
 

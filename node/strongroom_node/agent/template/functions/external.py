@@ -89,9 +89,9 @@ class ExternalFunctions:
 
     @property
     def certificates_with_lost_key(self) -> tuple[PKICertificate, ...]:
-        """The reused certificates whose `Key` field the template read, but whose private key is not in any file."""
+        """The reused certificates whose `Key` or `Keystore` the template read, but which no file has."""
         certificates = self.certificates.items()
-        return tuple(request for request, (bundle, fields) in certificates if bundle.is_key_lost and "Key" in fields)
+        return tuple(request for request, (bundle, fields) in certificates if bundle.lost_fields & fields)
 
     def bind(self) -> dict[str, Function]:
         """Return the functions of this evaluation by name."""
