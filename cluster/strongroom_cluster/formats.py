@@ -14,7 +14,7 @@ import msgspec
 OLDEST_FORMAT: Final = 1
 # The latest format that this version reads. Increment it once per release, with the first change that may be used only
 # when all members can read it.
-LATEST_FORMAT: Final = 7
+LATEST_FORMAT: Final = 8
 # The lowest value of `max_storage_format`: the format of the last release without that setting.
 FORMAT_LIMIT_MIN: Final = 5
 # The first release that reads each format, unless that is this version. A cluster can roll back to it.
