@@ -1,4 +1,4 @@
-"""Request signing for the AWS Query APIs (STS, IAM and EC2), and for listings in S3.
+"""Request signing for the AWS Query APIs (STS, IAM and EC2), for Route 53, and for listings in S3.
 
 Source: https://docs.aws.amazon.com/IAM/latest/UserGuide/create-signed-request.html (Signature Version 4)
 """
@@ -37,6 +37,14 @@ def sign_request(
     """Return all headers of a signed POST to a URL without path or query. Headers in `extra_headers` are signed too."""
     headers = {"Content-Type": FORM, "Host": urlsplit(url).netloc, **(extra_headers or {})}
     return _sign(keys, service, region, ("POST", "/", ""), headers, body, now)
+
+
+def sign_rest_request(
+    keys: AWSKeys, service: str, region: str, method: str, url: str, body: bytes, now: float
+) -> dict[str, str]:
+    """Return all headers of a signed request to a path without escapes. The URL's query must be sorted and encoded."""
+    parts = urlsplit(url)
+    return _sign(keys, service, region, (method, parts.path, parts.query), {"Host": parts.netloc}, body, now)
 
 
 def sign_s3_get(keys: AWSKeys, region: str, url: str, now: float, extra_headers: Mapping[str, str]) -> dict[str, str]:

@@ -18,11 +18,15 @@ BUILTIN: Final[dict[str, str]] = {
     "ldap": "strongroom_node.engines.ldap",
     "nomad": "strongroom_node.engines.nomad",
     "pki": "strongroom_node.engines.pki",
+    "pki-external-ca": "strongroom_node.engines.pki_external_ca",
     "rabbitmq": "strongroom_node.engines.rabbitmq",
     "ssh": "strongroom_node.engines.ssh",
     "totp": "strongroom_node.engines.totp",
     "transit": "strongroom_node.engines.transit",
 }
+
+REQUIRED_FORMATS: Final = {"pki-external-ca": 8}
+"""The storage format that a type's mounts need. An older node could neither load such a mount nor run its tasks."""
 
 ALIASES: Final[dict[str, tuple[str, dict[str, str]]]] = {
     "kv-v1": ("kv", {"version": "1"}),

@@ -76,6 +76,10 @@ class TaskStore:
         """Return the current state of a task, or None."""
         return self.view.get_cached("task/" + key, decode_task)
 
+    def count(self, tx: Transaction, accessor: str, kind: str) -> int:
+        """Count a mount's tasks of one kind, including uncommitted ones."""
+        return len(tx.for_view(self.view).walk(f"task/{build_task_key(accessor, kind, '')}"))
+
     def put(self, tx: Transaction, key: str, task: Task | None) -> None:
         """Store or replace a task. None deletes it."""
         task_tx = tx.for_view(self.view)

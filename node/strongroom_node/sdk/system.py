@@ -182,6 +182,9 @@ class SystemView(Protocol):
     def get_task(self, kind: str, name: str) -> Task | None:
         """Return the current state of a task, or None if it is not scheduled."""
 
+    def _count_namespace_tasks(self, tx: Transaction, kind: str) -> int:
+        """Count the scheduled tasks of a kind in the namespace's mounts of this type. Not for plugins."""
+
     def queue_sync(self, tx: Transaction, path: str) -> None:
         """Queue a changed secret for its sync destinations, if it has any, in the transaction that changes it."""
 

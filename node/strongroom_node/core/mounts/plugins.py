@@ -107,6 +107,10 @@ class PluginCatalog:
         engine_type = self.find_mount_type(mount)
         if engine_type.built_in_mount_only and self._services.mounts.get(mount.path) is None:
             raise BadRequest(f'mount type of "{mount.type}" is not mountable')
+        required_format = engine_registry.REQUIRED_FORMATS.get(mount.type)
+        view = self._scope.view(get_storage_prefix(mount))
+        if required_format and not (mount.is_external or mount.is_auth or view.is_format_readable(required_format)):
+            raise BadRequest(view.explain_format_wait(f"the {mount.type} engine", required_format))
         if engine_type.prepare is not None:
             engine_type.prepare(mount)  # validates the mount's options
 

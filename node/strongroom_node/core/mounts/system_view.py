@@ -220,6 +220,10 @@ class MountSystemView:
         """Return the current state of a task, or None."""
         return self._services.tasks.get(build_task_key(self._mount.accessor, kind, name))
 
+    def _count_namespace_tasks(self, tx: Transaction, kind: str) -> int:
+        mounts = (mount for mount in self._services.mounts.all().values() if mount.type == self._mount.type)
+        return sum(self._services.tasks.count(tx, mount.accessor, kind) for mount in mounts)
+
     def queue_sync(self, tx: Transaction, path: str) -> None:
         """Queue a changed secret for its sync destinations."""
         self._services.sync.enqueue_secret(tx, build_secret_id(self._mount.accessor, path))

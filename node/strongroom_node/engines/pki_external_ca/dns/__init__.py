@@ -1,0 +1,1 @@
+"""The DNS providers that fulfill DNS-01 challenges."""

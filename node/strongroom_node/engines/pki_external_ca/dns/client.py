@@ -1,0 +1,34 @@
+"""What the workflow needs from a DNS provider."""
+
+from typing import Protocol
+
+import msgspec
+
+from strongroom_node.engines.pki_external_ca.records import TXTRecord
+from strongroom_node.sdk.errors import UpstreamFailed
+
+
+class DNSFailed(UpstreamFailed):
+    """A provider failed or rejected a call. The order retries it, so that an operator can correct the provider."""
+
+
+class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The settings of every provider. An identifier is a name, or `*.` and a domain for all names below it."""
+
+    identifiers: tuple[str, ...] = ()
+    ttl: float = 60.0
+    created: float = 0.0
+    updated: float = 0.0
+
+
+class DNSClient(Protocol):
+    """Changes one value of a TXT record, and keeps the others. Each method is idempotent, and raises DNSFailed."""
+
+    async def add_value(self, record: TXTRecord) -> str:
+        """Add the value, and return the receipt of the change, if the provider has such."""
+
+    async def find_propagation_obstacle(self, record: TXTRecord) -> str:
+        """Explain why the zone's name servers may lack a published value, or return ""."""
+
+    async def remove_value(self, record: TXTRecord) -> None:
+        """Remove the value."""

@@ -1,0 +1,108 @@
+"""A zone's primary, which accepts updates with TSIG (RFC 2136), and its secondary, in the test's event loop."""
+
+import asyncio
+from collections import defaultdict
+from contextlib import asynccontextmanager
+
+import dns.exception
+import dns.flags
+import dns.message
+import dns.opcode
+import dns.rcode
+import dns.rdataclass
+import dns.rdatatype
+import dns.rrset
+import dns.tsig
+from support.servers.hosts.name_server import allocate_loopback_address
+from support.servers.loopback import HOST, LoopbackServer
+from support.servers.public_ca.zone import TSIG_KEY_NAME, TSIG_SECRET, ZONE
+
+from strongroom_node.engines.pki_external_ca.dns import rfc2136
+
+
+class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
+    """The primary listens on TCP, and the secondary on UDP at another address."""
+
+    def __init__(self):
+        super().__init__(self._serve_connection)
+        self.values = defaultdict(set)
+        """The TXT values at the primary, by name."""
+        self.secondary_values = self.values
+        """Replace it to make the secondary lag."""
+        self.secondary_rcode = dns.rcode.NOERROR
+        self.update_rcode = dns.rcode.NOERROR
+        self.updates = []
+        """The name and the value of each change."""
+        self.on_update = lambda name, value: None
+        self.secondary_address = allocate_loopback_address()
+
+    @property
+    def provider_fields(self):
+        fields = {"nameserver": f"{HOST}:{self.port}", "tsig_key_name": TSIG_KEY_NAME, "tsig_secret": TSIG_SECRET}
+        return fields | {"identifiers": [ZONE, f"*.{ZONE}"]}
+
+    def list_values(self):
+        return {name: values for name, values in self.values.items() if values}
+
+    def connection_made(self, transport):
+        self._transport = transport
+
+    def datagram_received(self, data, address):
+        response = self._answer(dns.message.from_wire(data), self.secondary_values)
+        response.set_rcode(self.secondary_rcode)
+        self._transport.sendto(response.to_wire(), address)
+
+    async def _serve_connection(self, reader, writer):
+        wire = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
+        try:
+            request = dns.message.from_wire(wire, keyring=dns.tsig.Key(TSIG_KEY_NAME, TSIG_SECRET))
+        except dns.exception.DNSException:
+            response = dns.message.make_response(dns.message.from_wire(wire, question_only=True))
+            response.use_tsig(dns.tsig.Key(TSIG_KEY_NAME, TSIG_SECRET), tsig_error=dns.rcode.BADSIG)
+            response.set_rcode(dns.rcode.NOTAUTH)
+        else:
+            is_update = request.opcode() == dns.opcode.UPDATE
+            response = self._update(request) if is_update else self._answer(request, self.values)
+        writer.write(response.to_wire(prepend_length=True))
+
+    def _update(self, request):
+        response = dns.message.make_response(request)
+        response.set_rcode(self.update_rcode if request.had_tsig else dns.rcode.REFUSED)
+        for records in request.update if response.rcode() == dns.rcode.NOERROR else ():
+            assert records.rdtype == dns.rdatatype.TXT
+            assert records.deleting in {None, dns.rdataclass.NONE}, "the update would delete all values"
+            name, value = records.name.to_text(omit_final_dot=True), records[0].strings[0].decode()
+            self.updates.append((name, value))
+            self.on_update(name, value)
+            (self.values[name].discard if records.deleting else self.values[name].add)(value)
+        return response
+
+    def _answer(self, request, values):
+        question = request.question[0]
+        name, record_type = question.name.to_text(omit_final_dot=True), question.rdtype.name
+        records = {
+            (ZONE, "SOA"): [f"ns1.{ZONE}. hostmaster.{ZONE}. 1 1 1 1 1"],
+            (ZONE, "NS"): [f"ns1.{ZONE}.", f"ns2.{ZONE}."],
+            (f"ns1.{ZONE}", "A"): [HOST],
+            (f"ns2.{ZONE}", "A"): [self.secondary_address],
+            (name, "TXT"): [f'"{value}"' for value in values.get(name, ())],
+        }.get((name, record_type))
+        response = dns.message.make_response(request)
+        response.flags |= dns.flags.AA
+        if records:
+            response.answer.append(dns.rrset.from_text_list(question.name, 1, "IN", record_type, records))
+        return response
+
+
+@asynccontextmanager
+async def running_fake_zone(monkeypatch):
+    """Run both servers, and make the engine query secondaries at that port instead of 53."""
+    async with FakeZone() as zone:
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.create_datagram_endpoint(lambda: zone, (zone.secondary_address, 0))
+        monkeypatch.setattr(rfc2136, "DNS_PORT", transport.get_extra_info("sockname")[1])
+        try:
+            yield zone
+        finally:
+            transport.close()
+            await asyncio.sleep(0)
