@@ -42,7 +42,7 @@ stage_unit() {
 # One worker for each core: the other lane uses the time in which these tests wait.
 # shellcheck disable=SC2016 # make expands it
 stage_integration() { run_tests integration 'WORKERS=$(CORES)'; }
-stage_costly() { if [[ $scope != sweep ]]; then stage_integration; fi; }
+stage_costly() { stage_integration; }
 
 stage_interop() { run_tests stage; }
 stage_extended() { run_tests stage; }
