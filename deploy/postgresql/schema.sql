@@ -11,4 +11,4 @@ CREATE TABLE strongroom_state (id bigint, part int, data bytea NOT NULL, PRIMARY
   WITH (toast.autovacuum_vacuum_scale_factor = 0, toast.autovacuum_vacuum_threshold = 5000);
 ALTER TABLE strongroom_log ALTER COLUMN data SET STORAGE EXTERNAL;
 ALTER TABLE strongroom_state ALTER COLUMN data SET STORAGE EXTERNAL;
-INSERT INTO strongroom_lead VALUES (0, '', '', clock_timestamp(), 0, NULL, gen_random_uuid(), 7);
+INSERT INTO strongroom_lead VALUES (0, '', '', clock_timestamp(), 0, NULL, gen_random_uuid(), 8);

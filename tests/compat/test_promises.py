@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from compat import promises
 from support.servers import debian
-from support.servers.released import FIRST, LATEST, PREVIOUS
+from support.servers.released import FIRST, LATEST, RELEASE_COMMITS
 
 
 def test_missing_postgresql_is_an_error_only_in_ci(monkeypatch):
@@ -39,7 +39,7 @@ STORED_CHECKER = """
 def postgresql_programs(): return "installed"
 def check(_command, folders): print("stored", *(folder.name for folder in folders)); return {status}
 """
-COMMITS = sorted([FIRST, PREVIOUS, LATEST])
+COMMITS = sorted([FIRST, RELEASE_COMMITS["0.6.0"], LATEST])
 
 
 def run_promises(folder, monkeypatch, commits, *options, surface_status=0, stored_status=0):

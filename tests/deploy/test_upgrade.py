@@ -53,7 +53,9 @@ def test_upgrade_rollback_and_new_root_ca_lose_no_write_and_fail_no_retrying_cli
     check_release(nodes, is_packaged=False)
     with load.running():
         follow("Prepare")
-        follow("Hold the storage format", REFERENCE_PAGE)
+        (hold,) = read_steps(REFERENCE_PAGE, "Hold the storage format")
+        workstation.run_step(hold.substitute({"max_storage_format = 7": "max_storage_format = 6"}))
+        wait_for_writes(load)
         for switch in (forward, back, forward):
             pids = list_pids(nodes)
             with ThreadPoolExecutor() as pool:

@@ -1,6 +1,7 @@
 """Joining, statuses and snapshot restore in a cluster with nodes of an earlier release and of this version."""
 
 import http.client
+import re
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -10,6 +11,7 @@ import pytest
 from cryptography import x509
 from support.harness.clusters.cluster import PATIENT, Cluster, Node, running_cluster
 from support.harness.clusters.database_cluster import running_storage
+from support.harness.clusters.sites import running_sites
 from support.servers.released import FIRST, PREVIOUS, RELEASE_COMMITS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, ServerDidNotStart
 
@@ -18,6 +20,7 @@ from strongroom_cluster.formats import LATEST_FORMAT
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 STEADY_SECONDS = 15  # longer than a status takes to expire, or a node to count as slow
+EXTERNAL_CA = {"type": "pki-external-ca"}
 
 
 @pytest.fixture(params=[FIRST, PREVIOUS])
@@ -165,7 +168,7 @@ def test_mixed_cluster_has_true_statuses_under_either_leader_and_rolls_back(
             cluster.root(node, "PUT", f"cubbyhole/{old.name}", {"v": 2})
 
 
-@pytest.mark.parametrize("commit", [PREVIOUS])
+@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.6.0"]])
 def test_quota_grouping_waits_for_the_old_node_which_enforces_other_quotas(cluster: Cluster) -> None:
     old = cluster["n0"]
     new = join(cluster, BINARY)
@@ -187,6 +190,69 @@ def test_quota_grouping_waits_for_the_old_node_which_enforces_other_quotas(clust
     restart_with(cluster, old, BINARY)
     cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
     cluster.root(cluster.leader(), "PUT", "sys/quotas/rate-limit/kv", grouped)
+
+
+def assert_external_ca_waits(cluster: Cluster, node: Node, blocker: str) -> None:
+    for prefix in ("", "team/"):
+        reply = node.request("POST", f"{prefix}sys/mounts/public", EXTERNAL_CA, cluster.token)
+        assert reply.status == 400
+        assert re.fullmatch(
+            f"the pki-external-ca engine requires storage format 8, .*: {blocker}", *reply.body["errors"]
+        )
+
+
+@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.8.0"]])
+def test_external_ca_engine_waits_for_the_old_node_and_then_for_the_limit(cluster: Cluster) -> None:
+    old = cluster["n0"]
+    new = join(cluster, BINARY)
+    cluster.activate(new)
+    cluster.root(new, "POST", "sys/namespaces/team")
+
+    def wait_for_blocker(blocker: str) -> None:
+        cluster.wait(
+            lambda: cluster.root(new, "GET", "sys/ha-status").data["storage_format"]["waiting_for"] == [blocker],
+            f"the format waits only for {blocker}",
+        )
+
+    wait_for_blocker("the node n0")
+    for node in (new, old):
+        assert_external_ca_waits(cluster, node, "the node n0")
+    cluster.root(new, "POST", "team/sys/mounts/pki", {"type": "pki"})
+    assert "pki/" in cluster.root(old, "GET", "team/sys/mounts").data
+    old.extra = "max_storage_format = 7\n"
+    restart_with(cluster, old, BINARY)
+    cluster.activate(new)
+    wait_for_blocker("max_storage_format on n0")
+    assert_external_ca_waits(cluster, new, "max_storage_format on n0")
+    old.extra = ""
+    restart_with(cluster, old, BINARY)
+    cluster.wait(lambda: cluster.format() == LATEST_FORMAT, "all members read the newest format")
+    for prefix in ("", "team/"):
+        cluster.root(cluster.leader(), "POST", f"{prefix}sys/mounts/public", EXTERNAL_CA)
+
+
+@pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.8.0"]])
+def test_external_ca_engine_waits_for_an_old_secondary_site(tmp_path: Path, released: Path) -> None:
+    east, west = (Cluster(tmp_path / name, 1, binary=released, environment=PATIENT) for name in ("east", "west"))
+    with running_sites(east, west) as sites:
+        sites.link()
+        sites.succeed(east, "sys/namespaces/team")
+
+        def upgrade(site: Cluster) -> None:
+            assert site.stop(site["n0"]) == 0
+            site.binary = BINARY
+            site.start(site["n0"])
+            site.wait(lambda: site.health(site["n0"]) in {200, 472}, "the node is unsealed")
+            sites.wait_until_current(east, west)
+
+        upgrade(east)
+        east.wait(lambda: east.format() == LATEST_FORMAT, "the primary's own nodes read the newest format")
+        assert_external_ca_waits(east, east["n0"], 'the linked site "west" or its max_storage_format')
+        sites.succeed(east, "sys/mounts/pki", {"type": "pki"})
+        sites.wait_until_current(east, west)
+        upgrade(west)
+        east.wait(lambda: sites.call(east, "sys/mounts/public", EXTERNAL_CA).status == 204, "the engine is enabled")
+        sites.wait_until_current(east, west)
 
 
 @pytest.mark.parametrize("commit", [RELEASE_COMMITS["0.5.0"]])

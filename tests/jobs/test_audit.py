@@ -1,6 +1,6 @@
 """After mounts were moved and machines replaced, the manual's commands show every access or name what they miss.
 
-The previous release initializes itself and writes the first records. The auditor is the generated user `admin`.
+An earlier release initializes itself and writes the first records. The auditor is the generated user `admin`.
 """
 
 import json
@@ -12,9 +12,9 @@ from datetime import UTC, datetime
 
 import pytest
 from support.harness.audit import read_audit_entries
-from support.harness.clusters.deployment import Deployment
+from support.harness.clusters.deployment import INITIAL_COMMIT, Deployment
 from support.harness.manual import PROJECT, Step, read_steps, run_steps
-from support.servers.released import PREVIOUS, unpack
+from support.servers.released import unpack
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -42,7 +42,7 @@ class SelfInitializedDeployment(Deployment):
 @pytest.fixture
 def deployment(tmp_path):
     (tmp_path / "release").mkdir()
-    with closing(SelfInitializedDeployment(tmp_path, unpack(tmp_path / "release", PREVIOUS), "", {})) as cluster:
+    with closing(SelfInitializedDeployment(tmp_path, unpack(tmp_path / "release", INITIAL_COMMIT), "", {})) as cluster:
         cluster.bootstrap()
         yield cluster
 

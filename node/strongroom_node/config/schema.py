@@ -118,8 +118,8 @@ class ServerConfig:
     enable_multiseal: bool = setting(values.read_boolean, default=False)
     """Allow up to five enabled seals, of which any one unseals."""
     max_storage_format: int | None = setting(_parse_format_limit, None)
-    """Do not raise the cluster's storage format above this number. With 6, nodes can be rolled back to 0.6.0, and with
-    5 to 0.5.0. SIGHUP reloads it."""
+    """Do not raise the cluster's storage format above this number. With 7, nodes can be rolled back to 0.8.0 or 0.7.0,
+    with 6 to 0.6.0, and with 5 to 0.5.0. SIGHUP reloads it."""
     disable_sealwrap: bool = setting(values.read_boolean, default=False)
     disable_indexing: bool = setting(values.read_boolean, default=False)
     disable_performance_standby: bool = setting(values.read_boolean, default=False)

@@ -17,10 +17,10 @@ from drills.robustness.site import RequestFailed, Site
 from drills.robustness.storages import STORAGES, Storage
 from drills.robustness.traffic import Traffic
 from support.harness.clusters.cluster import Node
-from support.servers.released import LATEST, PREVIOUS
+from support.servers.released import LATEST, STORAGE_FORMATS
 
-RELEASES = (LATEST, PREVIOUS)
-"""An even seed upgrades from the latest release, and an odd one from the latest with an earlier storage format."""
+RELEASES = (LATEST, [commit for commit, number in STORAGE_FORMATS.items() if number < STORAGE_FORMATS[LATEST]][-1])
+"""An even seed upgrades from the latest release, and an odd one from the last with a lower storage format than that."""
 
 
 def run_schedule(

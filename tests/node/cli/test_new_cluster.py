@@ -409,10 +409,11 @@ def test_root_ca_changes_twice_and_no_step_breaks_the_clients_of_the_previous_on
 
 
 @pytest.mark.slow
-def test_directory_of_the_previous_release_changes_its_root_and_stays_usable_by_it(generate, tmp_path_factory):
+def test_directory_of_an_earlier_release_changes_its_root_and_stays_usable_by_it(generate, tmp_path_factory):
     source = tmp_path_factory.mktemp("previous")
-    command = [released.unpack(source, released.PREVIOUS), "operator", "new-cluster", "-out=out"]
-    templates = subprocess.check_output(["git", "archive", released.PREVIOUS, ":!tests"], cwd=PROJECT)
+    commit = released.RELEASE_COMMITS["0.6.0"]  # the last one without -rotate-ca
+    command = [released.unpack(source, commit), "operator", "new-cluster", "-out=out"]
+    templates = subprocess.check_output(["git", "archive", commit, ":!tests"], cwd=PROJECT)
     subprocess.run(["tar", "-xC", source], input=templates, check=True)
     subprocess.run([*command, *write_intermediate(days=13), *HOSTS], check=True)
     generate("-renew", "-ca-key=bundle.pem", error="gains no time")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[3]
 FIRST = "3d9ad31"
-PREVIOUS = "a1c4abd"
+PREVIOUS = "14ba79d"
 """The latest release with an earlier storage format."""
 RELEASE_COMMITS = {
     "0.1.0": FIRST,
@@ -15,15 +15,15 @@ RELEASE_COMMITS = {
     "0.3.0": "64e7ff1",
     "0.4.0": "11689e0",
     "0.5.0": "1680784",
-    "0.6.0": PREVIOUS,
+    "0.6.0": "a1c4abd",
     "0.7.0": "707d4c0",
-    "0.8.0": "14ba79d",
+    "0.8.0": PREVIOUS,
 }
 LATEST = [*RELEASE_COMMITS.values()][-1]
 STORAGE_FORMATS = {
     FIRST: 1,
     RELEASE_COMMITS["0.5.0"]: 5,
-    PREVIOUS: 6,
+    RELEASE_COMMITS["0.6.0"]: 6,
     RELEASE_COMMITS["0.7.0"]: 7,
     RELEASE_COMMITS["0.8.0"]: 7,
 }

@@ -8,7 +8,7 @@ from pathlib import Path
 from support.servers.hosts.host import Host
 from support.servers.hosts.network import Network
 from support.servers.hosts.roots import add_layer, add_packages, build_host_layers
-from support.servers.released import PREVIOUS, PROJECT
+from support.servers.released import PROJECT, RELEASE_COMMITS
 
 _INSTALL_DEPENDENCIES = """[ ! -e /mnt/index.pem ] || export PIP_CERT=/mnt/index.pem
 python3 -m venv /opt/strongroom
@@ -22,7 +22,7 @@ rm -r /tmp/source
 
 
 def boot_with_virtual_environment(
-    network: Network, name: str, commit: str | None = PREVIOUS, packages: Sequence[str] = ()
+    network: Network, name: str, commit: str | None = RELEASE_COMMITS["0.6.0"], packages: Sequence[str] = ()
 ) -> Host:
     """Boot a host with a commit, or with the working tree for None, and with its locked dependencies."""
     inputs = {lock: _read_file(commit, f"requirements/{lock}") for lock in ("build.lock", "image.lock")}
