@@ -1,10 +1,20 @@
 """Small cluster-wide settings: named maps under `core/config/`, cached until any of them is written."""
 
-from typing import Any
+from typing import Any, Final
 
 from strongroom_storage.barrier.barrier import Barrier
 from strongroom_storage.codec import pack, unpack
 from strongroom_storage.transaction import Transaction
+
+_DEFAULTS: Final[dict[str, dict[str, Any]]] = {"audited-headers": {"x-correlation-id": {"hmac": False}}}
+"""The content of a map that was never written.
+
+A stored map replaces its default as a whole. A key that an operator deleted, with any release, therefore stays deleted.
+"""
+
+
+def _decode_map(name: str, packed: bytes | None) -> dict[str, Any]:
+    return dict(_DEFAULTS.get(name, {}) if packed is None else unpack(packed))
 
 
 class ClusterSettings:
@@ -18,14 +28,13 @@ class ClusterSettings:
         self._cache: dict[str, dict[str, Any]] = {}
 
     def read(self, name: str) -> dict[str, Any]:
-        """Return the named map, which is empty if it was never written. The caller must not modify it."""
+        """Return the named map, or its default if it was never written. The caller must not modify it."""
         generation = self._barrier.generation("config")
         if generation != self._generation:
             self._cache, self._generation = {}, generation
         cached = self._cache.get(name)
         if cached is None:
-            value = self._view.get(name)
-            cached = self._cache[name] = {} if value is None else dict(unpack(value))
+            cached = self._cache[name] = _decode_map(name, self._view.get(name))
         return cached
 
     def cluster_id(self) -> str:
@@ -45,8 +54,7 @@ class ClusterSettings:
     async def set(self, name: str, key: str, value: Any) -> None:
         """Set one key of the named map, matching existing keys case-insensitively. None deletes the key."""
         with self._view.transaction() as tx:
-            packed = tx.get(name)
-            old_map: dict[str, Any] = {} if packed is None else dict(unpack(packed))
+            old_map = _decode_map(name, tx.get(name))
             new_map = {old_key: old_value for old_key, old_value in old_map.items() if old_key.lower() != key.lower()}
             tx.put(name, pack(new_map if value is None else {**new_map, key: value}))
         await tx.commit()

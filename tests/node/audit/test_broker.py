@@ -174,6 +174,45 @@ async def test_audited_headers_are_logged_plain_or_hashed(audited):
     assert len(headers) == 3
 
 
+async def record_correlation_id(node, writer):
+    """Send a request with `X-Correlation-Id`, and return the values in its audit entry."""
+    writer.entries.clear()
+    await node.request("read", "sys/mounts", headers={"X-Correlation-Id": "job 7", "User-Agent": "curl"})
+    headers = writer.entries[0]["request"].get("headers", {})
+    assert "user-agent" not in headers
+    return headers.get("x-correlation-id")
+
+
+async def test_correlation_id_is_logged_in_plaintext_by_default_and_after_other_headers_change(audited):
+    node, writer = audited
+    path = "sys/config/auditing/request-headers"
+    assert (await node.request("read", path)).data == {"headers": {"x-correlation-id": {"hmac": False}}}
+    assert await record_correlation_id(node, writer) == ["job 7"]
+    await node.request("update", f"{path}/X-Team")
+    await node.request("delete", f"{path}/X-Team")
+    assert await record_correlation_id(node, writer) == ["job 7"]
+
+
+async def test_correlation_id_can_be_hashed_or_deleted(audited):
+    node, writer = audited
+    path = "sys/config/auditing/request-headers"
+    await node.request("delete", f"{path}/X-Correlation-ID")
+    await node.request("update", f"{path}/X-Team")
+    assert await record_correlation_id(node, writer) is None
+    assert node.core.components.settings.read("audited-headers") == {"x-team": {"hmac": False}}
+    await node.request("update", f"{path}/X-Correlation-ID", hmac=True)
+    assert await record_correlation_id(node, writer) == [node.core.components.audit.hash_for_device("test/", "job 7")]
+
+
+@pytest.mark.parametrize("stored", [{}, {"x-team": {"hmac": True}}, {"x-correlation-id": {"hmac": True}}])
+async def test_headers_that_an_earlier_release_stored_get_no_default(audited, stored):
+    """Such a record comes from an upgrade, a restore or an older active node. A deletion left no other trace in it."""
+    node, writer = audited
+    await node.core.components.settings.write("audited-headers", stored)
+    assert (await node.request("read", "sys/config/auditing/request-headers")).data == {"headers": stored}
+    assert await record_correlation_id(node, writer) != ["job 7"]
+
+
 @pytest.mark.integration
 async def test_audited_requests_create_no_reference_cycles(audited):
     """The server rarely runs the garbage collector, so a cycle per request would exhaust memory."""
