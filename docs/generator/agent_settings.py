@@ -91,3 +91,5 @@ def build_proxy_sections() -> Iterator[str]:
     yield format_settings(schema.CacheConfig)
     yield "### `persist` in `cache`"
     yield format_settings(schema.PersistConfig)
+    yield "## `broker`"
+    yield "Only the proxy has it. See [the credential broker](../operations/broker.md#a-shared-broker)."

@@ -5,6 +5,8 @@ import re
 import pytest
 from support.harness.manual import list_pages, read_blocks
 
+from strongroom_node.agent.config import load as agent_config
+from strongroom_node.broker.config import parse_local_config
 from strongroom_node.cli.launcher.allowances import load_allowed_names
 from strongroom_node.cli.launcher.project import parse_project
 from strongroom_node.config.load import load_config
@@ -41,6 +43,12 @@ def test_hcl_examples_are_valid(page, tmp_path):
         elif re.search(r"(?m)^allow ", text):
             file.write_text(text)
             assert load_allowed_names(str(file))
+        elif text.startswith("broker {"):
+            assert parse_local_config(text)
+        elif re.search(r"(?m)^broker ", text):
+            file.write_text(text)
+            loaded = agent_config.load_config([str(file)], {}, "proxy")
+            assert (loaded.errors, loaded.notices) == ((), ())
         elif page.name != PROXY_PAGE:
             file.write_text(complete_server_configuration(text))
             assert load_config([file], {}).notices == (), text

@@ -49,6 +49,11 @@ def test_agent_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "agent.md"), tmp_path, build_environment())
 
 
+def test_broker_tutorial_runs_as_printed(tmp_path):
+    environment = {**build_environment("curl", "openssl", "python3"), "no_proxy": "127.0.0.1,localhost"}
+    run_steps(read_steps(TUTORIALS / "broker.md"), tmp_path, environment)
+
+
 def test_approvals_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "approvals.md"), tmp_path, build_environment())
 

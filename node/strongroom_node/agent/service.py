@@ -29,6 +29,7 @@ from strongroom_node.config.telemetry import build_metrics_settings, build_sink_
 from strongroom_node.process.notify import build_status_message, notify
 
 if TYPE_CHECKING:
+    from strongroom_node.agent.broker_service import BrokerService
     from strongroom_node.agent.proxy.service import ProxyService
 
 _Component = Callable[[], Coroutine[None, None, None]]
@@ -49,6 +50,7 @@ class Agent:
         self._options = options
         self._renderer: Renderer | None = None
         self._proxy: ProxyService | None = None
+        self._broker: BrokerService | None = None
         self._sessions: list[Session] = []
         self._components: list[_Component] = []
         """The components' main loops, each of which runs as a task until the agent stops."""
@@ -64,6 +66,7 @@ class Agent:
     def _add_components(self, plan: AgentPlan) -> None:
         self._add_auto_auth(plan)
         self._add_proxy(plan)
+        self._add_broker(plan)
         for sink in build_sink_settings(plan.config.telemetry, socket.gethostname()):
             from strongroom_node.telemetry.sinks import MetricSink  # noqa: PLC0415  -- most agents have no collector
 
@@ -110,6 +113,16 @@ class Agent:
             self._proxy = service.ProxyService(self.runtime, session, self.auth, self.stop)
             self._components.append(self._proxy.run)
 
+    def _add_broker(self, plan: AgentPlan) -> None:
+        if plan.config.broker is not None and self.auth is not None:
+            from strongroom_node.agent import broker_service  # noqa: PLC0415  -- most proxies have no broker
+            from strongroom_node.broker.limits import SERVER_CONNECTIONS_MAX  # noqa: PLC0415
+
+            session = self._open_session(plan.settings, "proxying", SERVER_CONNECTIONS_MAX)
+            session.tokens = self.auth.renewer
+            self._broker = broker_service.BrokerService(plan.config.broker, session, len(plan.config.listeners))
+            self._components.append(self._broker.run)
+
     def _open_session(self, settings: Settings, subsystem: str, connections_max: int = 0) -> Session:
         """Create a session with retries disabled, because each component has its own retry policy."""
         config = self.runtime.config
@@ -133,6 +146,8 @@ class Agent:
         finally:
             if self._proxy is not None:
                 self._proxy.close()
+            if self._broker is not None:
+                self._broker.close()
             for session in self._sessions:
                 await session.close()
         return self._exit_code
@@ -170,6 +185,7 @@ class Agent:
     def _reload_tls(self) -> bool:
         """Reload the certificates of the sessions and listeners, and return whether all loaded."""
         is_success = self._proxy is None or self._proxy.reload_tls()
+        is_success &= self._broker is None or self._broker.reload_tls()
         for session in self._sessions:
             try:
                 session.transport.reload_tls()

@@ -17,7 +17,7 @@ UNUSED = (
     *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.recovery.verification.checks"),
     *(f"strongroom_node.sdk.{name}" for name in ("aws", "cloud", "kubernetes", "ldap")),
     *("azure", "boto3", "botocore", "google", "ldap3", "pkcs11", "psycopg", "pymysql", "redis", "requests"),
-    *("pymongo", "rich", "wsproto", "yaml"),
+    *("strongroom_node.broker", "pymongo", "rich", "wsproto", "yaml"),
 )
 
 

@@ -27,6 +27,7 @@ _REPEATED_BLOCKS: Final[Mapping[str, tuple[str, int, _Decoder]]] = {
 }
 """Blocks that accumulate across files, with their field, number of labels and decoder."""
 _AGENT_ONLY_BLOCKS: Final = frozenset({"template", "env_template", "template_config", "exec"})
+_PROXY_ONLY_BLOCKS: Final = frozenset({"broker"})
 _IGNORED_SETTINGS: Final = frozenset({"disable_mlock", "default_max_request_duration", "cluster_name"})
 """Settings that Vault's agent shares with its server and does not use."""
 _UNSUPPORTED_SINK_PREFIXES: Final = ("circonus_", "stackdriver_")
@@ -59,6 +60,12 @@ def load_config(paths: Sequence[str], environ: Mapping[str, str], program: Progr
     return merger.finish()
 
 
+def _decode_broker(block: Block, _collector: NoticeCollector) -> object:
+    from strongroom_node.broker.config import decode_shared_config  # noqa: PLC0415  -- most proxies have no broker
+
+    return decode_shared_config(block)
+
+
 class _Merger:
     """Merges files. `template`, `env_template` and `listener` accumulate; any other block replaces the earlier one."""
 
@@ -76,6 +83,7 @@ class _Merger:
             "auto_auth": partial(decode_auto_auth, environ=environ),
             "cache": connections.decode_cache,
             "api_proxy": connections.decode_api_proxy,
+            "broker": _decode_broker,
             "template_config": templates.decode_template_settings,
             "exec": templates.decode_exec,
             "telemetry": self._decode_telemetry,
@@ -83,7 +91,7 @@ class _Merger:
 
     def add_source(self, source: ConfigSource) -> None:
         collector = NoticeCollector(source.name)
-        ignored = _IGNORED_SETTINGS | _AGENT_ONLY_BLOCKS if self._program == "proxy" else _IGNORED_SETTINGS
+        ignored = _IGNORED_SETTINGS | (_AGENT_ONLY_BLOCKS if self._program == "proxy" else _PROXY_ONLY_BLOCKS)
         for item in source.tree.items:
             if item.name.lower() in ignored:
                 collector.warn(f"{item.name} has no effect in the {self._program}", item.position)

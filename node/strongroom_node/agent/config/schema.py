@@ -3,7 +3,7 @@
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from strongroom_node.agent.config import values as agent_values
 from strongroom_node.config import values
@@ -11,6 +11,9 @@ from strongroom_node.config.decode import setting
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.report import SourceLocation
 from strongroom_node.config.telemetry import TelemetryConfig
+
+if TYPE_CHECKING:
+    from strongroom_node.broker.config import SharedBrokerConfig
 
 Program: TypeAlias = Literal["agent", "proxy"]
 
@@ -337,4 +340,5 @@ class AgentConfig:
     listeners: tuple[AgentListener, ...] = ()
     cache: CacheConfig | None = None
     api_proxy: APIProxyConfig | None = None
+    broker: "SharedBrokerConfig | None" = None
     telemetry: TelemetryConfig = field(default_factory=TelemetryConfig)

@@ -49,12 +49,16 @@ def _list_proxy_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
 def _list_auth_rules(config: AgentConfig) -> Iterator[tuple[object, str, str]]:
     has_templates = config.templates or config.env_templates
     if config.auto_auth is None:
-        yield not config.cache and not config.listeners, "", "no auto_auth, cache, or listener block found in config"
+        has_component = config.cache or config.listeners or config.broker
+        yield not has_component, "", "no auto_auth, cache, or listener block found in config"
+        yield config.broker, "broker", "broker requires an auto_auth block, whose token reads the secrets"
         yield has_templates, "template" if config.templates else "env_template", "templates require an auto_auth block"
         return
     caches_static_secrets = config.cache and config.cache.cache_static_secrets
+    uses_token = has_templates or uses_auto_auth_token(config) or caches_static_secrets or config.broker
+    yield config.broker and config.auto_auth.method.wrap_ttl, "auto_auth", "broker cannot use a wrapped token"
     yield (
-        not (config.auto_auth.sinks or has_templates or uses_auto_auth_token(config) or caches_static_secrets),
+        not (config.auto_auth.sinks or uses_token),
         "auto_auth",
         "auto_auth requires at least one sink or at least one template or api_proxy.use_auto_auth_token=true",
     )

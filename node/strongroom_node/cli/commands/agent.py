@@ -93,7 +93,8 @@ To generate a configuration from existing secrets, see "vault agent generate-con
 PROXY: Final = Command(
     "[options]",
     """Starts an API proxy. It forwards requests to the server, and can add a token of its own and
-cache logins and secrets. It accepts the configuration of Vault Proxy.
+cache logins and secrets. It accepts the configuration of Vault Proxy. With a broker block, it
+also adds API keys to the HTTPS requests of callers whose policies allow it.
 
     $ vault proxy -config=/etc/vault/proxy.hcl
     $ vault proxy -config=/etc/vault/proxy.hcl -check""",

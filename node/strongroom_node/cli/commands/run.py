@@ -2,6 +2,7 @@
 
 import os
 import sys
+from functools import partial
 from typing import Final
 
 from strongroom_node.cli.command import UNLIMITED, Command
@@ -27,7 +28,8 @@ def _select_secrets(context: Context) -> tuple[list[Source], list[str]]:
     environment = context.flags.get_string("env")
     if context.flags.is_provided("env") and not environment:  # an unset shell variable must not select the default
         raise UsageFailed("-env is empty")
-    if sources and not environment:
+    # Without -env, a broker ignores the project file, in which a clone could name the broker's own secret.
+    if (sources or context.flags.get_string("broker")) and not environment:
         return sources, excluded_names
     from strongroom_node.cli.launcher.project import load_selection
 
@@ -52,6 +54,13 @@ def _run_program(context: Context) -> int:
     for name in ("output-curl-string", "output-policy", "wrap-ttl"):
         if flags.is_set(name):
             raise UsageFailed(f'-{name} does not apply to this command. Use it with "kv get" or "read".')
+    broker = flags.get_string("broker")
+    if flags.is_provided("broker") and not broker:
+        raise UsageFailed("-broker is empty")
+    if broker and flags.get_bool("pass-token"):
+        raise UsageFailed(
+            "-pass-token cannot be combined with -broker: with your token, the program could read the keys"
+        )
     sources, excluded_names = _select_secrets(context)
     program = find_program(context.arguments, context.environment)
     client = context.create_client()
@@ -65,7 +74,7 @@ def _run_program(context: Context) -> int:
         ignores_case=is_windows,
     )
     mounts = [reader.find_mount(source) for source in sources]
-    needs_renewals = flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
+    needs_renewals = broker or flags.get_bool("pass-token") or not all(mount.is_kv for mount in mounts)
     if not needs_renewals and not flags.get_bool("watch") and not is_windows:
         layers = [builder.convert(source, reader.read(source).secrets) for source in sources]
         program.replace_process(builder.build(layers))
@@ -74,6 +83,10 @@ def _run_program(context: Context) -> int:
     from strongroom_node.cli.launcher.supervisor import Launch, supervise
 
     launch = Launch(program, sources, reader, builder, restarts_on_change=flags.get_bool("watch"))
+    if broker:
+        from strongroom_node.cli.launcher.broker import serve_broker
+
+        launch = launch._replace(serve_broker=partial(serve_broker, broker, client.token))
     session = Session(build_client_settings(flags, context.environment))
     supervise(launch, session, client.token, context.streams.print_stderr)
 
@@ -95,6 +108,12 @@ Without -path, or with -env, the paths come from the nearest .strongroom.hcl:
 
     $ vault run -env=staging -- ./app
 
+With -broker, the program gets the use of an API key, but not the key. A proxy adds it to the
+program's HTTPS requests. This prevents accidents: a program of your user can still read your
+token file.
+
+    $ vault run -broker=broker.hcl -- my-agent
+
 The exit code is the program's, or 126 or 127 if it cannot be executed or found.""",
     _run_program,
     flags=(
@@ -103,6 +122,11 @@ The exit code is the program's, or 126 or 127 if it cannot be executed or found.
             "A variable that a secret may set although it can control the program, such as PATH or NODE_OPTIONS, or"
             " although shells do not accept its name. May be repeated, or kept in ~/.config/strongroom/run.hcl.",
             kind="strings",
+        ),
+        Flag(
+            "broker",
+            "A file with a broker block, or the URL of a shared broker. The project file is then read only with -env.",
+            completion="files",
         ),
         Flag("env", "An environment of the project file. Its paths come before those of -path."),
         Flag("exclude", "A variable, with its prefix, to omit from the secrets. May be repeated.", kind="strings"),

@@ -1,9 +1,9 @@
-"""Run a program as a child: needed for leases, for `-pass-token`, for `-watch`, and on Windows, which has no exec."""
+"""Run a program as a child: needed for leases, `-pass-token`, `-watch` and `-broker`, and on Windows (no exec)."""
 
 import asyncio
 import signal
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from typing import Final, NamedTuple, NoReturn
 
 from strongroom_client.auth.methods import token
@@ -28,6 +28,9 @@ READ_TIMEOUT_SECONDS: Final = 10.0
 POLL_INTERVAL_SECONDS: Final = 60.0
 """The interval of `-watch` where the server cannot report changes."""
 
+BrokerServer = Callable[[Session, Callable[[str], None]], AbstractAsyncContextManager[dict[str, str]]]
+"""Takes the session and a function that prints warnings, serves a broker, and yields the program's variables."""
+
 
 class Launch(NamedTuple):
     """A program, its sources, and the means to read them."""
@@ -37,6 +40,7 @@ class Launch(NamedTuple):
     reader: SourceReader
     builder: EnvironmentBuilder
     restarts_on_change: bool
+    serve_broker: BrokerServer | None = None
 
 
 def supervise(launch: Launch, session: Session, token_value: str, print_note: Callable[[str], None]) -> NoReturn:
@@ -61,6 +65,8 @@ class _Supervisor:
         self._is_token_invalid = False
         self._stopping_tree: ProcessTree | WindowsProcessTree | None = None
         self._watcher: Watcher | None = None
+        self._broker_cleanup = AsyncExitStack()
+        self._broker_variables: dict[str, str] = {}
 
     async def run(self, token_value: str) -> int:
         """Return the program's exit status, the negated signal that prevented its start, or an error's exit code."""
@@ -91,6 +97,7 @@ class _Supervisor:
         finally:
             await self._cancel(layer_tasks[1:])
             layer_tasks[0].cancel()
+            await self._broker_cleanup.aclose()
             await asyncio.gather(*(layer.close(READ_TIMEOUT_SECONDS) for layer in layers))
             await self._cancel(tasks)
             await self._session.close()
@@ -113,14 +120,17 @@ class _Supervisor:
         return tasks
 
     async def _load(self, layers: Sequence[Layer]) -> None:
-        """Read the KV sources first, so that a mistake in them creates no credentials."""
+        """Start the broker and read the KV sources first, so that a mistake in them creates no credentials."""
+        if self._launch.serve_broker is not None:
+            broker = self._launch.serve_broker(self._session, self._warn)
+            self._broker_variables = await self._broker_cleanup.enter_async_context(broker)
         is_dynamic = [not self._launch.reader.find_mount(source).is_kv for source in self._launch.sources]
         for index in sorted(range(len(layers)), key=is_dynamic.__getitem__):
             await layers[index].load()
 
     async def _run_program(self, layers: Sequence[Layer], tasks: list[asyncio.Task[None]]) -> int:
         def build_environment() -> dict[str, str]:
-            return self._launch.builder.build(layer.variables for layer in layers)
+            return self._launch.builder.build([*(layer.variables for layer in layers), self._broker_variables])
 
         def has_lost_leases() -> bool:
             is_watching = self._launch.restarts_on_change and not self._is_exiting()

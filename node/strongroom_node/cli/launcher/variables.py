@@ -113,5 +113,5 @@ class EnvironmentBuilder:
         """Return the complete environment. A later layer of variables overrides an earlier one."""
         environment = dict(self._inherited)
         for variables in layers:
-            environment.update(variables)
+            environment.update({self._normalize(name): value for name, value in variables.items()})
         return environment

@@ -1,0 +1,136 @@
+"""The broker of `strongroom run`: a proxy on loopback for one program, and that program's environment."""
+
+import hmac
+import re
+import secrets
+import ssl
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from strongroom_client.decoding import decode_document
+from strongroom_client.session import Session
+from strongroom_node.broker import server_api
+from strongroom_node.broker.caller import Caller, RequestRecord
+from strongroom_node.broker.config import Service, parse_local_config
+from strongroom_node.broker.dialer import connect, describe_error
+from strongroom_node.broker.errors import BrokerFailed, Cause, RelayFailed
+from strongroom_node.broker.headers import parse_proxy_password
+from strongroom_node.broker.listener import Listener, bind_socket
+from strongroom_node.broker.manifest import PEM_CERTIFICATE, Manifest
+from strongroom_node.broker.remote import RemoteBroker
+from strongroom_node.broker.streams import join_streams
+from strongroom_node.broker.targets import Authority
+
+if TYPE_CHECKING:
+    from strongroom_node.broker.interceptor import Interceptor
+
+_HASHED_NAME: Final = re.compile(r"[0-9a-f]{8}\.[0-9]+")
+"""The files that OpenSSL reads in a directory of CAs."""
+
+_TunnelServer = Callable[[Caller, Authority], Awaitable[None]]
+
+
+@asynccontextmanager
+async def open_broker(
+    source: str, session: Session, token: str, *, find_effect: Callable[[str], str], warn: Callable[[str], None]
+) -> AsyncIterator[dict[str, str]]:
+    """Serve the broker of a file, or relay to that of a URL, and yield the program's variables. Raises BrokerFailed.
+
+    `session` reads a file's secrets, and a URL gets `token`. `find_effect` tells how a variable controls a program.
+    """
+    serve_tunnel: _TunnelServer
+    if "://" in source:
+        remote = RemoteBroker(source, session.settings, token)
+        manifest = await remote.fetch_manifest()
+        serve_tunnel = remote.serve_tunnel
+    else:
+        interceptor = await _create_interceptor(_load_services(Path(source)), session)
+        manifest = interceptor.manifest
+        serve_tunnel = interceptor.serve_tunnel
+    for name in sorted(manifest.placeholder_names):
+        if effect := find_effect(name):
+            raise BrokerFailed(f"the broker's env cannot list {name}, which {effect}")
+
+    def warn_about_internal_error(record: RequestRecord) -> None:
+        if record.error is not None and record.error.cause is Cause.INTERNAL_ERROR:
+            warn(f"{record.error}: {record.error.detail}")
+
+    password = secrets.token_hex(16)
+    listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
+    async with AsyncExitStack() as cleanup:
+        bundle_path = _write_bundle(manifest.ca_pem, cleanup)
+        listening_socket = cleanup.enter_context(bind_socket(Authority("127.0.0.1", 0)))
+        await cleanup.enter_async_context(listener.serve(listening_socket))
+        yield manifest.build_variables(
+            f"http://broker:{password}@127.0.0.1:{listening_socket.getsockname()[1]}", bundle_path
+        )
+
+
+async def _serve_program(password: str, manifest: Manifest, serve_tunnel: _TunnelServer, caller: Caller) -> None:
+    request = await caller.receive_request()
+    authority = caller.parse_connect(request)
+    if not hmac.compare_digest(parse_proxy_password(request), password):  # other users can reach the port too
+        raise RelayFailed(Cause.PASSWORD_REQUIRED, "the proxy's password is wrong; use HTTPS_PROXY as it was set")
+    caller.mark_authorized()
+    if authority in manifest.authorities:
+        await serve_tunnel(caller, authority)
+    else:
+        with closing(await connect(authority)) as target:
+            await join_streams(await caller.accept_tunnel(), target)
+
+
+def _load_services(path: Path) -> Sequence[Service]:
+    if path.name.lower() == ".strongroom.hcl":
+        raise BrokerFailed("a project file cannot configure a broker, because a clone would choose where keys go")
+    try:
+        return parse_local_config(decode_document(path.read_bytes(), "the file"))
+    except (OSError, ValueError) as error:
+        raise BrokerFailed(f"{path}: {describe_error(error)}") from error
+
+
+async def _create_interceptor(services: Sequence[Service], session: Session) -> "Interceptor":
+    """Create the interceptor once every key has been read, so that a mistake shows before the program starts."""
+    try:
+        from strongroom_node.broker.interceptor import Interceptor  # noqa: PLC0415 -- loads cryptography
+    except ImportError as error:
+        message = 'a local broker needs the package "cryptography", which Intel Macs lack. Install it, or use a URL'
+        raise BrokerFailed(message) from error
+    for service in services:
+        try:
+            async with server_api.limit_server_time():
+                await server_api.read_credential(session, service, {})
+        except RelayFailed as error:
+            raise BrokerFailed(f"{error}: {error.detail}") from error
+    return Interceptor(services, session)
+
+
+def _write_bundle(ca_pem: str, cleanup: AsyncExitStack) -> str:
+    try:
+        directory = cleanup.enter_context(
+            tempfile.TemporaryDirectory(prefix="strongroom-broker-", ignore_cleanup_errors=True)
+        )
+        path = Path(directory, "bundle.pem")
+        path.write_text("".join(f"{pem.strip()}\n" for pem in (*_list_trusted_roots(), ca_pem)), "ascii")
+    except OSError as error:
+        raise BrokerFailed(f"the broker cannot write a temporary file: {describe_error(error)}") from error
+    return str(path)
+
+
+def _list_trusted_roots() -> list[str]:
+    """List the CAs that this process trusts, in PEM. Whatever else their files hold, such as a key, is left out."""
+    paths = ssl.get_default_verify_paths()  # these follow SSL_CERT_FILE and SSL_CERT_DIR
+    files = [Path(paths.cafile)] if paths.cafile else []
+    if paths.capath:
+        files += sorted(path for path in Path(paths.capath).glob("*") if _HASHED_NAME.fullmatch(path.name))
+    roots: list[str] = []
+    for path in files:
+        with suppress(OSError):  # OpenSSL also skips a file that it cannot read
+            roots += PEM_CERTIFICATE.findall(path.read_text("latin-1"))
+    if sys.platform == "win32":
+        roots += map(ssl.DER_cert_to_PEM_cert, ssl.create_default_context().get_ca_certs(binary_form=True))
+    return list(dict.fromkeys(roots))

@@ -1,0 +1,66 @@
+"""What a program must know about a broker, and the environment that tells it. No I/O."""
+
+import json
+import re
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from strongroom_node.broker.config import is_variable_name
+from strongroom_node.broker.targets import Authority, parse_authority
+
+MANIFEST_PATH: Final = b"/broker.json"
+PLACEHOLDER: Final = "strongroom-broker-placeholder"
+BUNDLE_VARIABLES: Final = (
+    *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
+    *("NODE_EXTRA_CA_CERTS", "npm_config_cafile"),
+)
+PEM_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """A broker's CA, the hosts whose tunnels it decrypts, and the variables that get a placeholder."""
+
+    ca_pem: str
+    authorities: frozenset[Authority]
+    placeholder_names: frozenset[str]
+
+    def encode(self) -> bytes:
+        """Return the JSON document that a shared broker serves."""
+        hosts = sorted(authority.with_port for authority in self.authorities)
+        return json.dumps({"ca": self.ca_pem, "hosts": hosts, "env": sorted(self.placeholder_names)}).encode()
+
+    def build_variables(self, proxy_url: str, bundle_path: str) -> dict[str, str]:
+        """Return the variables that a program gets in addition to the inherited ones, or in their place."""
+        # Clients read `localhost` as its subdomains too, and would send a service's requests past the broker.
+        has_local_service = any(f".{authority.host}".endswith(".localhost") for authority in self.authorities)
+        no_proxy = "127.0.0.1,::1" if has_local_service else "localhost,127.0.0.1,::1"
+        return {
+            **dict.fromkeys(sorted(self.placeholder_names), PLACEHOLDER),
+            **dict.fromkeys(BUNDLE_VARIABLES, bundle_path),
+            **dict.fromkeys(("HTTPS_PROXY", "https_proxy"), proxy_url),
+            **dict.fromkeys(("NO_PROXY", "no_proxy"), no_proxy),
+            "NODE_USE_ENV_PROXY": "1",
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class _Document:
+    ca: str
+    hosts: list[str]
+    env: list[str]
+
+
+def decode_manifest(content: bytes) -> Manifest | None:
+    """Decode what a shared broker has served, or return None if it is invalid. Unknown members are ignored."""
+    try:
+        document = msgspec.json.decode(content, type=_Document)
+    except (ValueError, RecursionError):
+        return None
+    authorities = [parse_authority(host) for host in document.hosts]
+    is_one_certificate = PEM_CERTIFICATE.fullmatch(document.ca.strip())
+    if not is_one_certificate or None in authorities or not all(map(is_variable_name, document.env)):
+        return None
+    return Manifest(document.ca, frozenset(filter(None, authorities)), frozenset(document.env))

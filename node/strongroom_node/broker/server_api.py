@@ -1,0 +1,103 @@
+"""The broker's requests to the server: whether a caller may use a service, and the service's key.
+
+Neither result is cached, so a revocation or a new key applies to the next request.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+from strongroom_client.errors import ClientError, NotFound, RequestFailed
+from strongroom_client.session import Session
+from strongroom_node.broker import limits
+from strongroom_node.broker.config import Service
+from strongroom_node.broker.errors import Cause, RelayFailed
+from strongroom_node.broker.headers import Credential, is_valid_key
+
+CORRELATION_HEADER: Final = "X-Correlation-Id"
+CORRELATION_ID_LENGTH_MAX: Final = 2048
+"""Well below what a load balancer before the server accepts in one header."""
+RETRIES: Final = 4
+"""Their delays add up to between two and four seconds, which outlasts an election."""
+
+_GRANTING_REASONS: Final = ("granted", "root")
+"""`allowed` is also true for a path that needs no policy, which a mount named `broker` could have."""
+
+
+def build_audit_headers(service: Service, method: str, path: str) -> dict[str, str]:
+    """Return the header that names a request in the server's audit log."""
+    text = f"broker/{service.name} {method} {service.authority}{path}"
+    if len(text) > CORRELATION_ID_LENGTH_MAX:
+        text = text[:CORRELATION_ID_LENGTH_MAX] + " ..."
+    return {CORRELATION_HEADER: text}
+
+
+@asynccontextmanager
+async def limit_server_time() -> AsyncIterator[None]:
+    """Bound the calls to the server for one request, and turn an outage into RelayFailed."""
+    try:
+        async with asyncio.timeout(limits.SERVER_TIMEOUT_SECONDS):
+            yield
+    except (ClientError, TimeoutError) as error:
+        message = "the broker cannot use the Strongroom server"
+        raise RelayFailed(Cause.SERVER_UNAVAILABLE, message, str(error) or "it did not respond in time") from error
+
+
+async def require_permission(
+    session: Session, token: str, service: Service, method: str, headers: Mapping[str, str]
+) -> None:
+    """Raise RelayFailed unless a token may use a service, or ClientError in an outage.
+
+    `sys/capabilities-self` would ignore control groups, MFA and constraints on the method.
+    """
+    path = f"broker/{service.name}"
+    operation = "read" if method in {"GET", "HEAD"} else "update"
+    body = {"path": path, "operation": operation, "parameters": {"method": method}}
+    requirement = f'{method} needs a valid token without a use limit, and "{operation}" on {path}'
+    try:
+        response = await session.request(
+            "PUT", "sys/explain", body, token=token, headers=headers, idempotent=True, retries=RETRIES
+        )
+    except RequestFailed as error:
+        if error.is_transient:
+            raise
+        raise RelayFailed(Cause.PERMISSION_DENIED, requirement, f"sys/explain: status {error.status}") from error
+    decision = response.data()
+    if decision.get("allowed") is not True or decision.get("reason") not in _GRANTING_REASONS:
+        raise RelayFailed(Cause.PERMISSION_DENIED, f"{requirement}. {decision.get('summary', '')}".strip())
+
+
+async def read_credential(session: Session, service: Service, headers: Mapping[str, str]) -> Credential:
+    """Read a service's key with the session's token. Raises RelayFailed, or ClientError in an outage."""
+    subject = f'the secret of the service "{service.name}"'
+    try:
+        values = await _read_secret(session, service.secret, headers)
+    except RequestFailed as error:
+        if error.is_transient:
+            raise
+        session.mounts.invalidate(service.secret)  # it may have been moved, or upgraded to version 2
+        if isinstance(error, NotFound):
+            raise RelayFailed(Cause.SECRET_MISSING, f"{subject} does not exist", service.secret) from error
+        raise RelayFailed(Cause.SECRET_DENIED, f"the broker's token cannot read {subject}", str(error)) from error
+    if service.field not in values:
+        raise RelayFailed(Cause.SECRET_MISSING, f'{subject} has no field "{service.field}"', service.secret)
+    key = values[service.field]
+    if not isinstance(key, str) or not is_valid_key(key):
+        message = (
+            f'the field "{service.field}" in {subject} must be a string of 1 to {limits.KEY_BYTES_MAX} bytes, without '
+            "a newline, another control character, or a space at either end"
+        )
+        raise RelayFailed(Cause.KEY_INVALID, message, service.secret)
+    return service.placement.build_credential(key)
+
+
+async def _read_secret(session: Session, path: str, headers: Mapping[str, str]) -> Mapping[str, Any]:
+    mount = await session.mounts.resolve(path)
+    if not mount.type:
+        raise RequestFailed(f"{path}: no mount is there, or the token is invalid or lacks access to it", status=403)
+    if mount.type not in {"kv", "generic"}:  # another engine would create a credential for each request
+        raise RelayFailed(Cause.SECRET_MISSING, "the broker reads only from KV engines", f"{path} is in {mount.type}")
+    api_path = f"{mount.path}data/{path[len(mount.path) :]}" if mount.is_kv2 else path
+    values = (await session.request("GET", api_path, headers=headers, retries=RETRIES)).data()
+    return (values.get("data") or {}) if mount.is_kv2 else values

@@ -1,0 +1,134 @@
+"""Hosts, paths, and the patterns that match them. No I/O.
+
+A path is matched and forwarded exactly as the caller wrote it. But an upstream may decode it repeatedly, ignore its
+case, or read a backslash as a slash. So a path is rejected if one of these readings could have a dot segment, or belong
+to a more specific pattern.
+"""
+
+import re
+from collections.abc import Collection
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final, NamedTuple
+from urllib.parse import unquote
+
+from strongroom_node.broker.errors import Cause, RelayFailed
+
+HTTPS_PORT: Final = 443
+DECODING_ROUNDS_MAX: Final = 4
+"""A URL inside a URL needs two rounds. Without a limit, `%252525…` would take quadratic time."""
+
+_AUTHORITY: Final = re.compile(r"(?:([A-Za-z0-9_.-]{1,254})|\[([0-9A-Fa-f:.]{2,45})\])(?::([0-9]{1,5}))?")
+_LABEL: Final = re.compile(r"[a-z0-9_-]{1,63}")
+_PATH_TARGET: Final = re.compile(r"/(?![/\\])[!\"$-~]*")
+"""Printable ASCII without a fragment. URL parsers take what follows two leading slashes for a host."""
+_DOT_SEGMENT: Final = re.compile(r"/\.\.?(?:[/;?#\0]|\Z)")
+_IGNORED_CHARACTERS: Final = re.compile(r"[\x01-\x20]")
+_PATH_PARAMETERS: Final = re.compile(r";[^/]*")
+_SLASHES: Final = re.compile(r"//+")
+
+
+class Authority(NamedTuple):
+    """A host in lower case, without brackets or a trailing dot, and a port."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        """Format the authority for a `Host` header."""
+        return self.with_port.removesuffix(f":{HTTPS_PORT}")
+
+    @property
+    def with_port(self) -> str:
+        """The authority as the target of a CONNECT."""
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def ip_address(self) -> IPv4Address | IPv6Address | None:
+        """The host as an IP address, or None for a name."""
+        try:
+            return ip_address(self.host)
+        except ValueError:
+            return None
+
+    @property
+    def is_loopback(self) -> bool:
+        """Whether the host is `localhost` or a loopback address."""
+        address = self.ip_address
+        return self.host == "localhost" if address is None else address.is_loopback
+
+
+def parse_authority(text: str, default_port: int = 0) -> Authority | None:
+    """Parse `HOST[:PORT]`, or return None. Without `default_port`, the port is required."""
+    match = _AUTHORITY.fullmatch(text)
+    if match is None:
+        return None
+    name, address, port = match.groups()
+    authority = Authority((name or address).lower().removesuffix("."), int(port) if port else default_port)
+    if name:
+        is_valid_host = all(map(_LABEL.fullmatch, authority.host.split(".")))
+    else:
+        is_valid_host = isinstance(authority.ip_address, IPv6Address)
+    if not is_valid_host or not 0 < authority.port < 2**16:
+        return None
+    return authority
+
+
+def parse_path(target: str) -> str:
+    """Return the path of a request's target, without the query. Raises RelayFailed."""
+    if not _PATH_TARGET.fullmatch(target):
+        raise RelayFailed(Cause.INVALID_PATH, "the target must be a path that starts with one slash, without a #")
+    path = target.partition("?")[0]
+    if _DOT_SEGMENT.search(_decode_path(path)):
+        raise RelayFailed(Cause.INVALID_PATH, 'the path has a "." or ".." segment')
+    return path
+
+
+def _decode_path(path: str) -> str:
+    for _ in range(DECODING_ROUNDS_MAX):
+        path = unquote(path)
+    if unquote(path) != path:
+        raise RelayFailed(Cause.INVALID_PATH, f"the path is percent-encoded more than {DECODING_ROUNDS_MAX} times")
+    return _IGNORED_CHARACTERS.sub("", path).replace("\\", "/")
+
+
+def _normalize_path(path: str) -> str:
+    """Return a path as the most lenient upstream would read it."""
+    return _SLASHES.sub("/", _PATH_PARAMETERS.sub("", _decode_path(path))).lower()
+
+
+class PathPattern(NamedTuple):
+    """One path, or all that start with it."""
+
+    path: str
+    is_prefix: bool
+
+    @property
+    def specificity(self) -> tuple[int, bool]:
+        """The order of patterns that match one path: the longer wins, and then the exact one."""
+        return len(self.path), not self.is_prefix
+
+    def matches(self, path: str) -> bool:
+        """Return whether a path matches, byte for byte."""
+        return path.startswith(self.path) if self.is_prefix else path == self.path
+
+    def normalize(self) -> "PathPattern":
+        """Return the pattern as the most lenient upstream would read it."""
+        path = _normalize_path(self.path)
+        return self._replace(path=path if self.is_prefix else path.rstrip("/") or "/")
+
+
+def select_pattern(patterns: Collection[PathPattern], path: str) -> PathPattern | None:
+    """Return the most specific pattern that matches a result of `parse_path`, or None. Raises RelayFailed."""
+    matching = [pattern for pattern in patterns if pattern.matches(path)]
+    if not matching:
+        return None
+    selected = max(matching, key=lambda pattern: pattern.specificity)
+    normalized_path = _normalize_path(path)
+    specificity = selected.normalize().specificity
+    for pattern in patterns:
+        rival = pattern.normalize()
+        is_match = rival.matches(normalized_path) or rival.matches(normalized_path.rstrip("/"))
+        if is_match and rival.specificity > specificity:
+            message = f"the upstream could read the path as one of another service; write {pattern.path} exactly so"
+            raise RelayFailed(Cause.AMBIGUOUS_PATH, message)
+    return selected

@@ -1,0 +1,107 @@
+"""The limits on connections, heads and time."""
+
+import re
+from pathlib import Path
+
+import pytest
+from support.broker.bench import KEY, encode_basic
+
+from strongroom_node.broker import limits, relay
+from strongroom_node.broker.errors import Cause
+
+MANUAL = Path(__file__).parents[3] / "docs/operations/broker.md"
+
+
+async def test_connection_above_the_limit_gets_503_until_another_closes(shared, monkeypatch):
+    monkeypatch.setattr(limits, "CONNECTIONS_MAX", 1)
+    tunnel = await shared.open_tunnel()
+    assert [(await tunnel.request("GET /")).status for _ in range(2)] == [200, 200]
+    assert (await shared.request("GET /")).error == (503, "too_many_connections")
+    tunnel.writer.close()
+    await tunnel.writer.wait_closed()
+    for _ in range(100):
+        if (await shared.request("GET /")).status == 200:
+            return
+    pytest.fail("the closed connection still counts")
+
+
+@pytest.mark.guarantee(label="G68")
+async def test_callers_without_a_token_displace_only_their_own_addresses_connections(shared, monkeypatch):
+    monkeypatch.setattr(limits, "PENDING_CONNECTIONS_MAX", 3)
+    authorized = await shared.open_tunnel()
+    await authorized.request("GET /")
+    bystander = await shared.open_tunnel()
+    flood = [await shared.connect(local_addr=("127.0.0.2", 0)) for _ in range(6)]
+    assert [await client.read() for client in flood[:4]] == [b""] * 4
+    assert [(await tunnel.request("GET /")).status for tunnel in (authorized, bystander)] == [200, 200]
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [["A: b"] * limits.HEADERS_MAX, ["A: " + "b" * limits.HEAD_BYTES_MAX], ["A: " + "b" * 16 * limits.HEAD_BYTES_MAX]],
+    ids=["count", "complete", "incomplete"],
+)
+async def test_large_head_gets_431(bench, local, headers):
+    assert (await local.request("GET /", *headers)).error == (431, "head_too_large")
+    assert (await (await local.connect()).request("CONNECT a:1", *headers)).error == (431, "head_too_large")
+    assert not bench.api.requests
+
+
+async def test_caller_without_a_token_is_disconnected_at_each_step(shared, monkeypatch):
+    authorized = await shared.open_tunnel()
+    await authorized.request("GET /")
+    monkeypatch.setattr(limits, "HEAD_TIMEOUT_SECONDS", 0.02)
+    await authorized.request("GET /")
+    silent, slow, without_handshake = [await shared.connect() for _ in range(3)]
+    slow.writer.write(b"CONNECT a")
+    without_handshake.send(f"CONNECT {slow.authority}", f"Proxy-Authorization: Basic {encode_basic('a:unknown')}")
+    assert await silent.read() == b""
+    assert (await slow.receive()).error == (408, "request_timeout")
+    while await without_handshake.read():
+        pass
+    assert (await authorized.request("GET /")).status == 200
+
+
+async def test_idle_tunnel_is_closed(local, monkeypatch):
+    tunnel = await local.open_tunnel()
+    tunnel.send("GET /")
+    await tunnel.receive()
+    tunnel.send("GET /")
+    monkeypatch.setattr(limits, "IDLE_TIMEOUT_SECONDS", 0.01)
+    while await tunnel.read():
+        pass
+
+
+async def test_connect_needs_a_port_and_no_body(bench, local):
+    for target, headers in (("a.test", []), (bench.authority, ["Content-Length: 1"])):
+        assert (await (await local.connect()).request(f"CONNECT {target}", *headers)).error == (400, "invalid_request")
+
+
+async def test_plaintext_after_connect_is_not_taken_for_a_request_of_the_tunnel(bench, local):
+    client = await local.connect()
+    injected = f"GET / HTTP/1.1\r\nHost: {bench.authority}\r\n\r\n".encode()
+    password = f"Proxy-Authorization: Basic {encode_basic(f'a:{local.password}')}"
+    client.send(f"CONNECT {bench.authority}", password, body=injected)
+    while await client.read():
+        pass
+    assert not bench.api.requests
+
+
+async def test_internal_error_gets_500_and_a_warning_without_its_message(bench, local, monkeypatch):
+    async def fail(*_):
+        raise ValueError(KEY)
+
+    monkeypatch.setattr(relay.Relay, "forward", fail)
+    reply = await local.request("GET /")
+    assert reply.error == (500, "internal_error")
+    assert KEY.encode() not in reply.raw
+    assert re.fullmatch(r"internal error in the broker: ValueError at \S+:\d+", bench.notes.pop())
+
+
+def test_manual_lists_every_error_and_limit():
+    text = MANUAL.read_text()
+    for cause in Cause:
+        assert re.search(rf"^\| {cause.status} \|[^|]*`{cause.code}`", text, re.MULTILINE), cause
+    section = text.partition("\n## Limits\n")[2].partition("\n## ")[0]
+    listed = [float(number) * (1024 if unit else 1) for number, unit in re.findall(r"\| ([\d.]+)( KiB)?", section)]
+    assert listed == [value for name, value in vars(limits).items() if name.isupper()]

@@ -1,0 +1,129 @@
+"""Authorities and paths, checked against the ways in which upstreams read them."""
+
+import posixpath
+import re
+from contextlib import suppress
+from urllib.parse import unquote
+
+import pytest
+from hypothesis import assume, given
+from hypothesis import strategies as st
+
+from strongroom_node.broker.errors import RelayFailed
+from strongroom_node.broker.targets import Authority, PathPattern, parse_authority, parse_path, select_pattern
+
+PIECES = ["/", "/", "a", "b", "A", ".", "..", "%2e", "%252E", "%2f", "%5c", "\\", ";", ";x", "%3b", "%61", "%", "%25"]
+PATHS = st.lists(st.sampled_from(PIECES), max_size=8).map(lambda pieces: "/" + "".join(pieces))
+PATTERNS = st.sets(st.builds(PathPattern, st.sampled_from(["/", "/a", "/a/", "/a/b", "/a/b/", "/b/"]), st.booleans()))
+
+
+def read_leniently(path):
+    """Return a path's segments as an upstream reads them that has every known leniency."""
+    while unquote(path) != path:
+        path = unquote(path)
+    return [segment.partition(";")[0] for segment in re.split(r"[/\\]", path.lower())]
+
+
+@pytest.mark.parametrize(
+    ("text", "authority", "formatted"),
+    [
+        ("API.Example.test.", Authority("api.example.test", 443), "api.example.test"),
+        ("a_b:0443", Authority("a_b", 443), "a_b"),
+        ("a:65535", Authority("a", 65535), "a:65535"),
+        ("[::1]:8", Authority("::1", 8), "[::1]:8"),
+        ("[::1]", Authority("::1", 443), "[::1]"),
+    ],
+)
+def test_authority_is_normalized(text, authority, formatted):
+    assert parse_authority(text, 443) == authority
+    assert str(authority) == formatted
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        ".",
+        "a..",
+        ".a",
+        "a..b",
+        "a:",
+        "a:0",
+        "a:65536",
+        "a:+1",
+        "a:١",
+        "é",
+        "a b",
+        "a\n",
+        "a@b",
+        "a/",
+        "*.a",
+        "::1",
+        "[1.2.3.4]",
+        "[:::]",
+        "[::1%eth0]",
+        "a" * 64,
+        "a." * 200,
+    ],
+)
+def test_invalid_authority_is_rejected(text):
+    assert parse_authority(text, 443) is None
+
+
+def test_port_is_required_without_a_default():
+    assert parse_authority("a") is None
+
+
+@given(st.text("aA.:[]1-", max_size=10))
+def test_parsed_authority_is_what_its_formatted_forms_mean(text):
+    if authority := parse_authority(text, 443):
+        assert parse_authority(str(authority), 443) == parse_authority(authority.with_port) == authority
+
+
+@given(PATHS)
+def test_path_is_rejected_exactly_if_an_upstream_could_read_a_dot_segment_or_a_host(path):
+    is_unsafe = path.startswith(("//", "/\\")) or not {".", ".."}.isdisjoint(read_leniently(path))
+    try:
+        assert parse_path(path + "?/../") == path
+    except RelayFailed as error:
+        assume("encoded more than" not in str(error))
+        assert is_unsafe
+    else:
+        assert not is_unsafe
+
+
+@pytest.mark.parametrize(
+    "path", ["/..%00", "/..%20/", "/.%09./", "/..%3fa", "/..%23", "/%2525252561", "/%" + "25" * 30000]
+)
+def test_dot_segment_with_ignored_characters_and_deep_encoding_are_rejected(path):
+    with pytest.raises(RelayFailed):
+        parse_path(path)
+
+
+@given(PATTERNS, PATHS)
+def test_selected_pattern_matches_the_path_as_written_and_as_an_upstream_resolves_it(patterns, path):
+    def select_longest(text):
+        matching = [each for each in patterns if text == each.path or (each.is_prefix and text.startswith(each.path))]
+        return max(matching, key=lambda each: (len(each.path), not each.is_prefix), default=None)
+
+    with suppress(RelayFailed):
+        selected = select_pattern(patterns, parse_path(path))
+        assert selected == select_longest(path)
+        segments = read_leniently(path)
+        resolved = posixpath.normpath("/" + "/".join(filter(None, segments)))
+        resolved += "/" if not segments[-1] and resolved != "/" else ""
+        assert selected is None or select_longest(resolved) == selected
+
+
+@given(PATTERNS, st.sampled_from(["/", "/a", "/a/b", "/a/b/c", "/ab", "/b/c", "/c", "/c/"]))
+def test_plain_path_is_never_ambiguous(patterns, path):
+    patterns = {pattern for pattern in patterns if pattern.is_prefix or not pattern.path.endswith("/")}
+    select_pattern(patterns, path)
+
+
+def test_prefix_ends_at_its_last_byte_and_an_exact_path_allows_no_trailing_slash():
+    everything, shop, user = PathPattern("/", True), PathPattern("/shop/", True), PathPattern("/user", False)
+    assert [select_pattern([shop, user], path) for path in ("/shop", "/shopping/", "/user/", "/users")] == [None] * 4
+    with pytest.raises(RelayFailed, match="another service"):
+        select_pattern([everything, user], "/user/")
+    assert select_pattern([everything, shop, user], "/users/") == everything
