@@ -24,6 +24,7 @@ PROGRAMS = {
     "softhsm2": ("softhsm2", "usr/bin/softhsm2-util"),
     "pgbouncer": ("pgbouncer", "usr/sbin/pgbouncer"),
     "mariadb": ("mariadb-server", "usr/sbin/mariadbd"),
+    "gh": ("gh", "usr/bin/gh"),
     "haproxy": ("haproxy", "usr/sbin/haproxy"),
     "pebble": ("pebble", "usr/bin/pebble"),
     "knot": ("knot", "usr/sbin/knotd"),
