@@ -7,6 +7,7 @@ PROGRAMS = {
     "agent": "benchmarks.macro.agent",
     "compare": "benchmarks.macro.compare",
     "authority": "benchmarks.macro.authority",
+    "broker": "benchmarks.macro.broker",
     "check": "benchmarks.macro.check",
     "client": "benchmarks.macro.client",
     "cost": "benchmarks.macro.cost",
