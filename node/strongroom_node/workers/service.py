@@ -86,6 +86,7 @@ class WorkerService:
         self._cache_sweeper: CacheSweeper | None = None
         self._audit_writer: WorkerAuditWriter | None = None
         self._listeners: list[Listener] = []
+        self._has_listeners = asyncio.Event()
         self._load_meter = ProcessLoadMeter(self._listeners)
         self._background = LoopSupervisor()
         self._exit_request: asyncio.Future[tuple[float, float]] = asyncio.get_running_loop().create_future()
@@ -149,6 +150,7 @@ class WorkerService:
             listener.start_without_socket()
             self._listeners.append(listener)
         self._log.verbosity = startup.settings.verbosity
+        self._has_listeners.set()
         return True
 
     async def _serve(self) -> None:
@@ -235,6 +237,7 @@ class WorkerService:
 
     async def _reload_settings(self) -> None:
         """Fetch and apply the current settings. Certificates are always reloaded."""
+        await self._has_listeners.wait()  # the settings may change while the worker starts
         response = await self._sender.forward("", "", SETTINGS_REQUEST, b"", REQUEST_TIMEOUT_SECONDS)
         settings = msgpack.decode(response.payload, type=WorkerSettings)
         self._log.verbosity = settings.verbosity

@@ -9,11 +9,13 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+import hvac
 import pytest
 import trustme
 from support.harness.clusters.kv_cluster import KVCluster
-from support.harness.clusters.workers import workers, write_workers_only_command
-from support.servers.server import free_port
+from support.harness.clusters.workers import workers, write_patched_command, write_workers_only_command
+from support.harness.polling import wait_for
+from support.servers.server import free_port, running_production
 
 from strongroom_node.server.development import generate_certificates
 
@@ -149,3 +151,20 @@ def test_workers_of_all_nodes_read_the_latest_write_across_step_downs(nodes: KVC
         before = nodes.leader()
         assert before.request("PUT", "sys/step-down").status == 204
         nodes.eventually(lambda old=before: nodes.leader() is not old, "the other node leads")
+
+
+RELOAD_AT_WORKER_START = """
+from strongroom_node.workers.process import WorkerProcess
+run = WorkerProcess.run
+WorkerProcess.run = lambda self: self.reload_settings() or run(self)
+os.environ["VAULT_WORKERS"] = "1"
+"""
+
+
+def test_reload_while_a_worker_starts_causes_no_error(tmp_path):
+    with running_production(tmp_path, binary=write_patched_command(tmp_path, RELOAD_AT_WORKER_START)) as server:
+        client = hvac.Client(server.address)
+        client.sys.submit_unseal_key(client.sys.initialize(1, 1)["keys"][0])
+        client.adapter.close()
+        wait_for(lambda: "worker started" in server.log, lambda: server.log)
+    assert "background task failed" not in server.log
