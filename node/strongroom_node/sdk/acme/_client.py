@@ -18,7 +18,7 @@ import msgspec
 
 from strongroom_client.common.urls import is_https
 from strongroom_node.sdk import web
-from strongroom_node.sdk.acme._errors import ACMERejected, ACMEUnavailable, build_error, read_retry_after
+from strongroom_node.sdk.acme._errors import ACMERejected, ACMEUnavailable, build_error, read_date, read_retry_after
 from strongroom_node.sdk.acme._keys import AccountKey, ExternalAccountBinding
 from strongroom_node.sdk.acme._resources import (
     URL_CHARACTERS_MAX,
@@ -79,6 +79,8 @@ class ACMEClient:
         """Create a client. Without `account_url`, call `register` or `find_account` first."""
         self.key = key
         self.account_url = account_url
+        self.directory_time: float | None = None
+        """The CA's clock in Unix seconds when it last returned its directory, if it sent a date."""
         self._directory_url = directory_url
         self._tls = tls
         self._web_client = web_client or web.WebClient(is_pooled=False)
@@ -92,6 +94,7 @@ class ACMEClient:
         if response.status != HTTPStatus.OK:
             raise ACMEUnavailable(build_error(response, action).messages[0], read_retry_after(response.headers))
         self._directory = _decode(response, Directory, action)
+        self.directory_time = read_date(response.headers)
         return self._directory
 
     async def register(self, emails: Sequence[str], binding: ExternalAccountBinding | None = None) -> ACMEAccount:

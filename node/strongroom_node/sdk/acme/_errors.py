@@ -75,6 +75,14 @@ def read_retry_after(headers: Mapping[str, str]) -> float:
     return min(max(seconds, 0.0), RETRY_AFTER_SECONDS_MAX)
 
 
+def read_date(headers: Mapping[str, str]) -> float | None:
+    """Return the CA's clock from `Date` in Unix seconds, or None."""
+    try:
+        return parsedate_to_datetime(headers["date"]).timestamp()
+    except (KeyError, ValueError, TypeError, OverflowError):
+        return None
+
+
 def build_error(response: WebResponse, action: str) -> ACMEError:
     """Translate an unsuccessful response. `action` completes "the CA failed to", such as "create the order"."""
     try:

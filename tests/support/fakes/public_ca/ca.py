@@ -10,6 +10,7 @@ import json
 import secrets
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from email.utils import formatdate
 from itertools import count
 
 from cryptography import x509
@@ -92,7 +93,8 @@ class FakeCA(LoopbackServer):
         if step == "directory":
             steps = {"newNonce": "new-nonce", "newAccount": "new-account", "newOrder": "new-order"}
             steps |= {"revokeCert": "revoke", "keyChange": "key-change"}
-            return respond(200, {name: self._build_url(path) for name, path in steps.items()})
+            urls = {name: self._build_url(path) for name, path in steps.items()}
+            return respond(200, urls, Date=formatdate(self.now(), usegmt=True))
         if step == "new-nonce":
             return respond(200, b"")
         assert request.get_header("Content-Type") == "application/jose+json"
