@@ -39,10 +39,8 @@ KEYS_WITHOUT_EFFECT = {
     "The cluster port is required, and always uses mutual TLS 1.3.": "cluster_cipher_suites disable_clustering",
     "Plugins are not downloaded.": """
         binary_name image plugin_auto_download plugin_download_behavior plugin_download_max_size""",
-    "A listener is no ACME client; it needs certificate files or `tls_pki_path`.": """
-        tls_acme_alpn_challenge_port tls_acme_ca_directory tls_acme_ca_root tls_acme_cache_path tls_acme_challenge_host
-        tls_acme_disable_alpn_challenge tls_acme_disable_http_challenge tls_acme_domains tls_acme_eab_key_id
-        tls_acme_eab_mac_key tls_acme_email tls_acme_http_challenge_port tls_acme_key_type tls_acme_test_ca_directory""",
+    "A listener uses only HTTP-01, and one CA.": """
+        tls_acme_alpn_challenge_port tls_acme_disable_alpn_challenge tls_acme_test_ca_directory""",
 }
 """Server settings that cause a warning with their name, by reason. The ignored `telemetry` sinks need no decision."""
 

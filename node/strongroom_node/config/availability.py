@@ -67,7 +67,9 @@ IGNORED_LISTENER_PREFIXES: Final = (
     "consistency_",
     "disable_request_limiter",
     "purpose",
-    "tls_acme_",
+    "tls_acme_alpn_",
+    "tls_acme_disable_alpn_",
+    "tls_acme_test_",
     "tls_prefer_server_cipher_suites",
     "x_forwarded_for_client_cert_keep_",
 )
@@ -88,6 +90,7 @@ IGNORED_RAFT_PREFIXES: Final = (
 )
 """Name prefixes of the ignored settings in the `listener`, `telemetry` and `storage "raft"` stanzas."""
 
+_ALPN: Final = "only HTTP-01 is used; without port 80, let an ACME client write tls_cert_file, and set tls_auto_reload"
 _CACHES: Final = "caches never serve stale data, and memory_limit sizes them"
 _CONNECTIONS: Final = "a node keeps a few database connections open, whatever its load"
 _LOCK_TABLE: Final = "the name of every table starts with the setting table"
@@ -135,7 +138,9 @@ REPLACEMENTS: Final = {
     "service": 'move it to service_registration "consul"',
     "snapshot_interval": "set snapshot_threshold; for backups, run operator backup schedule",
     "stackdriver_": _SINKS,
-    "tls_acme_": "let an ACME client write tls_cert_file and set tls_auto_reload, or use tls_pki_path",
+    "tls_acme_alpn_": _ALPN,
+    "tls_acme_disable_alpn_": _ALPN,
+    "tls_acme_test_": "to try a staging CA, set tls_acme_ca_directory",
     "tls_prefer_server_cipher_suites": "restrict the suites with tls_cipher_suites",
     "x_forwarded_for_client_cert_keep_": "list the proxy in x_forwarded_for_authorized_addrs",
 }

@@ -128,19 +128,34 @@ class ListenerConfig:
     `tls_cert_file` and `tls_key_file`."""
     tls_pki_names: tuple[str, ...] = setting(values.read_strings, ())
     """Host names and IP addresses for the certificate signed at `tls_pki_path`."""
-    tls_acme_cache_path: str = setting(values.read_string, "")
+    tls_acme_domains: tuple[str, ...] = setting(values.read_strings, ())
+    """Host names for a certificate from an ACME CA, such as Let's Encrypt, whose terms you thereby accept.
+    `tls_cert_file` and `tls_pki_path` take precedence."""
     tls_acme_ca_directory: str = setting(values.read_string, "")
+    """The URL of the CA's ACME directory; by default that of Let's Encrypt."""
     tls_acme_test_ca_directory: str = setting(values.read_string, "")
     tls_acme_ca_root: str = setting(values.read_string, "")
+    """The PEM file of the CAs that the directory's server is verified with; by default the system's."""
+    tls_acme_cache_path: str = setting(values.read_string, "")
+    """This node's persistent directory for its ACME keys, certificates and orders; by default the storage's `path`."""
+    tls_acme_account_key_file: str = setting(values.read_string, "")
+    """The PEM file of an ACME account key that the nodes behind a load balancer share. Protect it like a TLS key. By
+    default, each node generates its own."""
     tls_acme_eab_key_id: str = setting(values.read_string, "")
+    """The key ID of an external account binding, which some CAs require."""
     tls_acme_eab_mac_key: str = setting(values.read_string, "", is_secret=True)
+    """The MAC key of the external account binding, in base64url."""
     tls_acme_key_type: str = setting(values.read_string, "")
+    """The key of the ACME certificate: `p256` (the default), `p384`, `rsa2048`, `rsa4096` or `rsa8192`."""
     tls_acme_email: str = setting(values.read_string, "")
-    tls_acme_domains: tuple[str, ...] = setting(values.read_strings, ())
+    """The contact address of the ACME account."""
     tls_acme_challenge_host: str = setting(values.read_string, "")
+    """The host to bind for HTTP-01 challenges; by default all interfaces."""
     tls_acme_http_challenge_port: int = setting(values.read_integer, 0)
+    """The port to bind for HTTP-01 challenges; 0 selects 80. The CA always connects to port 80."""
     tls_acme_alpn_challenge_port: int = setting(values.read_integer, 0)
     tls_acme_disable_http_challenge: bool = setting(values.read_boolean, default=False)
+    """Must be false on a listener that uses ACME, because HTTP-01 is the only supported challenge."""
     tls_acme_disable_alpn_challenge: bool = setting(values.read_boolean, default=False)
 
     proxy_protocol_behavior: str = setting(values.read_string, "")
@@ -211,6 +226,18 @@ class ListenerConfig:
     inflight_requests_logging: ListenerInFlightLogging = field(default_factory=ListenerInFlightLogging)
     sanitized: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """The stanza as it was written, without secrets."""
+    has_only_acme_source: bool = False
+    """Whether the stanza configures ACME, and names neither certificate files nor `tls_pki_path`."""
+
+    @property
+    def uses_acme(self) -> bool:
+        """Return whether an ACME CA issues the listener's certificate."""
+        return self.has_only_acme_source and self.type == "tcp" and not self.tls_disable
+
+    @property
+    def acme_names(self) -> tuple[str, ...]:
+        """Return `tls_acme_domains` in canonical form and order."""
+        return tuple(sorted({name.strip().lower().removesuffix(".") for name in self.tls_acme_domains}))
 
     @property
     def host(self) -> str:
@@ -263,6 +290,7 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
     listener = ListenerConfig(
         **settings, sanitized={k: v for k, v in to_plain(block.body).items() if k.lower() not in _SECRET_SETTINGS}
     )
+    listener = replace(listener, has_only_acme_source=_has_only_acme_source(listener))
     _check_listener(listener, block.position)
     _warn_of_default_rejections(listener, block, collector)
     for key in listener.custom_response_headers:
@@ -349,7 +377,7 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
             raise HCLError(position, reason)
     if listener.tls_pki_path or listener.tls_pki_names:
         _check_tls_pki_settings(listener, position)
-    elif listener.type == "tcp" and not listener.tls_disable and not _uses_acme(listener):
+    elif listener.type == "tcp" and not listener.tls_disable and not listener.uses_acme:
         for name in ("tls_cert_file", "tls_key_file"):
             if not getattr(listener, name):
                 raise HCLError(position, f"'{name}' must be set, or tls_disable = true")
@@ -366,7 +394,9 @@ def _check_tls_pki_settings(listener: ListenerConfig, position: Position) -> Non
         )
 
 
-def _uses_acme(listener: ListenerConfig) -> bool:
+def _has_only_acme_source(listener: ListenerConfig) -> bool:
+    if listener.tls_cert_file or listener.tls_key_file or listener.tls_pki_path:
+        return False
     return bool(listener.tls_acme_email or listener.tls_acme_domains or listener.tls_acme_ca_directory)
 
 

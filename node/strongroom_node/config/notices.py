@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from strongroom_node.config import availability
 from strongroom_node.config.availability import find_replacement
 from strongroom_node.config.cipher_suites import TLS_13_SUITES
-from strongroom_node.config.listener import iter_certificate_header_warnings
+from strongroom_node.config.listener import ListenerConfig, iter_certificate_header_warnings
 from strongroom_node.config.report import ConfigNotice, SourceLocation
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig
@@ -124,6 +124,7 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
     for listener in config.listeners:
         for name in _list_non_default_fields(listener, availability.IGNORED_LISTENER_PREFIXES):
             yield _report_ignored(name, f"the listener on {listener.address}")
+        yield from _report_unused_acme_settings(listener)
         if listener.profiling.unauthenticated_pprof_access:
             yield _report_ignored("profiling", f"the listener on {listener.address}")
     for name in _list_non_default_fields(config.telemetry, availability.IGNORED_TELEMETRY_PREFIXES):
@@ -138,6 +139,18 @@ def _report_ignored_in_stanzas(config: ServerConfig) -> Iterator[ConfigNotice]:
         if (entry_bytes_max := config.storage.raft.max_entry_size) not in {0, VALUE_BYTES_MAX}:
             effect = "limits only KV secrets, and otherwise" if entry_bytes_max < VALUE_BYTES_MAX else "is capped:"
             yield ConfigNotice(f'max_entry_size of storage "raft" {effect} {_RECORD_LIMIT}', location)
+
+
+def _report_unused_acme_settings(listener: ListenerConfig) -> Iterator[ConfigNotice]:
+    if listener.uses_acme:
+        return
+    if listener.type != "tcp" or listener.tls_disable:
+        reason = "it has no TLS"
+    else:
+        reason = f"{'tls_pki_path' if listener.tls_pki_path else 'tls_cert_file'} takes precedence"
+    for name in _list_non_default_fields(listener, ("tls_acme_",)):
+        if not name.startswith(availability.IGNORED_LISTENER_PREFIXES):
+            yield ConfigNotice(f"{name} of the listener on {listener.address} has no effect, because {reason}")
 
 
 def _report_risky_settings(config: ServerConfig, locations: Mapping[str, SourceLocation]) -> Iterator[ConfigNotice]:

@@ -34,6 +34,8 @@ RELOADABLE_LISTENER_SETTINGS: Final = frozenset(
         "cors_allowed_origins",
         "cors_enabled",
         "custom_response_headers",
+        "has_only_acme_source",
+        *(setting.name for setting in fields(ListenerConfig) if setting.name.startswith("tls_acme_")),
         "tls_cert_file",
         "tls_client_ca_file",
         "tls_key_file",

@@ -43,6 +43,8 @@ class HostServices:
     """Returns the label of each TLS listener, with the start and the end of its certificate's validity."""
     get_certificate_error: Callable[[], str] = str
     """Returns why a joining node would reject this node's certificate, or ""."""
+    list_renewal_errors: Callable[[], Mapping[str, str]] = dict
+    """Returns why an ACME CA has not renewed a certificate, by the label of its listener."""
     list_reload_errors: Callable[[], Iterable[str]] = tuple
     """Returns what the latest reload could not apply."""
     get_last_error: Callable[[], LoggedError | None] = lambda: None

@@ -1,4 +1,4 @@
-"""Listener certificates that this cluster signs itself, through a role of a `pki` mount.
+"""Listener certificates that the node renews itself: through a role of a `pki` mount, or from a `CertificateSource`.
 
 Each listener has one file with its key, certificate and chain. A sealed node serves from that file, and a crash leaves
 either the old pair or the new one. The private key is generated locally and is never part of a request.
@@ -7,16 +7,16 @@ either the old pair or the new one. The private key is generated locally and is 
 import asyncio
 import datetime as dt
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import structlog
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
 from strongroom_node.config.listener import ListenerConfig
@@ -26,7 +26,7 @@ from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.token import TokenEntry
-from strongroom_node.server.development import build_san, create_certificate_builder
+from strongroom_node.server.development import VALIDITY, build_san, create_certificate_builder
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.errors import StorageError
 from strongroom_storage.files import replace_file
@@ -42,8 +42,31 @@ CHECK_INTERVAL_SECONDS_MAX: Final = 60.0
 _CHECKS_PER_LIFETIME: Final = 60
 """Number of renewal checks over a certificate's lifetime, within the bounds of the check interval."""
 
+_EXPIRED_AGE: Final = VALIDITY + dt.timedelta(minutes=1)
 _COMMON_NAME_CHARACTERS_MAX: Final = 64
 _log = structlog.get_logger("server")
+
+
+class CertificateSource(Protocol):
+    """An external CA, which `server/acme` implements. It does not need the core."""
+
+    def configure(self, listeners: Sequence[ListenerConfig]) -> None:
+        """Apply the listeners' settings. Raises ConfigInvalid, and then changes nothing."""
+
+    async def renew(self) -> float:
+        """Renew the certificates that are due, and return the seconds until the next check."""
+
+    def list_errors(self) -> Mapping[str, str]:
+        """Return why each certificate was not renewed, by the label of its listener."""
+
+    def close(self) -> None:
+        """Close the source's sockets. A later `renew` reopens them."""
+
+
+def compute_renewal_time(certificate: x509.Certificate) -> float:
+    """Return the start of the last third of a certificate's lifetime, in Unix seconds."""
+    not_after = certificate.not_valid_after_utc
+    return (not_after - (not_after - certificate.not_valid_before_utc) / 3).timestamp()
 
 
 def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: float) -> bool:
@@ -52,12 +75,9 @@ def is_renewal_due(certificate: x509.Certificate, names: Sequence[str], now: flo
     It is due in the last third of its lifetime, if it is self-signed, or if its SANs differ from `names`. Empty `names`
     skips the SAN comparison.
     """
-    not_before, not_after = (
-        boundary.timestamp() for boundary in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
-    )
     return (
-        now >= not_after - (not_after - not_before) / 3
-        or _is_self_signed(certificate)
+        now >= compute_renewal_time(certificate)
+        or is_self_signed(certificate)
         or (bool(names) and _read_sans(certificate) != set(_build_sans(names)))
     )
 
@@ -71,23 +91,30 @@ def compute_check_delay(certificate: x509.Certificate) -> float:
 
 
 def create_bootstrap_certificate(config: ListenerConfig) -> None:
-    """Create a self-signed bootstrap certificate for a `tls_pki_path` listener whose file is missing or corrupt.
+    """Create a self-signed bootstrap certificate for a `tls_pki_path` or ACME listener without a usable file.
 
-    Raises TLSInvalid.
+    That of an ACME listener has already expired. No public client would trust it, so the node's health and metrics
+    must report an invalid certificate. Raises TLSInvalid.
     """
     path = Path(config.tls_cert_file)
-    if not config.tls_pki_path or config.tls_disable or load_stored_certificate(path) is not None:
+    if not (config.tls_pki_path or config.uses_acme) or config.tls_disable or load_stored_certificate(path) is not None:
         return
+    names = config.acme_names if config.uses_acme else config.tls_pki_names
+    issued_at = dt.datetime.now(dt.UTC) - (_EXPIRED_AGE if config.uses_acme else dt.timedelta())
     key = ec.generate_private_key(ec.SECP256R1())
-    subject = _build_subject(config.tls_pki_names)
-    builder = create_certificate_builder(
-        subject, subject, key, key, dt.datetime.now(dt.UTC), is_ca=False
-    ).add_extension(x509.SubjectAlternativeName(_build_sans(config.tls_pki_names)), critical=False)
+    subject = _build_subject(names)
+    builder = create_certificate_builder(subject, subject, key, key, issued_at, is_ca=False).add_extension(
+        x509.SubjectAlternativeName(_build_sans(names)), critical=False
+    )
     try:
-        _store_key_pair(path, key, builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
+        if config.uses_acme:
+            path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        store_key_pair(path, key, builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode())
     except OSError as error:
         raise TLSInvalid(f"{path}: {error.strerror}") from error
-    _log.warning("listener has no signed certificate yet", listener=config.address, path=config.tls_pki_path)
+    _log.warning(
+        "listener has no signed certificate yet", listener=config.address, path=config.tls_pki_path or str(path)
+    )
 
 
 class ListenerCertificateRenewer:
@@ -104,6 +131,18 @@ class ListenerCertificateRenewer:
         self._wake_event = asyncio.Event()
         self._requested_names: dict[str, tuple[str, ...]] = {}
         """The names last requested, by certificate file. A role may issue a certificate with different names."""
+        self._source: CertificateSource | None = None
+
+    def configure(self, listeners: Sequence[ListenerConfig], create_source: Callable[[], CertificateSource]) -> None:
+        """Pass the settings to the source, which is created once a listener needs it. Raises ConfigInvalid."""
+        if self._source is None and any(listener.uses_acme for listener in listeners):
+            self._source = create_source()
+        if self._source is not None:
+            self._source.configure(listeners)
+
+    def list_errors(self) -> Mapping[str, str]:
+        """Return why the source has not renewed each certificate, by the label of its listener."""
+        return {} if self._source is None else self._source.list_errors()
 
     def wake(self) -> None:
         """Trigger an immediate check, as after a SIGHUP."""
@@ -111,9 +150,18 @@ class ListenerCertificateRenewer:
 
     async def run(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         """Renew certificates as they become due. Runs until canceled."""
+        try:
+            await self._check_repeatedly(listeners)
+        finally:
+            if self._source is not None:
+                self._source.close()
+
+    async def _check_repeatedly(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         while True:
             managed_listeners = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
             delays = [await self._renew_if_due(config) for config in managed_listeners]
+            if self._source is not None:
+                delays.append(await self._source.renew())
             with suppress(TimeoutError):
                 # Not `wait_for`: in Python 3.11 it loses a cancellation that coincides with a SIGHUP.
                 async with asyncio.timeout(min(delays, default=CHECK_INTERVAL_SECONDS_MAX)):
@@ -133,7 +181,7 @@ class ListenerCertificateRenewer:
         key = ec.generate_private_key(ec.SECP256R1())
         try:
             chain_pem = await self._request_certificate(config, key)
-            await asyncio.to_thread(_store_key_pair, path, key, chain_pem)
+            await asyncio.to_thread(store_key_pair, path, key, chain_pem)
         except (RequestError, StorageError, OSError) as error:
             expiry = "" if stored_certificate is None else stored_certificate.not_valid_after_utc.isoformat()
             _log.warning("certificate was not renewed", listener=config.address, reason=str(error), not_after=expiry)
@@ -183,13 +231,14 @@ def load_stored_certificate(path: Path) -> x509.Certificate | None:
     try:
         content = path.read_bytes()
         certificate = x509.load_pem_x509_certificate(content)
-        key = serialization.load_pem_private_key(content, None)
+        # The key is the node's own, and validating a large RSA key would block the event loop for seconds.
+        key = serialization.load_pem_private_key(content, None, unsafe_skip_rsa_key_validation=True)
     except (OSError, *PARSE_ERRORS):
         return None
     return certificate if key.public_key() == certificate.public_key() else None
 
 
-def _is_self_signed(certificate: x509.Certificate) -> bool:
+def is_self_signed(certificate: x509.Certificate) -> bool:
     """Return whether the certificate's own key signed it. Names are not enough: a CA may have the same subject."""
     try:
         certificate.verify_directly_issued_by(certificate)
@@ -198,7 +247,8 @@ def _is_self_signed(certificate: x509.Certificate) -> bool:
     return True
 
 
-def _store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey, certificates: str) -> None:
+def store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey, certificates: str) -> None:
+    """Replace a file with a key and its PEM certificates, with mode 0600. Raises OSError."""
     key_pem = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -20,7 +20,7 @@ from strongroom_storage.crypto.entropy import random_base62
 CA_FILE: Final = "vault-ca.pem"
 CERTIFICATE_FILE: Final = "vault-cert.pem"
 KEY_FILE: Final = "vault-key.pem"
-_VALIDITY: Final = dt.timedelta(days=365)
+VALIDITY: Final = dt.timedelta(days=365)
 _CLOCK_SKEW: Final = dt.timedelta(hours=1)
 _TOKEN_CHARACTERS: Final = 24
 
@@ -109,7 +109,7 @@ def create_certificate_builder(
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - _CLOCK_SKEW)
-        .not_valid_after(now + _VALIDITY)
+        .not_valid_after(now + VALIDITY)
         .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(identifier, critical=False)

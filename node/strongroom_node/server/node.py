@@ -43,7 +43,11 @@ from strongroom_node.runtime.host import HostServices
 from strongroom_node.server.address_file import format_local_address, write_address_file
 from strongroom_node.server.certificate_files import CertificateFileWatcher
 from strongroom_node.server.certificate_trust import CertificateTrust
-from strongroom_node.server.certificates import ListenerCertificateRenewer, create_bootstrap_certificate
+from strongroom_node.server.certificates import (
+    CertificateSource,
+    ListenerCertificateRenewer,
+    create_bootstrap_certificate,
+)
 from strongroom_node.server.cpu_count import compute_default_worker_count
 from strongroom_node.server.listeners import (
     build_listener_settings,
@@ -254,6 +258,7 @@ class ServerNode:
             list_worker_requests=lambda: {} if self.workers is None else self.workers.in_flight(),
             list_certificates=lambda: iter_certificates(self.listeners),
             get_certificate_error=lambda: self._certificate_trust.error,
+            list_renewal_errors=lambda: self._certificate_renewer.list_errors(),  # noqa: PLW0108 -- created later
             list_reload_errors=lambda: [_RELOADED_PARTS[key] for key in self.reload_problems if key != "restart"],
             get_last_error=lambda: self._log.last_error,
             is_log_blocked=lambda: self._log.output.is_blocked,
@@ -332,6 +337,7 @@ class ServerNode:
         return unseal_key
 
     async def _start_listeners(self) -> None:
+        self._certificate_renewer.configure(self.config.listeners, self._create_acme_source)
         watchers = []
         for number, config in enumerate(self.config.listeners):
             create_bootstrap_certificate(config)
@@ -344,6 +350,11 @@ class ServerNode:
             self.listeners.append(listener)
         for number, watcher in enumerate(watchers):
             self._background.start(f"certificate files {number}", watcher.run)
+
+    def _create_acme_source(self) -> CertificateSource:
+        from strongroom_node.server.acme.source import ACMESource  # noqa: PLC0415 -- rarely needed
+
+        return ACMESource(self._reload_listeners, self._clock.now)
 
     def _get_listener_config(self, number: int) -> ListenerConfig:
         return self.config.listeners[number]
@@ -468,6 +479,8 @@ class ServerNode:
         try:
             plan = load_server_plan(self.options, environ, is_reload=True)
             check_audit_files(plan.config, unchanged=self.config.audit_devices)
+            reload_plan = plan_reload(self.config, self.select_config_to_reload(plan.config))
+            self._certificate_renewer.configure(reload_plan.config.listeners, self._create_acme_source)
         except ConfigInvalid as error:
             for detail in error.details:
                 _log.warning(detail)
@@ -477,7 +490,6 @@ class ServerNode:
         self.reload_problems.clear()
         for notice in plan.loaded.notices:
             _log.warning(str(notice))
-        reload_plan = plan_reload(self.config, self.select_config_to_reload(plan.config))
         self.config = reload_plan.config
         self.core.config.sanitized.update(sanitize_config(self.config))
         if "log_level" in reload_plan.changed:

@@ -1,5 +1,6 @@
 """Resolution of flags and configuration files into a server's settings. Reads files but changes nothing."""
 
+import hashlib
 import re
 import tempfile
 from collections.abc import Mapping
@@ -10,6 +11,7 @@ from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.manager import DeviceRestrictions
 from strongroom_node.config.addresses import AddressInvalid
 from strongroom_node.config.environment import parse_value
+from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.config.load import LoadedConfig, load_config
 from strongroom_node.config.options import ServerOptions
 from strongroom_node.config.report import ConfigInvalid
@@ -69,7 +71,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
 
 
 def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
-    """Set the file in which each `tls_pki_path` listener caches its certificate, for use while the node is sealed."""
+    """Set the file in which each `tls_pki_path` or ACME listener caches its certificate, for use while sealed."""
     directory = get_storage_directory(config)
     listeners = []
     for listener in config.listeners:
@@ -78,8 +80,19 @@ def _assign_certificate_files(config: ServerConfig) -> ServerConfig:
             if directory is None:
                 raise ConfigInvalid(f"listener {listener.address}: tls_pki_path requires a storage backend with a path")
             file = str(directory / f"listener-{re.sub(r'[^0-9A-Za-z.]+', '-', listener.address).strip('-')}.pem")
+        elif listener.uses_acme:
+            file = str(_choose_acme_file(listener, directory))
         listeners.append(replace(listener, tls_cert_file=file, tls_key_file=file) if file else listener)
     return replace(config, listeners=tuple(listeners))
+
+
+def _choose_acme_file(listener: ListenerConfig, data_directory: Path | None) -> Path:
+    """Name the file after what is ordered, so that neither a second listener nor a new address causes an order."""
+    directory = Path(listener.tls_acme_cache_path) if listener.tls_acme_cache_path else data_directory
+    if directory is None:
+        raise ConfigInvalid(f"listener {listener.address}: set tls_acme_cache_path, because the storage has no path")
+    order = " ".join((listener.tls_acme_ca_directory, listener.tls_acme_key_type or "p256", *listener.acme_names))
+    return directory / f"acme-{hashlib.sha256(order.encode()).hexdigest()[:16]}.pem"
 
 
 def _fill_advertised_addresses(config: ServerConfig) -> ServerConfig:

@@ -122,9 +122,24 @@ def _find_problem(name: str, values: list[Any], new: Settings, config: ServerCon
         or name.rpartition(".")[2].startswith(_IGNORED_PREFIXES.get(stanza, ()))
     ):
         return "this setting of the old configuration has no effect here"
+    if name.rpartition(".")[2].startswith("tls_acme_") and (problem := _find_acme_problem(name, config)):
+        return problem
     if is_scalar and getattr(config, name) == values[-1]:
         return ""
     if name not in new:
         return "this setting of the old configuration is missing in the new one"
     is_equal = all(value in new[name] for value in values) and all(value in values for value in new[name])
     return "" if is_equal else "this setting has another value in the new configuration"
+
+
+def _find_acme_problem(name: str, config: ServerConfig) -> str:
+    listeners = [listener for listener in config.listeners if listener.uses_acme]
+    if not listeners:
+        return "this setting of the old configuration has no effect, because no listener of the new one uses ACME"
+    if not all(listener.tls_acme_domains for listener in listeners):
+        return "the server will not start until tls_acme_domains lists the certificate's host names"
+    if any(listener.tls_acme_disable_http_challenge for listener in listeners):
+        return "the server will not start with tls_acme_disable_http_challenge, because it supports only HTTP-01"
+    if name.endswith(".tls_acme_cache_path"):
+        return "the old account and certificates in this directory are not used, so each node orders a certificate"
+    return ""

@@ -50,7 +50,7 @@ def test_advice_names_only_existing_settings():
         ("cache_size = 5", "memory_limit"),
         ('kms_library "pkcs11" {}', "pkcs11_libraries"),
         ('telemetry { stackdriver_project_id = "p" }', "statsd_address"),
-        ('listener "tcp" { tls_disable = true tls_acme_email = "a" }', "tls_auto_reload"),
+        ('listener "tcp" { tls_disable = true tls_acme_alpn_challenge_port = 1 }', "tls_auto_reload"),
         ('listener "tcp" { tls_disable = true profiling { unauthenticated_pprof_access = true } }', "sys/pprof"),
         ('storage "raft" { path = "/data" autopilot_redundancy_zone = "a" }', "retry_join_as_non_voter"),
         ('storage "postgresql" { connection_url = "postgres://" ha_table = "t" }', "the setting table"),

@@ -15,7 +15,7 @@ from support.harness.problems import read_problems, read_summaries
 from support.harness.raft_node import running_raft_node
 from support.samples.seal_sets import combine_seals
 
-from strongroom_cluster.health.conditions import NodeConditions
+from strongroom_cluster.health.conditions import Condition, NodeConditions
 from strongroom_node.audit.declared import DeviceDeclaration
 from strongroom_node.audit.devices.file import AllowedDirectories
 from strongroom_node.audit.files.names import build_rotated_name
@@ -294,6 +294,18 @@ async def test_listener_certificate_is_reported_before_it_expires(begins_days, e
     host = HostServices(list_certificates=lambda: [("api", START + begins_days * DAY, START + ends_days * DAY)])
     async with running_node(host=host) as node:
         assert [entry["code"] for entry in await read_problems(node.core)] == codes
+
+
+@pytest.mark.parametrize(("ends_days", "has_condition"), [(1, False), (-1, False), (-1, True)])
+async def test_certificate_problem_has_the_last_renewal_error(ends_days, has_condition):
+    host = HostServices(
+        list_certificates=lambda: [("api", START - 90 * DAY, START + ends_days * DAY)],
+        list_renewal_errors=lambda: {"api": "the CA is down"},
+    )
+    async with running_node(host=host) as node:
+        node.core.store.conditions.add_detector(Condition.CERTIFICATE_INVALID, lambda: has_condition)
+        (problem,) = await read_problems(node.core)
+        assert problem["summary"].endswith(": the CA is down")
 
 
 async def test_failing_seals_are_reported(tmp_path):

@@ -15,7 +15,8 @@ IN_USE = {
 }
 UNUSED = (
     *("strongroom_cluster.database", "strongroom_node.agent", "strongroom_node.recovery.verification.checks"),
-    *(f"strongroom_node.sdk.{name}" for name in ("aws", "cloud", "kubernetes", "ldap")),
+    *(f"strongroom_node.sdk.{name}" for name in ("acme", "aws", "cloud", "kubernetes", "ldap")),
+    "strongroom_node.server.acme",
     *("azure", "boto3", "botocore", "google", "ldap3", "pkcs11", "psycopg", "pymysql", "redis", "requests"),
     *("strongroom_node.broker", "pymongo", "rich", "wsproto", "yaml"),
 )

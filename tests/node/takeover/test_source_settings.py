@@ -90,3 +90,19 @@ def test_plan_names_each_setting_that_is_missing_different_or_without_effect_but
     assert list(reasons) == [f"config:{name}" for name in expected]
     assert all(text in reasons[f"config:{name}"] for name, text in expected.items())
     assert "hunter2" not in str(report)
+
+
+@pytest.mark.parametrize(
+    ("new", "reason"),
+    [
+        ("tls_disable = true", "no listener of the new one uses ACME"),
+        ('tls_acme_email = "a"', "until tls_acme_domains lists"),
+        ('tls_acme_domains = "a.test" tls_acme_disable_http_challenge = true', "supports only HTTP-01"),
+        ('tls_acme_domains = "a.test" tls_acme_cache_path = "/cache"', "each node orders a certificate"),
+    ],
+)
+def test_plan_says_what_becomes_of_the_acme_settings(tmp_path, new, reason):
+    paths = write_old_config(tmp_path, 'listener "tcp" { tls_acme_cache_path = "/cache" }')
+    listener = f'listener "tcp" {{ address = "127.0.0.1:8300" {new} }}'
+    report = plan(SourceStorage(), tmp_path, listener, source_config_paths=paths)
+    assert reason in list_reasons(report, "changed")["config:listener.tcp.tls_acme_cache_path"]

@@ -76,6 +76,7 @@ def check_conditions(core: Core) -> Iterator[Problem]:
         Condition.AUDIT_FAILING: core.audit_manager.writer.failure_reason,
         Condition.SLOW: core.peer_exchange.participant.describe_slowness(core.cluster.node_id),
         Condition.CLOCK_WRONG: skew,
+        Condition.CERTIFICATE_INVALID: next(iter(core.host.list_renewal_errors().values()), ""),
         Condition.DISK_FULL: directory,
         Condition.DISK_HUNG: directory,
         Condition.DISK_LOW: directory,
@@ -141,13 +142,16 @@ def check_certificates(core: Core) -> Iterator[Problem]:
     """Report the listeners' certificates that expire soon. A short-lived one is renewed before its last quarter."""
     now = core.now()
     is_invalid = Condition.CERTIFICATE_INVALID in core.store.conditions.read()
+    renewal_errors = core.host.list_renewal_errors()
     for listener, not_before, not_after in core.host.list_certificates():
+        reason = renewal_errors.get(listener, "")
         warned_at = not_after - min((not_after - not_before) / 4, security.CERTIFICATE_EXPIRING.threshold)
         if warned_at < now <= not_after:
             period = format_period(not_after - now)
-            yield security.CERTIFICATE_EXPIRING.report(subject=listener, since=warned_at, period=period)
+            yield security.CERTIFICATE_EXPIRING.report(reason, subject=listener, since=warned_at, period=period)
         elif now > not_after and not is_invalid:  # the condition covers only the listener for clients
-            yield security.CERTIFICATE_INVALID.report(listener, subject=listener, since=not_after)
+            detail = f"{listener}: {reason}" if reason else listener
+            yield security.CERTIFICATE_INVALID.report(detail, subject=listener, since=not_after)
     if error := core.host.get_certificate_error():
         yield security.CERTIFICATE_UNTRUSTED.report(error)
 

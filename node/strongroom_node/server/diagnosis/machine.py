@@ -104,7 +104,7 @@ def check_log_directories(config: ServerConfig) -> Iterator[Finding]:
 def check_other_paths(config: ServerConfig) -> Iterator[Finding]:
     """Check the directories of the server's other files. It starts without those of snapshots and plugins."""
     files = [config.pid_file, *(listener.address for listener in config.listeners if listener.type == "unix")]
-    files += [listener.tls_cert_file for listener in config.listeners if listener.tls_pki_path]
+    files += [listener.tls_cert_file for listener in config.listeners if listener.tls_pki_path or listener.uses_acme]
     for file in filter(None, files):  # only the PID file is written before the storage directory is created
         if finding := _check_writable("paths", Path(file).parent, may_be_missing=file != config.pid_file):
             yield finding

@@ -2,6 +2,7 @@
 
 import datetime as dt
 import errno
+import time
 from collections.abc import Iterator
 from ipaddress import ip_address
 from pathlib import Path
@@ -12,10 +13,11 @@ from cryptography import x509
 
 from strongroom_node.config.addresses import split_address
 from strongroom_node.config.listener import ListenerConfig
+from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.http.server.sockets import bind_tcp
 from strongroom_node.http.server.tls import TLSInvalid, create_tls_context, find_first_to_expire
-from strongroom_node.server.certificates import load_stored_certificate
+from strongroom_node.server.certificates import is_self_signed, load_stored_certificate
 from strongroom_node.server.diagnosis.finding import Finding, failure, warning
 from strongroom_node.server.listeners import build_listener_settings
 from strongroom_node.server.plan import WILDCARD_HOSTS
@@ -37,8 +39,35 @@ def check_listeners(config: ServerConfig) -> Iterator[Finding]:
         is_certificate_created_at_startup = (
             listener.tls_pki_path and load_stored_certificate(Path(listener.tls_cert_file)) is None
         )
+        if listener.uses_acme:
+            certificate = load_stored_certificate(Path(listener.tls_cert_file))
+            is_certificate_created_at_startup = certificate is None or is_self_signed(certificate)
         if not listener.tls_disable and not is_certificate_created_at_startup:
             yield from _check_certificate(listener, _parse_host(config.api_addr))
+    if any(listener.uses_acme for listener in config.listeners):
+        yield from _check_acme(config)
+
+
+def _check_acme(config: ServerConfig) -> Iterator[Finding]:
+    """Check the ACME settings and the challenge ports, and report the last errors. The CA is not contacted."""
+    from strongroom_node.server.acme.settings import load_acme_settings  # noqa: PLC0415 -- rarely needed
+    from strongroom_node.server.acme.state import load_state  # noqa: PLC0415 -- as above
+
+    try:
+        settings_by_address = load_acme_settings(config.listeners)
+    except ConfigInvalid as error:
+        yield failure("listener", str(error), "Correct this error. It prevents the server from starting.")
+        return
+    for host, port in sorted({settings.challenge_address for settings in settings_by_address.values()}):
+        yield from _check_bind(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")
+    for address, settings in settings_by_address.items():
+        try:
+            reason = load_state(settings.state_file).describe_error(time.time())
+        except OSError as error:
+            reason = str(error)
+        if reason:
+            repair = f"Correct the cause. To order without the delay, delete {settings.state_file}, and send a SIGHUP."
+            yield warning(f"listener {address}", f"the certificate was not renewed: {reason}", repair)
 
 
 def _check_bind(address: str) -> Iterator[Finding]:
@@ -73,12 +102,15 @@ def _check_certificate(listener: ListenerConfig, public_host: str) -> Iterator[F
     repair = f"Renew {listener.tls_cert_file}, then send the server a SIGHUP."
     if listener.tls_pki_path:
         repair = "Start the server and unseal it: it requests a new one automatically."
+    elif listener.uses_acme:
+        repair = "Start the server: it orders a new one automatically."
+    is_renewed_automatically = listener.tls_pki_path or listener.uses_acme
     if not_after <= now:
         yield failure(component, f"the certificate expired on {not_after:%Y-%m-%d}, so clients cannot connect", repair)
     elif certificate.not_valid_before_utc > now:
         text = f"the certificate is not valid before {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
         yield failure(component, text, "Check the clock of this machine: timedatectl")
-    elif not_after <= now + dt.timedelta(days=EXPIRY_WARNING_DAYS) and not listener.tls_pki_path:
+    elif not_after <= now + dt.timedelta(days=EXPIRY_WARNING_DAYS) and not is_renewed_automatically:
         yield warning(component, f"the certificate expires on {not_after:%Y-%m-%d}", repair)
     chain_not_after = first_to_expire.not_valid_after_utc
     if chain_not_after < min(not_after, now + dt.timedelta(days=EXPIRY_WARNING_DAYS)):
