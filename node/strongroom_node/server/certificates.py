@@ -151,12 +151,12 @@ class ListenerCertificateRenewer:
     async def run(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         """Renew certificates as they become due. Runs until canceled."""
         try:
-            await self._check_repeatedly(listeners)
+            await self._renew_repeatedly(listeners)
         finally:
             if self._source is not None:
                 self._source.close()
 
-    async def _check_repeatedly(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
+    async def _renew_repeatedly(self, listeners: Callable[[], Sequence[ListenerConfig]]) -> None:
         while True:
             managed_listeners = [config for config in listeners() if config.tls_pki_path and not config.tls_disable]
             delays = [await self._renew_if_due(config) for config in managed_listeners]

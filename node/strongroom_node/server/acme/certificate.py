@@ -160,15 +160,15 @@ class ACMECertificate:
         try:
             await self._advance_order(client, order)
         except ACMEUnavailable as error:
-            if self._is_stalled() and not error.retry_after_seconds:
-                await self._drop_order(error)
+            if self._is_stalled(order) and not error.retry_after_seconds:
+                await self._drop_order(order, error)
             raise
         except ACMEError as error:
-            await self._drop_order(error)
+            await self._drop_order(order, error)
             raise
 
-    async def _drop_order(self, error: ACMEError) -> None:
-        is_issued = self._state.order is not None and self._state.order.is_finalized
+    async def _drop_order(self, order: PendingOrder, error: ACMEError) -> None:
+        is_issued = (self._state.order or order).is_finalized
         now = self._account.read_ca_time()
         self._retries = 0
         if isinstance(error, CertificateMismatch) and not is_issued:
@@ -191,7 +191,7 @@ class ACMECertificate:
         if retry_after_seconds:
             delay = Delay(self._account.read_ca_time(), retry_after_seconds)
             await self._retain_state(replace(self._state, request_delay=delay))
-        if self._is_stalled():
+        if self._is_stalled(order):
             raise ACMEError(f"the order is still {resource.status} after a day")
 
     async def _start_validations(self, client: ACMEClient, resource: ACMEOrder) -> float:
@@ -248,9 +248,8 @@ class ACMECertificate:
             order = replace(self._state.order, progressed_at=self._account.read_ca_time())
             await self._retain_state(replace(self._state, order=order))
 
-    def _is_stalled(self) -> bool:
-        order = self._state.open_order
-        return order is not None and self._account.read_ca_time() > order.progressed_at + STALLED_ORDER_SECONDS
+    def _is_stalled(self, order: PendingOrder) -> bool:
+        return self._account.read_ca_time() > (self._state.order or order).progressed_at + STALLED_ORDER_SECONDS
 
     # --- the stored state
 

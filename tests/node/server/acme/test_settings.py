@@ -128,6 +128,14 @@ def test_bootstrap_certificate_is_invalid_and_needs_a_writable_directory(tmp_pat
     assert [finding.status for finding in check_other_paths(config)] == ["failure"]
 
 
+@pytest.mark.parametrize("source", ["", 'tls_disable = true tls_pki_path = "pki/sign/node" tls_pki_names = ["a"]'])
+def test_bootstrap_certificate_never_replaces_an_operators_file(tmp_path, source):
+    (file := tmp_path / "own.pem").write_text("a certificate without its key")
+    (listener,) = load_plan(tmp_path, DOMAINS + (source or FILES)).config.listeners
+    create_bootstrap_certificate(replace(listener, tls_cert_file=str(file)))
+    assert file.read_text() == "a certificate without its key"
+
+
 def test_diagnose_reports_the_settings_the_port_and_the_last_error(tmp_path):
     port = free_port()
 

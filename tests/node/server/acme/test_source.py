@@ -1,5 +1,6 @@
 """Orders for a listener's certificate, and their bounds after crashes, on a full disk and with a wrong clock."""
 
+import asyncio
 import errno
 import socket
 import stat
@@ -9,6 +10,7 @@ from structlog.testing import capture_logs
 from support.fakes.public_ca.ca import DAY, build_problem
 from support.fakes.public_ca.listeners import NAME, fetch_challenge, running_acme_nodes
 from support.fakes.scripted_http import DISCONNECT, respond
+from support.harness.polling import wait_until
 
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.sdk.acme._keys import generate_key
@@ -16,7 +18,7 @@ from strongroom_node.sdk.acme._resources import list_dns_names
 from strongroom_node.server import certificates
 from strongroom_node.server.acme import certificate as certificate_module
 from strongroom_node.server.acme.state import CONTESTED_ATTEMPTS_MAX, PendingOrder
-from strongroom_node.server.certificates import load_stored_certificate, store_key_pair
+from strongroom_node.server.certificates import ListenerCertificateRenewer, load_stored_certificate, store_key_pair
 
 HOUR = 3600
 OTHER_NAME = "other.example.test"
@@ -484,3 +486,17 @@ async def test_account_that_the_ca_has_lost_is_created_again(node, ca):
     ca.accounts.clear()
     await node.check(4, seconds=300)
     assert node.certificate is not None
+
+
+async def test_renewer_creates_the_source_on_demand_and_runs_it_without_a_core(node, ca):
+    renewer = ListenerCertificateRenewer(None, lambda: True)
+    renewer.configure([], lambda: pytest.fail("no listener uses ACME"))
+    assert renewer.list_errors() == {}
+    renewer.configure(node.listeners, lambda: node.source)
+    ca.faults["order"] = [respond(503)]
+    task = asyncio.create_task(renewer.run(lambda: node.listeners))
+    await wait_until(lambda: renewer.list_errors() and node.state.error)
+    assert await fetch_challenge(node.port)
+    task.cancel()
+    await asyncio.wait([task])
+    assert await fetch_challenge(node.port) is None
