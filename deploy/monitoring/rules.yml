@@ -257,6 +257,10 @@ groups:
         expr: vault_problems{code=~"issuer_expiring|issuer_expired|issuer_unusable"} > 0
         labels: {severity: warning}
         annotations: {summary: "the PKI issuer {{ $labels.subject }} of {{ $labels.mount }} is expiring or unusable", runbook: runbooks/StrongroomIssuerExpiring.md}
+      - alert: StrongroomPublicCertificateExpiring
+        expr: vault_problems{code=~"public_certificate_expiring|public_certificate_expired"} > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.mount }} has not renewed the public certificate for {{ $labels.subject }}", runbook: runbooks/StrongroomPublicCertificateExpiring.md}
       - alert: StrongroomSealDegraded
         # One of several seals; StrongroomSealAway covers a node on which all of them fail.
         expr: |-

@@ -539,6 +539,15 @@ tests:
             exp_annotations: {summary: "the PKI issuer root of pki/ is expiring or unusable", runbook: runbooks/StrongroomIssuerExpiring.md}
   - interval: 1m
     input_series:
+      - {series: 'vault_problems{job="strongroom", instance="one:8200", code="public_certificate_expiring", mount="public/", subject="example.com", severity="warning"}', values: '1x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: StrongroomPublicCertificateExpiring
+        exp_alerts:
+          - exp_labels: {job: strongroom, instance: "one:8200", code: "public_certificate_expiring", mount: "public/", subject: "example.com", severity: warning}
+            exp_annotations: {summary: "public/ has not renewed the public certificate for example.com", runbook: runbooks/StrongroomPublicCertificateExpiring.md}
+  - interval: 1m
+    input_series:
       - {series: 'vault_problems{job="strongroom", instance="one:8200", code="no_audit_device", severity="warning"}', values: '1x70'}
     alert_rule_test:
       - eval_time: 65m

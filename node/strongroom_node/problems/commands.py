@@ -48,4 +48,13 @@ ROTATE_ROOT: Final = (
 SET_DEFAULT_ISSUER: Final = (
     '"strongroom write MOUNT/config/issuers default=NEW" (needs create and update on MOUNT/config/issuers)'
 )
+LIST_PUBLIC_CERTIFICATES: Final = '"strongroom list -detailed MOUNT/lookup/certs" (needs list on MOUNT/lookup/certs)'
+ORDER_PUBLIC_CERTIFICATE: Final = (
+    '"strongroom write MOUNT/role/ROLE/new-order identifiers=NAMES"'
+    " (needs create and update on MOUNT/role/ROLE/new-order)"
+)
+STOP_RENEWAL: Final = (
+    '"strongroom write MOUNT/role/ROLE/stop-renewal identifiers=NAMES"'
+    " (needs create and update on MOUNT/role/ROLE/stop-renewal)"
+)
 CHANGE_SEAL: Final = '"strongroom operator change-seal -init" (needs create, update and sudo on sys/seal-change/init)'

@@ -24,6 +24,7 @@ UNUSED = (
 
 def test_startup_imports_no_unused_plugin_or_library(tmp_path):
     with running_cluster(tmp_path, 1, extra="workers = 0", environment={"PYTHONVERBOSE": "1"}) as cluster:
+        cluster.root(cluster.leader(), "GET", "sys/problems")  # waits for a scan of the mounts
         modules = set(re.findall(r"^import '([\w.]+)' #", cluster.leader().log, re.MULTILINE))
     assert "strongroom_node.storages.raft" in modules
     for package, names in IN_USE.items():

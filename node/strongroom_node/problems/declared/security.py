@@ -127,6 +127,26 @@ ISSUER_UNUSABLE: Final = ProblemType(
     ISSUER_EXPIRING.alert,
 )
 
+PUBLIC_CERTIFICATE_EXPIRING: Final = ProblemType(
+    "public_certificate_expiring",
+    "warning",
+    'The role "{role}" has not renewed the certificate for {subject}, which {state}',
+    f"Read the last error with {commands.LIST_PUBLIC_CERTIFICATES}, and remove its cause. Retries can be a day apart,"
+    f" so then run {commands.ORDER_PUBLIC_CERTIFICATE}. If the names are no longer used, run {commands.STOP_RENEWAL}.",
+    Alert(
+        "StrongroomPublicCertificateExpiring",
+        "{{ $labels.mount }} has not renewed the public certificate for {{ $labels.subject }}",
+    ),
+)
+
+PUBLIC_CERTIFICATE_EXPIRED: Final = ProblemType(
+    "public_certificate_expired",
+    "critical",
+    'The role "{role}" has not renewed the certificate for {subject}, which has expired',
+    f"Clients reject it. {PUBLIC_CERTIFICATE_EXPIRING.remedy}",
+    PUBLIC_CERTIFICATE_EXPIRING.alert,
+)
+
 SEAL_UNREACHABLE: Final = ProblemType(
     "seal_unreachable",
     "warning",

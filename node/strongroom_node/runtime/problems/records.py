@@ -1,4 +1,4 @@
-"""Scan all namespaces for expiring issuers, irrevocable leases, and failures of secret sync and SCIM.
+"""Scan all namespaces for expiring issuers and certificates, irrevocable leases, and failures of secret sync and SCIM.
 
 The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client.
 """
@@ -24,8 +24,10 @@ from strongroom_node.problems.monitor import SAMPLE_TIMEOUT_SECONDS
 from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import HOUR_SECONDS, compute_warning_seconds
 from strongroom_node.runtime.core import Core
+from strongroom_node.runtime.problems import public_certificates
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.namespace import ROOT_ID
 from strongroom_node.sync import store as sync_store
 from strongroom_node.sync.records import Association
@@ -51,6 +53,7 @@ class _NamespaceResult:
     write_count: int | None
     is_tenant: bool
     issuers: list[tuple[str, "IssuerExpiry"]] = field(default_factory=list)
+    renewals: list[public_certificates.ExpectedRenewal] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
 
 
@@ -100,7 +103,7 @@ class NamespaceScan:
                     await self._finished.wait()
 
     def check(self) -> Iterator[Problem]:
-        """Report the latest result, with the issuers' deadlines compared to the current time."""
+        """Report the latest result, with the certificates' deadlines compared to the current time."""
         if self._results is None:
             yield nodes.NOT_CHECKED.report("the first scan is still running", subject="the mounts")
         now = self._core.now()
@@ -108,6 +111,8 @@ class NamespaceScan:
             yield from result.problems
             for mount, issuer in result.issuers:
                 yield from _check_issuer(mount, issuer, now, is_tenant=result.is_tenant)
+            for renewal in result.renewals:
+                yield from public_certificates.check_renewal(renewal, now, is_tenant=result.is_tenant)
 
     def collect_readings(self) -> Iterator[MetricReading]:
         """Yield the expiry of the root namespace's issuers, the earliest first if there are too many."""
@@ -129,7 +134,7 @@ class NamespaceScan:
                 elif (record := tree.store.get(namespace_id)) is not None and not record.tainted:
                     results[namespace_id] = await self._scan_namespace(namespace_id, record.path, write_count)
         self._results = results
-        self._nonempty_results = [result for result in results.values() if result.issuers or result.problems]
+        self._nonempty_results = [each for each in results.values() if each.issuers or each.renewals or each.problems]
         if is_full:
             self._full_scan_at = time.monotonic() + HOUR_SECONDS
 
@@ -137,8 +142,13 @@ class NamespaceScan:
         result = _NamespaceResult(write_count, is_tenant=bool(path))
         try:
             scope = self._core.namespaces.store.create_scope(namespace_id)
-            await self._add_issuers(scope, path, result)
+            root_table = self._core.components.mounts
+            table = MountTable(scope, root_table.default_limits) if path else root_table
+            await self._add_issuers(scope, table, path, result)
             if not self._core.replication.store.state.is_secondary:  # the rest is the primary's work
+                async for mount in iter_time_sliced(_list_mounts(table, public_certificates.MOUNT_TYPE), cost=10):
+                    view = scope.view(mount.storage_prefix)
+                    result.renewals += await public_certificates.list_expected_renewals(view, path + mount.path)
                 if count := await count_keys(scope.view("lease/"), "irrevocable", 0):
                     result.problems.append(external.LEASES_IRREVOCABLE.report(f"{count} in all", mount=path))
                 result.problems += [problem async for problem in _check_sync(scope, path)]
@@ -149,12 +159,8 @@ class NamespaceScan:
         result.problems = [replace(problem, is_tenant=result.is_tenant) for problem in result.problems]
         return result
 
-    async def _add_issuers(self, scope: Scope, path: str, result: _NamespaceResult) -> None:
-        root_table = self._core.components.mounts
-        table = MountTable(scope, root_table.default_limits) if path else root_table
-        mounts = [
-            each for each in table.all().values() if each.type == "pki" and not (each.is_external or each.tainted)
-        ]
+    async def _add_issuers(self, scope: Scope, table: MountTable, path: str, result: _NamespaceResult) -> None:
+        mounts = _list_mounts(table, "pki")
         if not mounts:
             return
         await import_in_thread(_PKI_MODULE)
@@ -173,6 +179,10 @@ class NamespaceScan:
             engine = components.router.get_route(components.mounts.all()["identity/"]).engine
             async for name, problems in iter_client_problems(engine):  # type: ignore[arg-type]  # that mount's type
                 yield external.SCIM_FAILING.report(" ".join(problems.values()), mount=f"{path}identity/", subject=name)
+
+
+def _list_mounts(table: MountTable, mount_type: str) -> list[Mount]:
+    return [each for each in table.all().values() if each.type == mount_type and not (each.is_external or each.tainted)]
 
 
 def _check_issuer(mount: str, issuer: "IssuerExpiry", now: float, *, is_tenant: bool) -> Iterator[Problem]:

@@ -40,6 +40,7 @@ const LINKS = [
 	[/^(backup|archive|recovery_drill|seal)_/, "Backups and drills", toPage("backups")],
 	[/^no_recovery_keys$/, "Create recovery keys", toPage("recovery-keys")],
 	[/^issuer_/, "Issuers", ({ mount }) => linkBelow(mount, "issuers/")],
+	[/^public_certificate_/, "Certificates", ({ mount }) => linkBelow(mount, "lookup/certs/")],
 	[/^connection_down$/, "Open the mount", ({ mount }) => linkBelow(mount, "")],
 	[/^scim_/, "SCIM client", ({ mount, subject }) => linkBelow(mount, `scim/client/${subject}/status`)],
 	[/^sync_/, "Destination", ({ mount, subject }) => linkBelow(mount, `sys/sync/destinations/${subject}`)],
