@@ -41,6 +41,7 @@ LEFT_OUT = (
     "/auth/gcp/login$|/gcp/(config/rotate-root|(roleset|static-account|impersonated-account)/{name})$",
     "/sys/sync/destinations/.*/associations/set$",
     "^/(kubernetes|ldap)/config$",
+    "/pki-external-ca/config/acme-account/{name}",  # without an account, no role or order reaches a DNS provider
     "/rabbitmq/(config/connection|creds)(/|$)",
 )
 
@@ -68,6 +69,7 @@ ENGINES = (
     "ldap",
     "nomad",
     "pki",
+    "pki-external-ca",
     "rabbitmq",
     "ssh",
     "totp",

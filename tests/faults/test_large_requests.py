@@ -10,6 +10,7 @@ from typing import Self
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from support.fakes.public_ca.threaded import running_fake_ca
 from support.harness.clusters.cluster import PATIENT, running_cluster
 from support.samples.certificates import SampleCA
 
@@ -87,7 +88,7 @@ def test_large_requests_do_not_cause_a_leader_election(tmp_path: Path) -> None:
         assert len(leader.request("GET", "sys/policies/acl/large", token=cluster.token).data["policy"]) == len(POLICY)
 
 
-def list_largest_requests():
+def list_largest_requests(directory_url):
     """Yield the path and body of each engine's most expensive requests that are within the limits."""
     root = SampleCA(now=time.time())
     leaf = root.issue(key=rsa.generate_private_key(65537, 4096))
@@ -103,6 +104,11 @@ def list_largest_requests():
             "pki/issuers/import/bundle",
             {"pem_bundle": "".join(SampleCA("Child", root, time.time()).pem for _ in range(64))},
         )
+
+    yield "pki-external-ca/config/acme-account/large", {"directory_url": directory_url, "key_type": "rsa-4096"}
+    role = {"acme_account_name": "large", "allowed_domains": globs[:250], "allowed_domain_options": ["globs"]}
+    yield "pki-external-ca/role/globs", role | {"csr_generate_key_type": "rsa-4096"}
+    yield "pki-external-ca/role/globs/new-order", {"identifiers": [f"n{n}.team-249.example.test" for n in range(100)]}
 
     yield "ssh/config/ca", {"private_key": leaf.key_pem, "public_key": format_ssh_key(leaf.key)}
     yield "ssh/roles/all", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*"}
@@ -151,10 +157,10 @@ def format_ssh_key(key):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_largest_requests_of_each_engine_cause_no_election_at_the_default_timeout(tmp_path: Path) -> None:
-    requests = list(list_largest_requests())
     engines = engine_registry.BUILTIN.keys()
-    assert engines <= {path.partition("/")[0] for path, _ in requests}
-    with running_cluster(tmp_path) as cluster:
+    with running_fake_ca() as ca, running_cluster(tmp_path) as cluster:
+        requests = list(list_largest_requests(ca.directory_url))
+        assert engines <= {path.partition("/")[0] for path, _ in requests}
         leader = cluster.leader()
         for name in engines - {"cubbyhole"}:
             cluster.root(leader, "POST", f"sys/mounts/{name}", {"type": "kv-v2" if name == "kv" else name})

@@ -23,6 +23,7 @@ from joserfc.jwk import ECKey
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from support.fakes.passkey import SoftwarePasskey
+from support.fakes.public_ca.threaded import obtain_certificate, running_fake_ca
 from support.samples.stored import CERTIFICATE, KEY, LATER_READS, LATER_WRITES, PEM, READS, WRITES, insert_ids
 from support.servers import released
 from support.servers.server import POLL_SECONDS, START_SECONDS_MAX, create_offline_environment, running_production
@@ -96,6 +97,7 @@ def populate(client):
             later_paths += [path for path in group if "sys/mounts/" not in path and "sys/auth/" not in path]
     later_paths += populate_people(client, ids["userpass"])
     later_paths += populate_external_group(client)
+    later_paths += populate_public_certificate(client)
     client.request("sys/wrapping/share", {"path": "two/data/app", "data": {"v": 2}, "ttl": "1h"})
     client.request("sys/roll-lock", {"id": "abandoned", "ttl": "24h"})
     ciphertext = client.request("transit/encrypt/aes", {"plaintext": "b2xk"})["data"]["ciphertext"]
@@ -159,6 +161,21 @@ def populate_external_group(client):
     token = jwt.encode({"alg": "ES256"}, claims, ECKey.import_key(KEY))
     client.request("auth/jwt/login", {"role": "grouped", "jwt": token})
     return ["identity/group/name/guests"]
+
+
+def populate_public_certificate(client):
+    """Store an ACME account, a role, and a completed order with its series. Return the paths that read them."""
+    mount = "pki-external-ca"
+    role = {"allowed_domains": ["example.test"], "allowed_domain_options": ["bare_domains"], "auto_renew": True}
+    with running_fake_ca() as ca:
+        client.request(f"{mount}/config/acme-account/main", {"directory_url": ca.directory_url})
+        client.request(f"{mount}/role/web", role | {"acme_account_name": "main"})
+        status = obtain_certificate(lambda *args: client.request(*args)["data"], f"{mount}/role/web", "example.test")
+    return [
+        *(f"{mount}/config/acme-account/main", f"{mount}/role/web", f"{mount}/lookup/certs?list=true"),
+        f"{mount}/role/web/order/{status['order_id']}/fetch-cert",
+        f"{mount}/lookup/cert/{status['serial_number']}",
+    ]
 
 
 def log_in_with_role_id(client):

@@ -11,6 +11,9 @@ from strongroom_node.auth.aws.documents import CERTIFICATES_MAX
 from strongroom_node.core.shares import OPEN_SHARES_MAX
 from strongroom_node.engines.database.records import CONNECTIONS_MAX
 from strongroom_node.engines.identity.merge import SOURCES_MAX, TENANT_RECORDS_MAX
+from strongroom_node.engines.pki_external_ca import records as external_ca
+from strongroom_node.engines.pki_external_ca.dns.providers import PROVIDERS_MAX
+from strongroom_node.engines.pki_external_ca.paths import orders as external_ca_orders
 from strongroom_node.engines.ssh.issuer_store import ISSUERS_MAX
 from strongroom_node.identity.groups import GROUPS_MAX
 from strongroom_node.identity.mfa.store import METHODS_MAX
@@ -64,6 +67,41 @@ ROWS = (
         "engines/database/__init__:CONFIGS engines/database/connections:CONFIGS system/mounts/plugin_consumers:CONFIGS",
     ),
     Row("Issuers of an SSH mount", ISSUERS_MAX, "", "engines/ssh/ca:prefix engines/ssh/issuer_store:prefix"),
+    Row(
+        "Accounts of a `pki-external-ca` mount",
+        external_ca.ACCOUNTS_MAX,
+        "",
+        "engines/pki_external_ca/paths/accounts:prefix",
+    ),
+    Row(
+        "DNS providers of one type in such a mount", PROVIDERS_MAX, "", "engines/pki_external_ca/dns/providers:records"
+    ),
+    Row("Roles of such a mount", external_ca.ROLES_MAX, "", "engines/pki_external_ca/paths/accounts:ROLES"),
+    Row(
+        "Stored orders of such a mount",
+        external_ca_orders.STORED_ORDERS_MAX,
+        "public-certificates",
+        "engines/pki_external_ca/workflow:ORDERS engines/pki_external_ca/inventory:prefix",
+    ),
+    Row(
+        "Sets of names with a certificate from one of its roles",
+        external_ca_orders.SERIES_PER_ROLE_MAX,
+        "",
+        "engines/pki_external_ca/order_store:prefix engines/pki_external_ca/paths/orders:prefix",
+    ),
+    Row(
+        "Active orders of one of its roles (429 above the limit)",
+        external_ca_orders.OPEN_ORDERS_PER_ROLE_MAX,
+        "",
+        "engines/pki_external_ca/order_store:OPEN_INDEX engines/pki_external_ca/paths/accounts:OPEN_INDEX "
+        "engines/pki_external_ca/paths/orders:OPEN_INDEX",
+    ),
+    Row(
+        "Active orders of a namespace (429 above the limit)",
+        external_ca_orders.OPEN_ORDERS_PER_NAMESPACE_MAX,
+        "",
+        "expiration/tasks:task/",
+    ),
     Row("Certificates of an AWS auth method", CERTIFICATES_MAX, "", "auth/aws/documents:CERTIFICATES"),
     Row("Open shares of a sender", OPEN_SHARES_MAX, "", "core/shares:sender/"),
     Row("Sync destinations", DESTINATIONS_MAX, "", "sync/store:destinations system/sync/destinations:destinations/"),

@@ -14,6 +14,7 @@ from strongroom_node.auth.aws.lists import ACCESS_LIST
 from strongroom_node.auth.cert.records import StoredCRL
 from strongroom_node.core.mounts.trash import TrashedMount
 from strongroom_node.engines.identity.merge import SOURCES_MAX, TENANT_RECORDS_MAX
+from strongroom_node.engines.pki_external_ca import records as external_ca
 from strongroom_node.identity import groups, keys
 from strongroom_node.identity.mfa.store import METHODS_MAX
 from strongroom_node.quotas.bucket import RateLimit
@@ -112,6 +113,26 @@ async def fill_members(node, count):
         await put_all(view, [(f"{keys.GROUP_MEMBER}{group_id}/{member}", keys.PRESENT) for member in ids])
         await put_all(view, [(keys.GROUP_SIZE + group_id, b"%d" % count)])
     return [("update", "identity/group/name/new", {"member_entity_ids": members}) for members in (ids, ids[1:])]
+
+
+async def fill_public_certificates(node, count):
+    """Store completed orders, each with its series. A role has at most 1,000 of those, and no renewal is due."""
+    await node.request("update", "sys/mounts/public", type="pki-external-ca")
+    view = node.components.scope.view(node.components.mounts.get("public/").storage_prefix)
+    now = node.node.now()
+    validity = {"not_before": now, "not_after": now + 90 * 86400}
+    records = {}
+    for number in range(count):
+        role_name = f"role{number // 1000}"
+        records[f"role/{role_name}"] = external_ca.Role(id=role_name, auto_renew=True, created=now)
+        owner = {"role_name": role_name, "role_id": role_name, "identifiers": (f"host{number}.example.test",)}
+        times = dict.fromkeys(("created", "updated", "expires", "next_work"), now)
+        order = external_ca.Order(id=random_uuid(), csr=b"", status=external_ca.Status.COMPLETED, **owner, **times)
+        records[f"order/{order.id}"] = order
+        records[f"series/{order.series_key}"] = external_ca.Series(
+            order_ids=(order.id,), serial_number=f"{number:x}", renew_at=validity["not_after"], **owner, **validity
+        )
+    await put_all(view, [(key, msgspec.msgpack.encode(record)) for key, record in records.items()])
 
 
 async def fill_quotas(node, count):
@@ -389,5 +410,6 @@ CROWDS = {
     "acme-bindings": Crowd(
         repeat("pki/acme/new-eab", {}, *PKI, ("pki/config/cluster", {"path": "https://localhost/v1/pki"}))
     ),
+    "public-certificates": Crowd(fill_public_certificates, unpaced=("lookup/certs",)),
     "aws-instances": Crowd(fill_instances, list_each("auth/aws/identity-accesslist")),
 }

@@ -202,6 +202,20 @@ LATER_WRITES = (
         "rabbitmq/config/connection": {"connection_uri": f"http://{UNREACHABLE}", **ACCOUNT},
         "rabbitmq/roles/app": {"tags": "management"},
     },
+    {
+        "sys/mounts/pki-external-ca": {"type": "pki-external-ca"},
+        "pki-external-ca/config/dns/rfc2136/zone": {
+            "identifiers": ["*.dns.example.test"],
+            "nameserver": UNREACHABLE,
+            "tsig_key_name": "acme",
+            "tsig_secret": "czNjcmV0",
+        },
+        "pki-external-ca/config/dns/aws-route53/zone": {
+            "identifiers": ["*.aws.example.test"],
+            "access_key_id": "AKIDEXAMPLE0000000000",
+            "secret_access_key": "s",
+        },
+    },
     *({f"sys/mounts/{name}": {"type": name}} for name in ("azure", "consul", "gcp", "kubernetes", "ldap", "nomad")),
     *({f"sys/auth/{name}": {"type": name}} for name in ("azure", "gcp", "okta")),
     TENANT_WRITES,

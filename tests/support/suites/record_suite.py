@@ -83,6 +83,21 @@ EXAMPLES: dict[str, dict[str, dict[str, Any] | str]] = {
     },
     "oidc": _JWT,
     "pki": {"roles/{name}": {"allowed_domains": ["example.com"], "key_type": "ec", "max_ttl": 3600}},
+    "pki-external-ca": {
+        "config/acme-account/{name}": "it is created at the CA",
+        "config/dns/aws-route53/{name}": {
+            "identifiers": ["a.test"],
+            "access_key_id": "AK",
+            "secret_access_key": "s3cret",
+        },
+        "config/dns/rfc2136/{name}": {
+            "identifiers": ["*.a.test"],
+            "nameserver": "127.0.0.1:1",
+            "tsig_key_name": "acme",
+            "tsig_secret": "czNjcmV0",
+        },
+        "role/{name}": "its account must be there",
+    },
     "okta": {
         "config": {"org_name": "shop", "base_url": "okta.test", "bypass_okta_mfa": True},
         "groups/{name+}": {"policies": ["dev", "ops"]},

@@ -16,7 +16,7 @@ AUTH_TYPES: Final = (
 )  # fmt: skip
 ENGINE_TYPES: Final = (
     "aws", "azure", "consul", "database", "gcp", "kubernetes", "kv", "kv-v1", "kv-v2", "ldap", "nomad", "pki",
-    "rabbitmq", "ssh", "totp", "transit",
+    "pki-external-ca", "rabbitmq", "ssh", "totp", "transit",
 )  # fmt: skip
 PLUGIN_TYPES: Final = ("auth", "database", "secret")
 

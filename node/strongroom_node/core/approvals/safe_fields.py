@@ -169,6 +169,12 @@ _NAMES_BY_TYPE: Final = {
         tidy_revoked_cert_issuer_associations tidy_revoked_certs ttl unified_crl unified_crl_on_existing_paths
         unreplaced uri_sans usage use_csr_common_name use_csr_sans use_csr_values use_pss user_ids validation_cidrs
     """,
+    "pki-external-ca": """
+        acme_account_name after allowed_challenge_types allowed_domain_options allowed_domains assume_role_arn
+        auto_renew certificate_format challenge_type csr csr_generate_key_type csr_identifier_population directory_url
+        email_contacts force hosted_zone_id identifier identifiers key_type limit min_validity_duration
+        min_validity_percentage nameserver reason region trusted_ca tsig_algorithm tsig_key_name ttl
+    """,
     "rabbitmq": """
         after limit max_ttl password_policy tags ttl username username_template verify_connection vhost_topics vhosts
     """,
@@ -229,10 +235,10 @@ SAFE_FIELDS: Final = {mount_type: frozenset(names.split()) for mount_type, names
 ADDRESS_FIELDS: Final = frozenset(
     """
     address aia_path allowed_origins allowed_redirect_uris api_hostname aws_s3_endpoint azure_endpoint base_url
-    bound_issuer crl_distribution_points delta_crl_distribution_points endpoint google_endpoint host iam_endpoint issuer
-    issuing_certificates jwks_url key_vault_uri kubernetes_host moved_from ocsp_servers ocsp_servers_override
-    oidc_discovery_url primary_api_addr redirect_uri redirect_uris rotation_url secondary_api_addr sts_endpoint
-    sts_fallback_endpoints url
+    bound_issuer crl_distribution_points delta_crl_distribution_points directory_url endpoint google_endpoint host
+    iam_endpoint issuer issuing_certificates jwks_url key_vault_uri kubernetes_host moved_from ocsp_servers
+    ocsp_servers_override oidc_discovery_url primary_api_addr redirect_uri redirect_uris rotation_url secondary_api_addr
+    sts_endpoint sts_fallback_endpoints url
     """.split()  # noqa: SIM905 -- formatted like the table above
 )
 """The safe fields that may be a URL. Their user information, query and fragment are hidden."""

@@ -39,6 +39,7 @@ HIDDEN_FIELDS = {
     "kubernetes": "extra_annotations extra_labels",
     "kv": "custom_metadata",
     "pki": "extensions pem_bundle revoked_certs",
+    "pki-external-ca": "access_key_id external_id",
     "rabbitmq": "connection_uri",
     "ssh": "allowed_user_key_lengths",
     "system": "aliases args aws_access_key_id cas custom_metadata custom_tags external_id files input "

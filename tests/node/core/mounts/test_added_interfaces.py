@@ -11,6 +11,7 @@ from support.samples.rules import allow
 from support.suites.declarations.reference_api import RECORDING, UNLISTED_VAULT_PATHS
 from support.suites.interfaces import parse_interfaces
 
+from strongroom_node.engines.registry import BUILTIN
 from strongroom_node.policy.parameters import find_violation
 from strongroom_node.sdk.errors import PolicyDenied
 from strongroom_node.sdk.fields import PAGE_FIELDS, Duration, Placeholder, Text
@@ -98,13 +99,15 @@ def test_every_route_that_vault_lacks_declares_what_it_reaches(routes):
 
 def test_upgrade_note_names_every_new_route_that_a_wildcard_gains_without_an_equivalent(routes):
     known = load_release(RELEASES[-1])
+    # No cluster has a mount of a new engine, so no existing policy gains its routes by an upgrade.
+    new_engines = tuple(f"/{name}/" for name in BUILTIN if not any(path.startswith(f"/{name}/") for path in known))
     released = {release.name for release in RELEASES}
     notes = [path for path in (ROOT / "release-notes").glob("*.*.md") if path.stem not in released]
     text = "".join(path.read_text() for path in (*notes, *(ROOT / "changelog.d").glob("*.upgrade.md")))
     unnamed = [
         name
         for name, path in routes
-        if path.needs_policy and name not in known and not path.equivalents
+        if path.needs_policy and name not in known and not (path.equivalents or name.startswith(new_engines))
         if name[1:].partition("/{")[0] not in text
     ]
     assert not unnamed, f"name these in changelog.d/NAME.upgrade.md: {unnamed}"

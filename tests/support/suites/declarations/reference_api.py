@@ -21,15 +21,18 @@ VERBS = ("get", "post", "patch", "delete")
 UNLISTED_VAULT_PATHS = re.compile(
     r"/sys/(raw|storage/raft/(configuration|remove-peer|autopilot/\w+|snapshot|snapshot-force))"
     r"|/pki/keys/generate/\{\}|/secret/(data|metadata|\{\})"
+    r"|/pki-external-ca/(config/.+|lookup/(orders|order/\{\}|cert/\{\})|role(/\{\}(/(new-order|active-orders|cached|order/.+))?)?)"
 )
 """Paths that Vault has, but that a dev server's document omits or spells differently."""
+ENTERPRISE_ENGINES = {"pki-external-ca"}
+"""The built-in engines that no reference server can mount."""
 
 
 def read_operations(server, *, ignore_missing_types=False):
-    """Mount every engine and auth method that we have, and return the field names by path and verb."""
+    """Mount every engine and auth method that a reference may have, and return the field names by path and verb."""
     client = hvac.Client(server.address, server.token)
     ignored = [hvac.exceptions.InvalidRequest] if ignore_missing_types else []
-    for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}:
+    for name in engine_registry.BUILTIN.keys() - {"cubbyhole", *ENTERPRISE_ENGINES}:
         with suppress(*ignored):
             client.sys.enable_secrets_engine(name)
     for name in auth_registry.BUILTIN.keys() - {"token"}:

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from string import Template
 from typing import Any
 
+from support.suites.declarations.reference_api import ENTERPRISE_ENGINES
+
 from strongroom_node.auth import registry as auth_registry
 from strongroom_node.engines import registry as engine_registry
 
@@ -63,8 +65,8 @@ class Peer:
         return Template(text).safe_substitute(self.variables)
 
     def read_operations(self):
-        """Mount every type that we have under its own name, and return the body's schemas by path, verb and field."""
-        mounts = [f"sys/mounts/{name}" for name in engine_registry.BUILTIN.keys() - {"cubbyhole"}]
+        """Mount every type that both servers have under its own name, and return the body's schemas by path, verb and field."""
+        mounts = [f"sys/mounts/{name}" for name in engine_registry.BUILTIN.keys() - {"cubbyhole", *ENTERPRISE_ENGINES}]
         mounts += [f"sys/auth/{name}" for name in auth_registry.BUILTIN.keys() - {"token"}]
         for path in mounts:
             assert self.fetch("POST", path, {"type": path.rpartition("/")[2]})[0] == 204, path

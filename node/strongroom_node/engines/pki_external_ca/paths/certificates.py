@@ -27,11 +27,11 @@ from strongroom_node.sdk.acme._keys import decode_key, get_key_type
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, StringList, Text
-from strongroom_node.sdk.names._equivalents import Reach
+from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.encoding import encode_base64
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
 from strongroom_node.sdk.path import Exposure, Path
-from strongroom_node.sdk.request import Request
+from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 
 FORMATS: Final = ("pem", "pem_bundle", "der")
@@ -214,13 +214,14 @@ PATHS: Final = (
         update=_revoke,
         response_fields={"revoked": Bool("Always true."), "revocation_time": Text("When it was revoked.")},
         write_exposure=Exposure.NOTHING,
+        frees_storage=True,
         help="Revoke the certificate of an order.",
     ),
     Path(
         "role/{name}/stop-renewal",
         fields={**ROLE_FIELDS, "identifiers": names.declare_identifiers("All names of the certificate, in any order.")},
         update=_stop_renewal,
-        reaches=Reach.OWN_OBJECTS,
+        reaches=(Equivalent(Operation.UPDATE, "role/{name}/new-order"),),
         write_exposure=Exposure.NOTHING,
         allowed_during_takeover_hold=True,
         help="Stop renewing a certificate, which stays valid. A new order resumes the renewal.",

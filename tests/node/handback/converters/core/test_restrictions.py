@@ -6,6 +6,8 @@ from datetime import datetime
 
 import msgspec
 import pytest
+from support.fakes.public_ca.ca import FakeCA
+from support.fakes.public_ca.mount import NAME, ROLE_FIELDS
 from support.handback.result import hand_back_node
 
 from strongroom_node.audit.table import DeviceTable, create_device
@@ -104,3 +106,13 @@ async def test_lease_in_a_namespace_expires_with_its_token_of_an_ancestor(node, 
     returned = await hand_back_node(node, tmp_path, "openbao")
     (lease,) = (json.loads(value) for key, value in returned.records.items() if "sys/expire/id/ssh/" in key)
     assert datetime.fromisoformat(lease["expire_time"]).timestamp() <= time.time() + 3600
+
+
+async def test_external_ca_mount_is_omitted_with_its_account_order_and_tasks(node, tmp_path):
+    await node.request("update", "sys/mounts/public", type="pki-external-ca")
+    async with FakeCA(time.time) as ca:
+        await node.request("update", "public/config/acme-account/main", directory_url=ca.directory_url)
+        await node.request("update", "public/role/web", **ROLE_FIELDS)
+        await node.request("update", "public/role/web/new-order", identifiers=[NAME])
+        returned = await hand_back_node(node, tmp_path)
+    assert returned.omitted == {"public/": "the type pki-external-ca cannot return"}

@@ -76,6 +76,14 @@ async def test_plugin_in_a_container_or_outside_the_plugin_directory_is_omitted_
         }
 
 
+async def test_external_ca_mount_is_omitted_although_the_engine_is_built_in(tmp_path):
+    storage = SourceStorage()
+    storage.mount("public/", "pki-external-ca")
+    async with taken_over(storage, tmp_path) as node:
+        assert list_reasons(node.report) == {"public/": "the type pki-external-ca is not supported"}
+        assert "public/" not in node.core.components.mounts.all()
+
+
 async def test_link_out_of_the_directory_counts_as_missing_and_a_deregistered_database_plugin_is_not_registered_again(
     tmp_path, tmp_path_factory
 ):
