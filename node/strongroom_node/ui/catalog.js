@@ -9,6 +9,7 @@ const ICONS = {
 	cubbyhole: "box",
 	database: "database",
 	pki: "certificate",
+	"pki-external-ca": "certificate",
 	cert: "certificate",
 	aws: "cloud",
 	ssh: "terminal",
@@ -29,6 +30,7 @@ export const catalog = {
 	namespaces: [],
 	mounts: [],
 	searchablePKI: [],
+	publicPKI: [],
 	endpoints: {},
 	can: (..._pathAndCapabilities) => false,
 };
@@ -51,8 +53,14 @@ export async function refreshMounts() {
 		(isAuth) =>
 		([path, mount]) => ({ ...mount, isAuth, path: isAuth ? `auth/${path}` : path, icon: findIcon(mount.type, isAuth) });
 	catalog.mounts = [...Object.entries(secret).map(describe(false)), ...Object.entries(auth).map(describe(true))];
-	const pki = Object.keys(secret).filter((path) => secret[path].type === "pki");
-	const can = await loadCapabilities(pki.map((path) => `${path}inventory`));
+	const [pki, external] = ["pki", "pki-external-ca"].map((type) =>
+		Object.keys(secret).filter((path) => secret[path].type === type),
+	);
+	const can = await loadCapabilities([
+		...pki.map((path) => `${path}inventory`),
+		...external.map((path) => `${path}lookup/certs/`),
+	]);
+	catalog.publicPKI = external.filter((path) => can(`${path}lookup/certs/`, "list"));
 	catalog.searchablePKI = pki.filter((path) => can(`${path}inventory`, "read"));
 	for (const path of documents.keys()) if (path !== "sys/") documents.delete(path);
 }

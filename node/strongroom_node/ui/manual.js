@@ -75,6 +75,7 @@ const BY_MOUNT = {
 	nomad: "reference/engines/nomad",
 	openldap: "reference/engines/ldap",
 	pki: "reference/engines/pki",
+	"pki-external-ca": "reference/engines/pki-external-ca",
 	rabbitmq: "reference/engines/rabbitmq",
 	ssh: "reference/engines/ssh",
 	system: "reference/api/sys",

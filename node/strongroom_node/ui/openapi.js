@@ -2,7 +2,7 @@
 //
 //   list      can be listed                      settings  can be read and written, and is in no list
 //   item      one name of a list                 view      can only be read
-//   action    everything else, including a read with side effects
+//   action    everything else, including a read with side effects or a required query field
 
 const isParameter = (segment) => /^\{\w+\}$/.test(segment);
 const parentOf = (template) => template.slice(0, template.lastIndexOf("/"));
@@ -98,7 +98,7 @@ function classify(endpoint) {
 	if (endpoint.list && canRead) return "item";
 	if (endpoint.canList && (canRead || !canWrite)) return "list";
 	if (!canRead) return "action";
-	if (!canWrite) return "view";
+	if (!canWrite) return queryFields.some(({ required }) => required) ? "action" : "view";
 	const isLookup = queryFields.some(({ name }) => fields.some((field) => field.name === name));
 	return endpoint.isSetting || !(isLookup || isParameter(template.split("/").at(-1))) ? "settings" : "action";
 }

@@ -16,12 +16,13 @@ from support.fakes.directories import FakeGoogle
 from support.fakes.gcp.discovery import PROJECT
 from support.fakes.gcp.mounts import KEY_ADMIN, PROJECT_NAME, SCOPE, format_bindings
 from support.fakes.openid import running_provider
+from support.fakes.public_ca.threaded import running_fake_ca
 from support.servers.databases.postgres import ADMIN, ADMIN_PASSWORD
 from support.servers.managed_directory import create_managed_tree
 from support.servers.moto import running_moto
 from support.suites.differential import areas
 from support.suites.differential.case import Case, Step
-from support.suites.differential.values import SSH_PRIVATE_KEY, SSH_PUBLIC_KEY
+from support.suites.differential.values import CA_PEM, SSH_PRIVATE_KEY, SSH_PUBLIC_KEY
 
 
 def prepare_provider(node, request, stack):
@@ -63,6 +64,11 @@ def prepare_aws(node, request, stack):
     return {}
 
 
+def prepare_public_ca(node, request, stack):
+    return {"url": stack.enter_context(running_fake_ca()).directory_url}
+
+
+_ACME_ACCOUNT = Step("pki-external-ca/config/acme-account/$name", {"directory_url": "$url"})
 _OIDC = {
     "oidc_discovery_url": "$url",
     "oidc_discovery_ca_pem": "$ca",
@@ -100,6 +106,19 @@ EXTERNAL_CASES = {
     prepare_provider: (
         Case("auth/oidc/config", _OIDC, _OIDC_VALUES),
         Case("auth/jwt/config", _OIDC, {**_OIDC_VALUES, "provider_config": _GOOGLE}),
+    ),
+    prepare_public_ca: (
+        Case(
+            _ACME_ACCOUNT.path,
+            _ACME_ACCOUNT.body,
+            {"email_contacts": ["a@shop.test", "b@shop.test"], "trusted_ca": CA_PEM},
+        ),
+        Case(
+            "pki-external-ca/role/$name",
+            {"acme_account_name": "$name"},
+            {"allowed_domain_options": ["globs", "wildcards"], "allowed_challenge_types": ["dns-01", "http-01"]},
+            (_ACME_ACCOUNT,),
+        ),
     ),
     prepare_postgres: (
         Case("database/config/$name", _POSTGRESQL, {"username_template": "{{random 8}}"}),
@@ -166,6 +185,15 @@ LOCAL_CASES = (
         "identity/scim/client/$name",
         {"access_grant_principal": "$entity"},
         setup=(Step("identity/entity", {"name": "$name"}, {"entity": "id"}),),
+    ),
+    Case(
+        "pki-external-ca/config/dns/rfc2136/$name",
+        {"identifiers": ["a.test"], "nameserver": "127.0.0.1:1", "tsig_key_name": "acme", "tsig_secret": "czNjcmV0"},
+    ),
+    Case(
+        "pki-external-ca/config/dns/aws-route53/$name",
+        {"identifiers": ["a.test"], "access_key_id": "AKIA", "secret_access_key": "s3cret"},
+        {"hosted_zone_id": "Z1", "region": "eu-west-1"},
     ),
     Case("sys/sync/config"),
     Case("sys/quotas/namespace/$name", {"max_leases": 5}, setup=(Step("sys/namespaces/$name"),)),

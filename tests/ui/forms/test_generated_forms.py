@@ -87,7 +87,7 @@ def format_template(path):
 
 
 def find_mount(path):
-    return re.match(r"(auth/)?\w+/", path)[0]
+    return re.match(r"(auth/)?[\w-]+/", path)[0]
 
 
 @pytest.fixture(scope="module")

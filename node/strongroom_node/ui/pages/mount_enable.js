@@ -13,6 +13,7 @@ import { PRESELECTED_TYPES } from "./login.js";
 const ENGINES = {
 	"kv-v2": ["Key/value", "Static secrets, with versions and undo."],
 	pki: ["PKI", "A CA that issues X.509 certificates."],
+	"pki-external-ca": ["Public certificates", "Order and renew certificates from an ACME CA."],
 	transit: ["Transit", "Encrypt and sign data with keys that stay here."],
 	database: ["Database", "Short-lived database users, and rotated passwords."],
 	ssh: ["SSH", "Signed SSH keys and one-time passwords."],

@@ -201,7 +201,7 @@ export const PAGES = [
 	{
 		id: "certificates",
 		path: "sys/certificates",
-		when: () => catalog.searchablePKI.length > 0,
+		when: () => catalog.searchablePKI.length + catalog.publicPKI.length > 0,
 		menu: { group: "Operations", title: "Certificates", icon: "certificate" },
 		load: () => import("./certificates.js"),
 	},

@@ -22,6 +22,7 @@ const ENGINE_LISTS = {
 	gcp: ["roleset/"],
 	ldap: ["role/", "static-role/"],
 	nomad: ["role/"],
+	"pki-external-ca": ["role/"],
 	totp: ["keys/"],
 	transit: ["keys/"],
 };

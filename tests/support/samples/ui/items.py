@@ -20,6 +20,15 @@ ITEMS = {
     "kubernetes": ("roles", {"allowed_kubernetes_namespaces": "shop", "service_account_name": "deployer"}),
     "ldap": ("role", {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"}),
     "pki": ("roles", {"allowed_domains": "example.org"}),
+    "pki-external-ca": (
+        "config/dns/rfc2136",
+        {
+            "identifiers": "example.test",
+            "tsig_key_name": "acme",
+            "tsig_secret": "czNjcmV0",
+            "nameserver": "127.0.0.1:1",
+        },
+    ),
     "rabbitmq": ("roles", {"tags": "monitoring"}),
     "ssh": ("roles", {"key_type": "ca", "allow_user_certificates": True, "default_user": "deploy"}),
     "totp": ("keys", {"key": "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP", "issuer": "Example"}),

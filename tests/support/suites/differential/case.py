@@ -59,5 +59,5 @@ class Case:
     @property
     def mount(self):
         """The path of the mount to enable, or "" for a built-in one."""
-        match = re.match(r"(?!sys/|identity/|auth/token/)(auth/)?\w+", self.path)
+        match = re.match(r"(?!sys/|identity/|auth/token/)(auth/)?[\w-]+", self.path)
         return match[0] if match else ""

@@ -311,6 +311,7 @@ PATHS: Final = (
         response_fields=_RESPONSE_FIELDS,
         write_exposure=Exposure.NOTHING,
         help="Import an account that exists at the CA.",
+        ui_hidden=True,  # the UI would offer it on the page of an existing account
     ),
     Path(
         "config/acme-account/{name}/rotate-key",

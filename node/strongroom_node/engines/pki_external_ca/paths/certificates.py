@@ -1,5 +1,6 @@
 """Read and revoke certificates, and stop their renewal."""
 
+import dataclasses
 from typing import Any, Final
 
 from cryptography.hazmat.primitives import serialization
@@ -164,6 +165,9 @@ async def _stop_renewal(engine: ExternalCAEngine, request: Request) -> None:
     await tx.commit()
 
 
+_ALL_NAMES: Final = dataclasses.replace(
+    names.declare_identifiers("All names of the certificate, in any order."), required=True
+)
 _FORMAT: Final = Text(
     "pem, der, or pem_bundle to append the chain to the certificate.", default="pem", options=FORMATS, query=True
 )
@@ -185,12 +189,13 @@ PATHS: Final = (
         response_fields=_CERTIFICATE_FIELDS,
         read_exposure=Exposure.CERTIFICATE,
         help="Read the certificate and the private key of a completed order.",
+        title="Certificate of an order",
     ),
     Path(
         "role/{name}/cached",
         fields={
             **ROLE_FIELDS,
-            "identifiers": names.declare_identifiers("All names of the certificate, in any order.", query=True),
+            "identifiers": dataclasses.replace(_ALL_NAMES, query=True),
             "min_validity_duration": Duration("Time for which it must remain valid.", query=True),
             "min_validity_percentage": Int("Percentage of its lifetime that must remain.", query=True),
             "certificate_format": _FORMAT,
@@ -199,7 +204,7 @@ PATHS: Final = (
         response_fields=_CERTIFICATE_FIELDS,
         read_exposure=Exposure.CERTIFICATE,
         help="Read the newest valid certificate for a set of names, with its private key. This orders nothing.",
-        title="Current certificate",
+        title="Read the current certificate",
     ),
     Path(
         "role/{name}/order/{order_id}/revoke",
@@ -219,11 +224,12 @@ PATHS: Final = (
     ),
     Path(
         "role/{name}/stop-renewal",
-        fields={**ROLE_FIELDS, "identifiers": names.declare_identifiers("All names of the certificate, in any order.")},
+        fields={**ROLE_FIELDS, "identifiers": _ALL_NAMES},
         update=_stop_renewal,
         reaches=(Equivalent(Operation.UPDATE, "role/{name}/new-order"),),
         write_exposure=Exposure.NOTHING,
         allowed_during_takeover_hold=True,
         help="Stop renewing a certificate, which stays valid. A new order resumes the renewal.",
+        title="Stop renewing a certificate",
     ),
 )

@@ -233,6 +233,7 @@ PATHS: Final = (
         read=_read_status,
         response_fields=STATUS_FIELDS,
         help="Read the status of an order.",
+        title="Order status",
     ),
     Path(
         "role/{name}/order/{order_id}/challenge",
@@ -253,6 +254,7 @@ PATHS: Final = (
         response_fields={"marked_ready": Bool("Always true.")},
         write_exposure=Exposure.NOTHING,
         help="Report a challenge as fulfilled. The CA validates the order once all are.",
+        title="Report a challenge as fulfilled",
     ),
     Path("role/{name}/active-orders", fields=ROLE_FIELDS, list=_list_active_orders, help="List the unfinished orders."),
 )

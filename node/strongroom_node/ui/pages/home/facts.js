@@ -7,6 +7,7 @@ import { currentNamespace } from "../../router.js";
 import { loadSeals, RECOVERY_DRILL } from "../backups/recovery.js";
 import { isClustered } from "../cluster/monitor.js";
 import { DAY_MS, isRenewalDue, URGENT_DAYS } from "../pki/expiry.js";
+import { listPublicCertificates } from "../pki/public_certificates.js";
 import { isHealthShown } from "../problems/monitor.js";
 import { PROBLEMS_PATH } from "../registry.js";
 
@@ -27,17 +28,19 @@ async function loadBackups(signal) {
 	return { count: keys.length, statuses: statuses.filter(Boolean) };
 }
 
+const isDue = (certificate) =>
+	!certificate.revoked && isRenewalDue(certificate.not_before, certificate.not_after, URGENT_DAYS);
+const areProblemsShown = () => isHealthShown() && catalog.can(PROBLEMS_PATH, "read");
+
 /** Short-lived certificates that are not due yet can fill the first pages, and must not hide one that is. */
 async function findDueCertificates(mount, signal) {
 	const end = new Date(Date.now() + URGENT_DAYS * DAY_MS).toISOString().replace(/\.\d+/, "");
 	const query = { ends_before: end, unreplaced: true, limit: INVENTORY_PAGE_ROWS };
-	const isDue = ([, certificate]) =>
-		!certificate.revoked && isRenewalDue(certificate.not_before, certificate.not_after, URGENT_DAYS);
 	const entries = [];
 	let after;
 	for (let count = 0; count < INVENTORY_PAGES_MAX; count++) {
 		const inventory = await read(`${mount}inventory`, { ...query, after }, signal, PREVIEW);
-		entries.push(...Object.entries(inventory?.key_info ?? {}).filter(isDue));
+		entries.push(...Object.entries(inventory?.key_info ?? {}).filter(([, certificate]) => isDue(certificate)));
 		after = inventory?.after;
 		if (!after) break;
 	}
@@ -47,7 +50,7 @@ async function findDueCertificates(mount, signal) {
 async function loadMountCertificates(mount, signal) {
 	const { entries, hasMore } = await findDueCertificates(mount, signal);
 	// An expiring issuer is among the problems, but only operators of the root namespace see those.
-	const mayRepeatProblem = entries.length > 0 && isHealthShown() && catalog.can(PROBLEMS_PATH, "read");
+	const mayRepeatProblem = entries.length > 0 && areProblemsShown();
 	const issuers = mayRepeatProblem ? (await list(`${mount}issuers`, {}, signal, PREVIEW)).key_info : {};
 	const serials = Object.values(issuers).map((issuer) => issuer.serial_number);
 	return {
@@ -56,14 +59,23 @@ async function loadMountCertificates(mount, signal) {
 	};
 }
 
+/** An overdue automatic renewal is among the problems too. */
+async function loadPublicCertificates(mount, signal) {
+	const due = (await listPublicCertificates(mount, signal, PREVIEW)).filter(isDue);
+	return { expiring: due.filter((certificate) => !(certificate.auto_renew && areProblemsShown())), hasMore: false };
+}
+
 async function loadCertificates(signal) {
-	const paths = catalog.searchablePKI.slice(0, ITEMS_MAX);
-	const mounts = await Promise.all(paths.map((mount) => loadMountCertificates(mount, signal)));
+	const { searchablePKI, publicPKI } = catalog;
+	const mounts = await Promise.all([
+		...searchablePKI.slice(0, ITEMS_MAX).map((mount) => loadMountCertificates(mount, signal)),
+		...publicPKI.slice(0, ITEMS_MAX).map((mount) => loadPublicCertificates(mount, signal)),
+	]);
 	return {
 		expiring: mounts
 			.flatMap((mount) => mount.expiring)
 			.sort((a, b) => Date.parse(a.not_after) - Date.parse(b.not_after)),
-		isPartial: paths.length < catalog.searchablePKI.length || mounts.some((mount) => mount.hasMore),
+		isPartial: Math.max(searchablePKI.length, publicPKI.length) > ITEMS_MAX || mounts.some((mount) => mount.hasMore),
 	};
 }
 
