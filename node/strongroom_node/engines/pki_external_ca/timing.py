@@ -22,7 +22,6 @@ ORDER_TTL_SECONDS: Final = DAY_SECONDS
 SUBMISSIONS_MAX: Final = 5
 SUBMISSION_BACKOFF: Final = Backoff(10.0, 3600.0)
 """The delay before an order is submitted again, because the last outcome is unknown."""
-POLL_BACKOFF: Final = Backoff(0.5, 30.0)
 ERROR_BACKOFF: Final = Backoff(1.0, 600.0)
 """The delay after a failed request to the CA or a DNS provider that uses up no rate limit."""
 CLEANUP_BACKOFF: Final = Backoff(10.0, 6 * 3600.0)
@@ -32,6 +31,11 @@ UNUSABLE_CERTIFICATE_DELAY_SECONDS: Final = 34 * 3600.0
 FAILED_ORDER_RETENTION_SECONDS: Final = 7 * DAY_SECONDS
 EXPIRED_RETENTION_SECONDS: Final = 30 * DAY_SECONDS
 """How long an expired certificate stays, and its renewal is retried."""
+
+
+def compute_poll_delay(polls: int) -> float:
+    """Return the seconds until the next poll: 8 after a minute, 60 after an hour, and 600 polls in a whole day."""
+    return polls / 2
 
 
 def compute_renewal_time(certificate: Certificate, now: float) -> float:

@@ -11,7 +11,6 @@ import structlog
 from cryptography import x509
 from msgspec.structs import replace
 
-from strongroom_client.common.backoff import Backoff
 from strongroom_node.engines.pki_external_ca import challenges, order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed
 from strongroom_node.engines.pki_external_ca.dns.providers import DNSClients, find_provider
@@ -66,9 +65,9 @@ class OrderRun:
         try:
             await self._call_ca(role)
         except ACMEUnavailable as error:
-            await self._retry(timing.ERROR_BACKOFF, error.retry_after_seconds, reason=error.messages[0])
+            await self._retry(timing.ERROR_BACKOFF.compute_delay, error.retry_after_seconds, reason=error.messages[0])
         except DNSFailed as error:
-            await self._retry(timing.ERROR_BACKOFF, reason=error.messages[0])
+            await self._retry(timing.ERROR_BACKOFF.compute_delay, reason=error.messages[0])
         except ACMEError as error:
             await self._fail(error.messages[0])
 
@@ -124,7 +123,7 @@ class OrderRun:
         """Wait until the name servers have the TXT values. The CA tries only once, and limits failures."""
         for record in self.order.txt_records:
             if obstacle := await self._dns_clients.require(record).find_propagation_obstacle(record):
-                await self._retry(timing.POLL_BACKOFF, reason=obstacle)
+                await self._retry(timing.compute_poll_delay, reason=obstacle)
                 return
         await self._enter(Status.AWAITING_CALLER)
 
@@ -152,7 +151,7 @@ class OrderRun:
         """Poll the order until the CA has validated all names."""
         upstream_order, retry_after_seconds = await client.fetch_order(self.order.url)
         if upstream_order.status == "pending":
-            await self._retry(timing.POLL_BACKOFF, retry_after_seconds)
+            await self._retry(timing.compute_poll_delay, retry_after_seconds)
             return
         if upstream_order.status == "invalid":
             for authorization in self.order.authorizations:
@@ -173,7 +172,7 @@ class OrderRun:
         elif upstream_order.status == "ready" and not self.order.is_finalized:
             await self._finalize(client, upstream_order.finalize)
         else:
-            await self._retry(timing.POLL_BACKOFF, retry_after_seconds)
+            await self._retry(timing.compute_poll_delay, retry_after_seconds)
 
     async def _finalize(self, client: ACMEClient, url: str) -> None:
         await self._engine.system.require_active()
@@ -181,7 +180,7 @@ class OrderRun:
             _, retry_after_seconds = await client.finalize_order(url, self.order.csr)
         except ACMERejected as error:
             if error.code == "orderNotReady":  # another order of ours shares this one, and was faster
-                await self._retry(timing.POLL_BACKOFF)
+                await self._retry(timing.compute_poll_delay)
             else:
                 await self._fail(error.messages[0], is_rejection=True)
         else:
@@ -233,10 +232,12 @@ class OrderRun:
         records = (replacement if each == record else each for each in self.order.txt_records)
         await self._update(txt_records=tuple(each for each in records if each is not None))
 
-    async def _retry(self, backoff: Backoff, retry_after_seconds: float = 0.0, *, reason: str = "") -> None:
+    async def _retry(
+        self, compute_delay: Callable[[int], float], retry_after_seconds: float = 0.0, *, reason: str = ""
+    ) -> None:
         """Repeat the step later, and never before the time that the CA demands or that a submission has stored."""
         attempts = self.order.attempts + 1
-        next_work = self._now() + max(backoff.compute_delay(attempts), retry_after_seconds)
+        next_work = self._now() + max(compute_delay(attempts), retry_after_seconds)
         await self._update(attempts=attempts, last_error=reason, next_work=max(next_work, self.order.next_work))
 
     async def _fail(self, reason: str, status: Status = Status.ERROR, *, is_rejection: bool = False) -> None:

@@ -245,6 +245,7 @@ PATHS: Final = (
             "challenge_status": Text("pending, or valid if nothing remains to be done."),
             "expires": Text("When the challenge expires."),
         },
+        read_exposure=Exposure.TRANSIENT,
         help="Read a challenge that you must fulfill.",
     ),
     Path(

@@ -43,7 +43,7 @@ async def call_route53(
     root = _parse_xml(response.body)
     if root is None:
         raise _build_error(action, response.status, "", "")
-    if response.status == 200:
+    if response.status in {200, 201}:
         return root
     code = root.findtext(".//{*}Code") or root.tag.rpartition("}")[2]  # InvalidChangeBatch has its own element
     raise _build_error(action, response.status, code, root.findtext(".//{*}Message", ""))
