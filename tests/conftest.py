@@ -253,3 +253,8 @@ def pebble() -> Package:
 def knot() -> Package:
     """The program for `support.servers.public_ca.zone`."""
     return package("knot")
+
+
+@pytest.fixture
+def haproxy() -> Package:
+    return package("haproxy")

@@ -1,6 +1,6 @@
 """A `pki-external-ca` mount in an in-process node, with a fake CA and zone, on a clock that the test advances."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from support.fakes.public_ca.ca import FakeCA
 from support.fakes.public_ca.zone import ZONE, running_fake_zone
@@ -9,6 +9,7 @@ from support.harness.due_work import revoke_all_due
 from support.harness.node import running_node
 
 from strongroom_node.sdk.acme._keys import compute_dns_value
+from strongroom_node.sdk.errors import NotFound
 
 NAME = f"www.{ZONE}"
 ROLE_FIELDS = {
@@ -42,6 +43,11 @@ class ExternalCAMount:
         response = await self.node.request(operation, f"public/{path}", token, fields)
         return None if response is None else response.data
 
+    async def find(self, operation, path, token="root", /, **fields):
+        """Like `call`, but return None for a 404."""
+        with suppress(NotFound):
+            return await self.call(operation, path, token, **fields)
+
     async def configure(self, **role_fields):
         await self.call("update", "config/acme-account/main", directory_url=self.ca.directory_url)
         await self.call("update", "config/dns/rfc2136/zone", **self.zone.provider_fields)
@@ -64,7 +70,7 @@ class ExternalCAMount:
         return await self.read_status(order_id)
 
     async def read_status(self, order_id):
-        return await self.call("read", f"lookup/order/{order_id}")
+        return await self.find("read", f"lookup/order/{order_id}")
 
     async def read_cached(self, *identifiers, token="root", **fields):
         return await self.call("read", "role/web/cached", token, identifiers=list(identifiers or [NAME]), **fields)
