@@ -94,6 +94,12 @@ def test_private_ca_tutorial_runs_as_printed(tmp_path):
     assert "WARNING" not in (tmp_path / "transcript.log").read_text()
 
 
+def test_public_certificates_tutorial_runs_as_printed(tmp_path, pebble):
+    environment = build_environment("openssl", "curl", "cmp", debian="knot")
+    environment["PATH"] += os.pathsep + str(pebble.program.parent)
+    run_steps(read_steps(TUTORIALS / "public-certificates.md"), tmp_path, environment)
+
+
 def test_takeover_tutorial_runs_as_printed(tmp_path):
     run_steps(read_steps(TUTORIALS / "takeover.md"), tmp_path, build_environment("bao", "openssl", "jq"))
 
