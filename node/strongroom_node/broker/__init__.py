@@ -1,6 +1,6 @@
 """The credential broker: an HTTPS proxy that adds a key to a program's requests, so that the program never has it.
 
-    program -> listener -> caller -> interceptor -> relay -> upstream -> API
+    program -> listener -> caller -> interceptor -> relay -> pool -> API
                                          |
                                      server_api -> the server: the decision, and the key
 

@@ -5,12 +5,10 @@ import os
 import socket
 import ssl
 from contextlib import ExitStack
-from functools import cached_property
 from urllib.parse import SplitResult, urlsplit
 
 import h11
 
-from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.errors import SettingsInvalid
 from strongroom_client.settings import Settings
 from strongroom_client.transports.endpoint import build_basic_auth, find_proxy
@@ -18,20 +16,6 @@ from strongroom_node.broker import limits
 from strongroom_node.broker.errors import Cause, RelayFailed
 from strongroom_node.broker.streams import READ_BYTES, HTTPConnection, Stream, TCPStream, TLSStream
 from strongroom_node.broker.targets import Authority
-
-
-class Dialer:
-    """Connects to upstreams."""
-
-    @cached_property
-    def _context(self) -> ssl.SSLContext:
-        context = create_client_context(Verification.FULL, has_own_cas=False)
-        context.set_alpn_protocols(["http/1.1"])
-        return context
-
-    async def connect_verified(self, authority: Authority) -> Stream:
-        """Connect with TLS, and verify the certificate and its name. Raises RelayFailed."""
-        return await connect(authority, self._context)
 
 
 async def connect(authority: Authority, context: ssl.SSLContext | None = None) -> Stream:

@@ -1,7 +1,6 @@
 """Decrypt a tunnel to a listed host, and take each of its requests through the broker's checks, in order."""
 
 from collections.abc import Sequence
-from contextlib import closing
 
 import h11
 
@@ -10,11 +9,11 @@ from strongroom_node.broker import server_api
 from strongroom_node.broker.caller import Caller
 from strongroom_node.broker.certificates import CertificateAuthority
 from strongroom_node.broker.config import Service
-from strongroom_node.broker.dialer import Dialer
 from strongroom_node.broker.errors import Cause, RelayFailed
 from strongroom_node.broker.headers import Credential, check_request, is_relayable_method
 from strongroom_node.broker.manifest import Manifest
-from strongroom_node.broker.relay import Relay
+from strongroom_node.broker.pool import UpstreamPool, UpstreamRoute
+from strongroom_node.broker.relay import relay_request
 from strongroom_node.broker.targets import Authority, PathPattern, parse_path, select_pattern
 
 
@@ -30,7 +29,7 @@ class Interceptor:
         self._ca = CertificateAuthority({authority.host for authority in self._services}, ca_key_file)
         for authority in self._services:
             self._ca.load_server_context(authority.host)  # report a missing temporary directory at the start
-        self._dialer = Dialer()
+        self._pool = UpstreamPool()
         placeholder_names = frozenset(name for service in services for name in service.placeholder_names)
         self.manifest = Manifest(self._ca.pem, frozenset(self._services), placeholder_names)
 
@@ -41,15 +40,18 @@ class Interceptor:
         """
         context = self._ca.load_server_context(authority.host)
         await caller.start_tls(await caller.accept_tunnel(), context)
-        with closing(Relay(caller, authority, self._dialer)) as relay:
-            while True:
-                request = await caller.receive_request()
-                credential = await self._authorize(caller, request, authority, token)
-                await relay.forward(request, credential)
-                caller.finish_request()
-                if not caller.http.is_reusable:
-                    return
-                caller.http.protocol.start_next_cycle()
+        while True:
+            request = await caller.receive_request()
+            credential = await self._authorize(caller, request, authority, token)
+            await relay_request(caller, request, UpstreamRoute(authority, credential, token), self._pool)
+            caller.finish_request()
+            if not caller.http.is_reusable:
+                return
+            caller.http.protocol.start_next_cycle()
+
+    def close(self) -> None:
+        """Close the idle connections to upstreams."""
+        self._pool.close()
 
     async def _authorize(
         self, caller: Caller, request: h11.Request, authority: Authority, token: str | None

@@ -10,9 +10,11 @@ KEY_BYTES_MAX: Final = 8 * 1024
 """The longest header that nginx and Apache accept. It also bounds the work of masking each chunk."""
 
 CONNECTIONS_MAX: Final = 384
-"""Connections whose caller is authorized. Each needs two files, which keeps the total below the usual 1,024."""
-PENDING_CONNECTIONS_MAX: Final = 192
+"""Connections whose caller is authorized. Each needs two files, and all limits together fewer than the usual 1,024."""
+PENDING_CONNECTIONS_MAX: Final = 128
 """Connections whose caller is not yet authorized. They are counted apart, so that they displace no other."""
+IDLE_UPSTREAMS_MAX: Final = 64
+"""Connections to upstreams that wait for another request; enough for four concurrent runs of npm."""
 SERVER_CONNECTIONS_MAX: Final = 16
 """A shared broker's concurrent requests to the server; as many as the client keeps open."""
 
@@ -28,5 +30,7 @@ STALL_TIMEOUT_SECONDS: Final = 900.0
 """For a request or a tunnel in which no byte moves. The clients of language models wait ten minutes for a response."""
 UPSTREAM_IDLE_SECONDS_MAX: Final = 30.0
 """How long an upstream connection is reused. A NAT gateway may drop an older one without telling either side."""
+UNREPEATABLE_IDLE_SECONDS_MAX: Final = 1.0
+"""The same for a request that cannot be repeated. Gunicorn closes an idle connection after two seconds."""
 LINGER_SECONDS: Final = 2.0
 """How long input is discarded before a close, which would otherwise reset the connection and destroy the response."""

@@ -43,6 +43,7 @@ async def open_broker(
 
     `session` reads a file's secrets, and a URL gets `token`. `find_effect` tells how a variable controls a program.
     """
+    cleanup = AsyncExitStack()
     serve_tunnel: _TunnelServer
     if "://" in source:
         remote = RemoteBroker(source, session.settings, token)
@@ -50,6 +51,7 @@ async def open_broker(
         serve_tunnel = remote.serve_tunnel
     else:
         interceptor = await _create_interceptor(_load_services(Path(source)), session)
+        cleanup.callback(interceptor.close)
         manifest = interceptor.manifest
         serve_tunnel = interceptor.serve_tunnel
     for name in sorted(manifest.placeholder_names):
@@ -62,7 +64,7 @@ async def open_broker(
 
     password = secrets.token_hex(16)
     listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
-    async with AsyncExitStack() as cleanup:
+    async with cleanup:
         bundle_path = _write_bundle(manifest.ca_pem, cleanup)
         listening_socket = cleanup.enter_context(bind_socket(Authority("127.0.0.1", 0)))
         await cleanup.enter_async_context(listener.serve(listening_socket))

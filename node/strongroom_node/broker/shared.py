@@ -53,7 +53,8 @@ class SharedBroker:
             await asyncio.Event().wait()
 
     def close(self) -> None:
-        """Close the socket, also if `run` never started."""
+        """Close the sockets, also if `run` never started."""
+        self._interceptor.close()
         self._socket.close()
 
     async def _serve_caller(self, caller: Caller) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.broker.bench import KEY, encode_basic
 
-from strongroom_node.broker import limits, relay
+from strongroom_node.broker import interceptor, limits
 from strongroom_node.broker.errors import Cause
 
 MANUAL = Path(__file__).parents[3] / "docs/operations/broker.md"
@@ -91,7 +91,7 @@ async def test_internal_error_gets_500_and_a_warning_without_its_message(bench, 
     async def fail(*_):
         raise ValueError(KEY)
 
-    monkeypatch.setattr(relay.Relay, "forward", fail)
+    monkeypatch.setattr(interceptor, "relay_request", fail)
     reply = await local.request("GET /")
     assert reply.error == (500, "internal_error")
     assert KEY.encode() not in reply.raw

@@ -4,7 +4,7 @@ import asyncio
 
 import h11
 import pytest
-from support.broker.bench import KEY
+from support.broker.bench import KEY, OTHER_HOST
 from support.broker.fakes import CHUNKED_HEAD, build_chunk, build_response
 from support.harness.polling import wait_until
 
@@ -12,6 +12,11 @@ from strongroom_node.broker import limits, streams
 
 ALL_MODES = pytest.mark.parametrize("mode", ["local", "shared", "remote"])
 MEBIBYTE = bytes(1 << 20)
+
+
+@pytest.fixture(autouse=True)
+def _reuse_connections_on_a_slow_machine(monkeypatch):
+    monkeypatch.setattr(limits, "UNREPEATABLE_IDLE_SECONDS_MAX", limits.UPSTREAM_IDLE_SECONDS_MAX)
 
 
 def respond_and_close(data, *, is_orderly=False):
@@ -184,6 +189,14 @@ async def test_response_that_precedes_the_body_is_relayed_and_ends_the_tunnel(be
     assert (reply.body, reply.headers["connection"], await tunnel.read()) == (b"too large", "close", b"")
 
 
+@pytest.mark.parametrize("response", [b"", build_response(status="413 No")])
+async def test_upstream_that_closes_during_an_upload_causes_its_response_or_502(bench, local, response):
+    bench.api.responds_early = True
+    bench.api.response = respond_and_close(response)
+    reply = await local.request("PUT /", f"Content-Length: {4 * len(MEBIBYTE)}", body=4 * MEBIBYTE)
+    assert reply.error in {(502, "upstream_closed"), (413 if response else 0, "")}  # a reset can destroy a response
+
+
 async def test_rejection_reaches_a_caller_that_is_still_sending(local):
     tunnel = await local.open_tunnel()
     reply = await tunnel.request("PUT /..", f"Content-Length: {len(MEBIBYTE)}", body=MEBIBYTE)
@@ -201,7 +214,23 @@ async def test_upstream_connection_is_reused_only_with_the_same_key(bench):
     tunnel = await (await bench.start_local(bench.service("/shop/*"))).open_tunnel()
     for path in ("/shop/a", "/shop/b", "/other", "/other", "/shop/c"):
         await tunnel.request(f"POST {path}", "Content-Length: 1", body=b"a")
-    assert list_connections(bench) == [1, 1, 2, 2, 3]
+    assert list_connections(bench) == [1, 1, 2, 2, 1]
+
+
+async def test_upstream_connection_outlives_its_tunnel_but_serves_no_other_caller_or_host(bench):
+    other = f"{OTHER_HOST}:{bench.api.port}"
+    broker = await bench.start_shared(bench.service(), bench.service(name="other", authority=other))
+    for token in (bench.caller_token, bench.caller_token, "root"):
+        await broker.request("GET /", password=token)
+    await (await broker.open_tunnel(other)).request("GET /")
+    assert list_connections(bench) == [1, 1, 2, 3]
+
+
+@pytest.mark.parametrize(("limit", "value"), [("IDLE_UPSTREAMS_MAX", 0), ("UPSTREAM_IDLE_SECONDS_MAX", 0.01)])
+async def test_idle_upstream_connections_are_limited_in_number_and_time(bench, local, monkeypatch, limit, value):
+    monkeypatch.setattr(limits, limit, value)
+    await local.request("GET /")
+    await wait_until(lambda: not bench.api.connections, 5)
 
 
 @pytest.mark.parametrize("reason", ["closed", "announced", "excess", "late", "old", "body"])
@@ -221,7 +250,7 @@ async def test_doubtful_upstream_connection_is_replaced(bench, local, monkeypatc
     elif reason == "late":
         writers[0].write(build_response(b"stale"))
     elif reason == "old":
-        monkeypatch.setattr(limits, "UPSTREAM_IDLE_SECONDS_MAX", -1)
+        monkeypatch.setattr(limits, "UNREPEATABLE_IDLE_SECONDS_MAX", -1)
     assert (await tunnel.request("POST /")).body == b"ok"
     assert list_connections(bench) == [1, 2]
 

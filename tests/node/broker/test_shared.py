@@ -1,5 +1,6 @@
 """The broker of `strongroom proxy`: its CA, its log, and what it does not serve."""
 
+import json
 import ssl
 from datetime import timedelta
 
@@ -38,6 +39,30 @@ async def test_anything_but_an_explicit_permission_is_a_denial(bench, data):
     server.response = build_response(f'{{"data": {data}}}'.encode())
     bench.address = f"http://127.0.0.1:{server.port}"
     assert (await (await bench.start_shared()).request("GET /")).error == (403, "permission_denied")
+
+
+@pytest.mark.parametrize("path", ["sys/explain", "secret/data/api"])
+async def test_error_of_the_server_is_an_outage_and_no_denial(bench, monkeypatch, path):
+    async def respond(request, writer):
+        data = {"allowed": True, "reason": "granted", "path": "secret/", "type": "kv", "options": {"version": "2"}}
+        status = "500 Failed" if request.target == f"/v1/{path}" else "200 OK"
+        writer.write(build_response(json.dumps({"data": data}).encode(), status=status))
+
+    monkeypatch.setattr(server_api, "RETRIES", 0)
+    server = await bench.stack.enter_async_context(FakeAPI(None))
+    server.response = respond
+    bench.address = f"http://127.0.0.1:{server.port}"
+    assert (await (await bench.start_shared()).request("GET /")).error == (503, "server_unavailable")
+    assert server.requests[-1].target == f"/v1/{path}"
+
+
+async def test_response_that_fails_after_its_start_is_logged_with_its_cause(bench, shared):
+    bench.api.response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\ninvalid\r\n"
+    tunnel = await shared.open_tunnel()
+    tunnel.send("GET /")
+    await tunnel.read_until(b"\r\n\r\n")
+    assert await tunnel.read() == b""
+    assert "error=response_invalid" in bench.log.getvalue()
 
 
 async def test_secret_that_the_broker_cannot_read_is_named_only_in_its_log(bench):

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import gc
 import io
 import json
 import socket
@@ -275,6 +276,8 @@ async def running_bench(directory: Path, monkeypatch):
     for name in ("https_proxy", "http_proxy", "no_proxy"):
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.upper(), raising=False)
+    loop_errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: loop_errors.append(context))
     async with AsyncExitStack() as stack:
         bench = BrokerBench(directory, stack)
         monkeypatch.setenv("SSL_CERT_FILE", str(bench.ca_file))
@@ -284,3 +287,5 @@ async def running_bench(directory: Path, monkeypatch):
     output = bench.log.getvalue() + "".join(bench.notes)
     assert not any(secret in output for secret in ("MARKED", bench.reader_token, bench.caller_token))
     assert "internal error" not in output
+    gc.collect(0)  # a failed task is reported only when it is collected
+    assert not loop_errors
