@@ -36,7 +36,7 @@ class RequestRecord:
 class Caller:
     """The broker's side of one connection. Its methods raise OSError if the program has left, or RelayFailed.
 
-    `on_authorized` moves the connection from one limit to the other, and may raise RelayFailed.
+    `on_authorized` counts the connection as authorized, and raises RelayFailed at the limit.
     """
 
     def __init__(

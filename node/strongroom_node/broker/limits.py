@@ -11,8 +11,8 @@ KEY_BYTES_MAX: Final = 8 * 1024
 
 CONNECTIONS_MAX: Final = 384
 """Connections whose caller is authorized. Each needs two files, and all limits together fewer than the usual 1,024."""
-PENDING_CONNECTIONS_MAX: Final = 128
-"""Connections whose caller is not yet authorized. They are counted apart, so that they displace no other."""
+ALL_CONNECTIONS_MAX: Final = 512
+"""Also those whose caller is not yet authorized. They get the remainder, and displace only each other."""
 IDLE_UPSTREAMS_MAX: Final = 64
 """Connections to upstreams that wait for another request; enough for four concurrent runs of npm."""
 SERVER_CONNECTIONS_MAX: Final = 16

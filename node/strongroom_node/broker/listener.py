@@ -74,7 +74,7 @@ class Listener:
         self._pending[caller] = task
         if self._is_closed:
             task.cancel()
-        elif len(self._pending) > limits.PENDING_CONNECTIONS_MAX:
+        elif len(self._pending) + len(self._authorized) > limits.ALL_CONNECTIONS_MAX:
             self._evict_pending()
 
     def _evict_pending(self) -> None:

@@ -1,5 +1,6 @@
 """The limits on connections, heads and time."""
 
+import asyncio
 import re
 from pathlib import Path
 
@@ -25,9 +26,17 @@ async def test_connection_above_the_limit_gets_503_until_another_closes(shared, 
     pytest.fail("the closed connection still counts")
 
 
+@pytest.mark.integration
+async def test_burst_of_new_connections_below_the_limit_is_served(shared, monkeypatch):
+    monkeypatch.setattr(limits, "SERVER_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr(limits, "HEAD_TIMEOUT_SECONDS", 60)
+    replies = await asyncio.gather(*(shared.request("GET /") for _ in range(limits.CONNECTIONS_MAX // 2)))
+    assert {reply.status for reply in replies} == {200}
+
+
 @pytest.mark.guarantee(label="G68")
 async def test_callers_without_a_token_displace_only_their_own_addresses_connections(shared, monkeypatch):
-    monkeypatch.setattr(limits, "PENDING_CONNECTIONS_MAX", 3)
+    monkeypatch.setattr(limits, "ALL_CONNECTIONS_MAX", 4)
     authorized = await shared.open_tunnel()
     await authorized.request("GET /")
     bystander = await shared.open_tunnel()
