@@ -1,6 +1,7 @@
 """An order's way to its certificate, also when the CA or the name servers fail."""
 
 import asyncio
+import inspect
 import json
 
 import dns.rcode
@@ -13,11 +14,11 @@ from support.fakes.public_ca.zone import ZONE
 from support.fakes.scripted_http import DISCONNECT, respond
 from support.harness.hold import activate, try_everything_on_hold
 
-from strongroom_node.engines.pki_external_ca import workflow
+from strongroom_node.engines.pki_external_ca import order_store, workflow
 from strongroom_node.engines.pki_external_ca.dns.rfc2136 import SILENT_SERVER_GRACE_SECONDS
 from strongroom_node.engines.pki_external_ca.records import ORDERS
 from strongroom_node.sdk.acme._keys import generate_key
-from strongroom_node.sdk.errors import BadRequest, ClusterOnHold
+from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, UpstreamFailed
 
 RECORD = f"_acme-challenge.{NAME}"
 STEPS = ["directory", "new-order", "order", "authorization", "challenge", "finalize", "certificate"]
@@ -25,6 +26,10 @@ STEPS = ["directory", "new-order", "order", "authorization", "challenge", "final
 
 def lose_response(_response):
     return DISCONNECT
+
+
+async def reject_change():
+    raise ClusterOnHold
 
 
 def edit_response(**changes):
@@ -308,19 +313,74 @@ async def test_cluster_on_hold_contacts_neither_the_ca_nor_dns(mount):
     assert len(mount.ca.certificates) == 2
 
 
-@pytest.mark.parametrize("calls_allowed", [0, 3, 7, 100])
-async def test_node_that_is_no_longer_active_changes_nothing(mount, monkeypatch, calls_allowed):
-    """Every change of the CA or the zone directly follows a confirmation."""
+async def test_each_external_change_follows_its_own_confirmation_of_the_active_node(mount, monkeypatch):
+    """Each place that confirms is rejected once. The primary loses a value, so that it is written again."""
+
+    def count_changes():
+        return len(mount.zone.updates) + sum(map(mount.ca.requests.count, ("new-order", "challenge", "finalize")))
 
     async def require_active():
-        changes = len(mount.zone.updates) + sum(map(mount.ca.requests.count, ("new-order", "challenge", "finalize")))
-        change_counts.append(changes)
-        if len(change_counts) > calls_allowed:
+        line = inspect.currentframe().f_back.f_lineno
+        confirmations.append((count_changes(), line in lines))
+        if line not in lines:
+            lines.add(line)
             raise ClusterOnHold
 
-    change_counts = []
+    lines, confirmations = set(), []
     monkeypatch.setattr(mount.engine.system, "require_active", require_active)
-    await mount.order(NAME, ZONE)
-    await asyncio.gather(require_active(), return_exceptions=True)
-    assert all(after - before <= 1 for before, after in zip([0, *change_counts], change_counts, strict=False))
-    assert len(set(change_counts[calls_allowed:])) <= 1
+    mount.zone.secondary_values = {}
+    status = await mount.order(NAME, ZONE, seconds=140)
+    mount.zone.values.clear()
+    mount.zone.secondary_values = mount.zone.values
+    assert (await rerun(mount, status, 600))["order_status"] == "completed"
+    counts = [count for count, _ in confirmations] + [count_changes()]
+    assert all(
+        after - before <= is_allowed for (before, is_allowed), after in zip(confirmations, counts[1:], strict=True)
+    )
+    assert len(lines) == 6
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "fields"),
+    [
+        ("update", "config/acme-account/new", {}),
+        ("update", "config/acme-account/unused", {"email_contacts": "new@example.test"}),
+        ("update", "config/acme-account/unused/rotate-key", {}),
+        ("delete", "config/acme-account/unused", {}),
+        ("update", "role/web/order/{order_id}/revoke", {}),
+    ],
+)
+async def test_former_active_node_changes_nothing_at_the_ca(mount, monkeypatch, operation, path, fields):
+    await mount.call("update", "config/acme-account/unused", directory_url=mount.ca.directory_url)
+    path = path.format(**await mount.order())
+    mount.ca.requests.clear()
+    monkeypatch.setattr(mount.engine.system, "require_active", reject_change)
+    with pytest.raises(ClusterOnHold):
+        await mount.call(operation, path, directory_url=mount.ca.directory_url, **fields)
+    assert mount.ca.requests == []
+
+
+async def test_values_that_a_disabled_mount_cannot_remove_are_named(mount, monkeypatch):
+    mount.zone.secondary_values = {}
+    await mount.order()
+    with monkeypatch.context() as patch:
+        patch.setattr(mount.engine.system, "require_active", reject_change)
+        with pytest.raises(ClusterOnHold):
+            await workflow.remove_all_txt_records(mount.engine)
+    await mount.call("delete", "config/dns/rfc2136/zone")
+    with pytest.raises(UpstreamFailed, match=f"these TXT records remain: {RECORD}"):
+        await workflow.remove_all_txt_records(mount.engine)
+
+
+async def test_order_that_is_deleted_during_its_cleanup_stays_deleted(mount, monkeypatch):
+    def delete_order(*_):
+        if mount.ca.certificates:
+            with mount.engine.view.transaction() as tx:
+                order_store.delete_order(mount.engine, tx, *ORDERS.all(tx).values())
+
+    mount.zone.on_update = delete_order
+    monkeypatch.setattr(mount.engine.system, "schedule", lambda *_: None)  # only this test runs the task
+    order_id = (await mount.call("update", "role/web/new-order", identifiers=NAME))["order_id"]
+    for _ in range(2):
+        assert await workflow.advance_order(mount.engine, order_id) is None
+    assert ORDERS.names(mount.engine.view) == []

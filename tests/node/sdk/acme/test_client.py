@@ -4,6 +4,7 @@ import asyncio
 import json
 
 import pytest
+from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from support.fakes.public_ca.ca import FakeCA, build_problem
 from support.fakes.scripted_http import DISCONNECT, respond
@@ -17,8 +18,8 @@ from support.servers.public_ca.pebble import EAB_KEY_ID, EAB_MAC_KEY, Pebble
 from strongroom_node.sdk.acme import _keys as keys
 from strongroom_node.sdk.acme._client import NONCE_ATTEMPTS_MAX, ACMEClient, check_directory_url
 from strongroom_node.sdk.acme._errors import DETAIL_CHARACTERS_MAX, ACMEError, ACMERejected, ACMEUnavailable
-from strongroom_node.sdk.acme._resources import CHAIN_LENGTH_MAX, CertificateMismatch, parse_chain
-from strongroom_node.sdk.crypto.certificates import encode_der
+from strongroom_node.sdk.acme._resources import CHAIN_LENGTH_MAX, CertificateMismatch, list_dns_names, parse_chain
+from strongroom_node.sdk.crypto.certificates import encode_der, encode_pem
 from strongroom_node.sdk.web import create_tls_context
 
 NAME = "www.example.test"
@@ -172,6 +173,19 @@ def test_only_one_supported_account_key_is_parsed():
     for text in ("", pem + pem, pem.replace("MIG", "AAA"), *unsupported_pems):
         with pytest.raises(ValueError, match="key"):
             keys.parse_key(text)
+
+
+def test_account_key_with_inconsistent_numbers_is_rejected():
+    key = keys.generate_key("rsa-2048")
+    der = keys.encode_key(key)
+    with pytest.raises(ValueError, match="inconsistent"):
+        keys.parse_key(encode_pem("PRIVATE KEY", der[:-1] + bytes([der[-1] ^ 1])))
+
+
+def test_name_that_does_not_fit_the_common_name_is_only_a_san():
+    name = "a" * 60 + ".example.test"
+    csr = x509.load_der_x509_csr(keys.build_csr(keys.generate_key("ec-256"), [name], has_common_name=True))
+    assert (list(csr.subject), list_dns_names(csr)) == ([], [name])
 
 
 def test_binding_accepts_both_alphabets_and_needs_both_values():

@@ -17,7 +17,6 @@ from support.harness.clusters.workers import write_workers_only_command
 from support.harness.manual import PROJECT
 from support.harness.polling import wait_for
 from support.samples.certificates import SERVER, SampleCA
-from support.servers.debian import package
 from support.servers.public_ca.pebble import EAB_KEY_ID, EAB_MAC_KEY, Pebble
 from support.servers.public_ca.zone import running_zone
 from support.servers.server import BINARY, clean_environment, free_port, stop
@@ -37,12 +36,6 @@ OTHER_NAME = "other.example.test"
 def zone(knot, tmp_path):
     with running_zone(knot, tmp_path):
         yield
-
-
-@pytest.fixture
-def haproxy():
-    """The name of this fixture makes the outer test run download the program."""
-    return package("haproxy")
 
 
 class Node:

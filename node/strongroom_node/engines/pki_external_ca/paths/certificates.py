@@ -88,7 +88,7 @@ def _build_response(order: Order, certificate: Certificate, output_format: str) 
 async def _fetch_certificate(engine: ExternalCAEngine, request: Request) -> Response:
     output_format = _read_format(request)
     order = require_own_order(engine, request)
-    if order.status is not Status.COMPLETED or order.certificate is None:
+    if order.certificate is None or order.status is Status.REVOKED:
         reason = f": {order.last_error}" if order.last_error else ""
         raise BadRequest(f"the order has no usable certificate in the status {order.status.value}{reason}")
     return _build_response(order, order.certificate, output_format)

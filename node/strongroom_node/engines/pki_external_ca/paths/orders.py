@@ -156,11 +156,11 @@ async def _read_challenge(engine: ExternalCAEngine, request: Request) -> Respons
 
 
 async def _mark_fulfilled(engine: ExternalCAEngine, request: Request) -> Response:
-    order_id = require_own_order(engine, request).id
+    order = require_own_order(engine, request)
     challenge_type = request.get("challenge_type", "")
     with engine.view.transaction() as tx:
-        order = ORDERS.get(tx, order_id)
-        if order is None or (order.status.is_final and order.certificate is None):
+        order = ORDERS.get(tx, order.id) or order
+        if order.status in {Status.ERROR, Status.EXPIRED}:
             raise BadRequest("the order has failed: see last_error in its status")
         authorization = _find_authorization(order, request)
         if authorization.identifier in challenges.list_unfulfilled(order):
@@ -172,7 +172,7 @@ async def _mark_fulfilled(engine: ExternalCAEngine, request: Request) -> Respons
             chosen_type = challenges.get_chosen_type(order, authorization)
             raise BadRequest(f"{authorization.identifier} is already being fulfilled with {chosen_type}")
     await tx.commit()
-    data = {"order_id": order_id, "identifier": authorization.identifier, "challenge_type": challenge_type}
+    data = {"order_id": order.id, "identifier": authorization.identifier, "challenge_type": challenge_type}
     return Response(data={**data, "marked_ready": True})
 
 

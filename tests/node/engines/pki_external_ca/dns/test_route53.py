@@ -55,6 +55,9 @@ async def test_failure_is_reported_in_the_order(mount, route53):
     assert "invalid ID" in (await mount.order())["last_error"]
     await mount.call("update", PATH, hosted_zone_id="/hostedzone/ZMISSING", secret_access_key="s")
     assert "NoSuchHostedZone" in (await mount.order())["last_error"]
+    route53.change_id = "<"
+    await mount.call("update", PATH, hosted_zone_id="ZPUBLIC", secret_access_key="s")
+    assert "responded to ChangeResourceRecordSets with status 200" in (await mount.order(f"a.{ZONE}"))["last_error"]
     await route53.close()
     assert "AWS is unreachable" in (await mount.order())["last_error"]
 

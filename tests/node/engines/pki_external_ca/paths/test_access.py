@@ -109,7 +109,7 @@ def break_signature(pem):
         ({"identifiers": [NAME, "other.test"]}, "other.test is not allowed"),
         ({"csr": build_csr("other.test", NAME)}, "other.test is not allowed"),
         ({"csr": build_csr(NAME, NAME, "other.test")}, "other.test is not allowed"),
-        ({"csr": build_csr(NAME, x509.RFC822Name(f"a@{ZONE}"))}, "not a DNS name"),
+        ({"csr": build_csr(NAME, x509.UniformResourceIdentifier(NAME))}, "a SAN that is not a DNS name"),
         ({"csr": build_csr("")}, "1 to 100 DNS names"),
         ({"csr": build_csr("", *(f"h{number}.{ZONE}" for number in range(101)))}, "1 to 100 DNS names"),
         ({"csr": break_signature(build_csr(NAME))}, "signature"),
@@ -124,9 +124,10 @@ async def test_order_with_a_forbidden_or_invalid_part_is_rejected(mount, fields,
         await mount.call("update", "role/web/new-order", **fields)
 
 
-@pytest.mark.integration
 def test_csr_whose_exponent_is_slow_to_verify_is_rejected():
-    numbers = generate_key("rsa-2048").private_numbers()
+    key = generate_key("rsa-2048")
+    assert names.parse_csr(build_csr(NAME, key=key))[1] == (NAME,)
+    numbers = key.private_numbers()
     p, q, exponent = numbers.p, numbers.q, 2**61 - 1
     d = pow(exponent, -1, (p - 1) * (q - 1))
     public_numbers = rsa.RSAPublicNumbers(exponent, p * q)
@@ -150,6 +151,8 @@ async def test_order_is_found_only_under_its_own_role(mount, operation, action):
     for role in ("other", "missing"):
         with pytest.raises(NotFound):
             await mount.call(operation, f"role/{role}/order/{order_id}/{action}", **CHALLENGE)
+    with pytest.raises(NotFound):
+        await mount.call(operation, f"role/web/order/missing/{action}", **CHALLENGE)
     with pytest.raises(NotFound):
         await mount.call("read", "role/other/cached", identifiers=f"ann.{ZONE}")
     assert await mount.call(operation, f"role/web/order/{order_id}/{action}", **CHALLENGE)
