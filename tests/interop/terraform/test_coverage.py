@@ -31,7 +31,6 @@ EXCLUSIONS = {
             "keymgmt_*",
             "kmip_*",
             "os_secret_*",
-            "pki_external_ca_*",
             "saml_*",
             "scep_*",
             "spiffe_*",
@@ -63,7 +62,8 @@ PATTERNS = [pattern if "." in pattern else f"*.{pattern}" for patterns in EXCLUS
 
 
 def list_tested():
-    text = "".join(path.read_text() for path in Path(__file__).with_name("configurations").glob("*.tf"))
+    directories = map(Path(__file__).with_name, ("configurations", "external_ca"))
+    text = "".join(path.read_text() for directory in directories for path in directory.glob("*.tf"))
     return {f"{kind}.{name}" for kind, name in re.findall(r'^(\w+) "vault_(\w+)"', text, re.MULTILINE)}
 
 

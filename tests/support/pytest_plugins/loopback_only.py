@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 import pytest
+from support.servers.conda import install_environment
 from support.servers.debian import PROGRAMS, fetch
 from support.servers.network_namespace import build_loopback_only_prefix
 
@@ -33,6 +34,8 @@ def _run_in_namespace(item: pytest.Item) -> None:
         pytest.skip("needs root, unshare and ip")
     for name in PROGRAMS.keys() & item.fixturenames:
         fetch(name)
+    if "initialized_terraform" in item.fixturenames:
+        install_environment("vault")
     cache = item.config.cache.mkdir("loopback_only")  # keeps this run's failures apart from those of the outer one
     options = ["-m", "interop or not interop", "--verbosity=0", "-rs", "-o", f"cache_dir={cache}"]
     result = subprocess.run(
