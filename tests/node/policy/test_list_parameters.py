@@ -46,7 +46,7 @@ def declarations():
             await mount_everything(node)
             for url, path in list_paths(node):
                 mount = re.match("(auth/)?[^/]+", url)[0]
-                package = PACKAGES.get(mount, mount if "/" in mount else f"engines/{mount}")
+                package = PACKAGES.get(mount, mount if "/" in mount else f"engines/{mount}").replace("-", "_")
                 for name in path.fields.keys() - path.captures if path.needs_policy else ():
                     fields[f"{package}:{name}"].append(path.fields[name])
         return dict(fields)
