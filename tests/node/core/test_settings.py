@@ -13,7 +13,7 @@ async def test_concurrent_header_writes_are_both_stored(node):
     )
     assert (await node.request("list", "sys/config/ui/headers")).data["keys"] == ["X-One", "X-Two"]
     headers = (await node.request("read", "sys/config/auditing/request-headers")).data["headers"]
-    assert headers == {"x-one": {"hmac": True}, "x-two": {"hmac": True}}
+    assert headers == {"x-correlation-id": {"hmac": False}, "x-one": {"hmac": True}, "x-two": {"hmac": True}}
 
 
 async def test_header_names_are_case_insensitive_on_replace_and_delete(node):
