@@ -81,6 +81,8 @@ def _parse_text(fields: Mapping[str, str], name: str, default: str) -> str:
         raise KeystoreInvalid(f'"{name}" exceeds the limit of {TEXT_LENGTH_MAX} characters')
     if any(character == "\0" or "\ud800" <= character <= "\udfff" for character in text):
         raise KeystoreInvalid(f'"{name}" must be UTF-8 without a NUL character')
+    if "\n" in text or "\r" in text:  # nobody could type it
+        raise KeystoreInvalid(f'"{name}" must not contain a line break; a file may have one at its end')
     return text
 
 

@@ -128,7 +128,7 @@ def trust_certificates(context: ssl.SSLContext, ca_certificates: str) -> None:
     """Trust the CA certificates in a PEM string, whose comments may be non-ASCII. Raises ValueError."""
     try:
         context.load_verify_locations(
-            cadata=_normalize_line_endings(ca_certificates.encode("ascii", "replace")).decode()
+            cadata=_normalize_line_endings(ca_certificates.replace("\ufeff", "").encode("ascii", "replace")).decode()
         )
     except (ssl.SSLError, ValueError):
         raise ValueError("not a PEM-encoded certificate") from None

@@ -140,6 +140,8 @@ async def test_jks_alias_is_stored_in_lower_case(mount, alias, stored):
         ({"pkcs12_encoder": "legacy"}, 'invalid "pkcs12_encoder"'),
         ({"pkcs12_password": ""}, "must not be empty"),
         ({"pkcs12_password": "MARKED\0"}, "NUL"),
+        ({"pkcs12_password": "MARKED\n"}, "line break"),
+        ({"format": "jks_bundle", "jks_password": "MARKED\r"}, "line break"),
         ({"pkcs12_password": "MARKED".ljust(256)}, "limit of 255"),
         ({"format": "jks_bundle", "jks_password": "MARKED\ud800"}, "UTF-8"),
         ({"format": "jks_bundle", "jks_private_key_alias": "a\0"}, "NUL"),
