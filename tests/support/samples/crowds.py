@@ -130,7 +130,7 @@ async def fill_public_certificates(node, count):
         order = external_ca.Order(id=random_uuid(), csr=b"", status=external_ca.Status.COMPLETED, **owner, **times)
         records[f"order/{order.id}"] = order
         records[f"series/{order.series_key}"] = external_ca.Series(
-            order_ids=(order.id,), serial_number=f"{number:x}", renew_at=validity["not_after"], **owner, **validity
+            order_ids=(order.id,), serial_number=f"{number:x}", **owner, **validity
         )
     await put_all(view, [(key, msgspec.msgpack.encode(record)) for key, record in records.items()])
 
@@ -410,6 +410,6 @@ CROWDS = {
     "acme-bindings": Crowd(
         repeat("pki/acme/new-eab", {}, *PKI, ("pki/config/cluster", {"path": "https://localhost/v1/pki"}))
     ),
-    "public-certificates": Crowd(fill_public_certificates, unpaced=("lookup/certs",)),
+    "public-certificates": Crowd(fill_public_certificates),
     "aws-instances": Crowd(fill_instances, list_each("auth/aws/identity-accesslist")),
 }

@@ -17,7 +17,7 @@ ENGINE = EngineType(
     summary="Orders and renews certificates from a public CA.",
     create=ExternalCAEngine,
     paths=(*accounts.PATHS, *dns_providers.PATHS, *roles.PATHS, *orders.PATHS, *certificates.PATHS, *lookup.PATHS),
-    tasks=(workflow.TASK, *renewal.TASKS),
+    tasks=(*workflow.TASKS, *renewal.TASKS),
     tear_down=workflow.remove_all_txt_records,
     help="Create an account at an ACME CA, a DNS provider for its challenges, and a role that defines the allowed "
     "names. Then call `new-order`, and read the certificate from `cached`.",

@@ -6,6 +6,7 @@ from strongroom_node.engines.pki_external_ca.records import DNS_01, Authorizatio
 from strongroom_node.sdk.acme._errors import ACMEError
 from strongroom_node.sdk.acme._keys import AccountKey, compute_dns_value
 from strongroom_node.sdk.acme._resources import ACMEAuthorization
+from strongroom_node.sdk.names._hosts import HOST_CHARACTERS_MAX
 
 
 def plan_authorization(
@@ -34,13 +35,15 @@ def plan_authorization(
 
 
 def add_txt_records(records: Iterable[TXTRecord], authorizations: Iterable[Authorization]) -> tuple[TXTRecord, ...]:
-    """Add the values that providers must write. Those of an earlier submission stay, so that they are removed."""
+    """Add the values that providers must write. Those of an earlier submission stay. Raises ACMEError."""
     records_by_value = {record.value: record for record in records}
     for authorization in authorizations:
         if authorization.provider and (challenge := authorization.find_challenge(DNS_01)) is not None:
             record = TXTRecord(
                 provider=authorization.provider, identifier=authorization.identifier, value=challenge.response
             )
+            if len(record.name) > HOST_CHARACTERS_MAX:
+                raise ACMEError(f"the name of the TXT record for {record.identifier} would be too long for DNS")
             records_by_value.setdefault(record.value, record)
     return tuple(records_by_value.values())
 

@@ -18,6 +18,7 @@ from strongroom_node.engines.pki_external_ca.records import (
     StagedKey,
 )
 from strongroom_node.sdk.acme._client import ACMEClient
+from strongroom_node.sdk.acme._errors import ACMERejected
 from strongroom_node.sdk.acme._keys import AccountKey, decode_key, get_key_type
 from strongroom_node.sdk.engine import MountContext
 from strongroom_node.sdk.errors import BadRequest
@@ -115,14 +116,23 @@ class ExternalCAEngine(WebEngine):
         client = await self.system.run_blocking(
             self.create_client, account.directory_url, account.trusted_ca, staged.key
         )
-        if await client.find_account() is not None:
+        try:
+            is_accepted = await client.find_account() is not None
+        except ACMERejected as error:  # Let's Encrypt rejects a key of an unsupported type before it looks it up
+            if not error.code:
+                raise
+            is_accepted = False
+        if is_accepted:
             await self.adopt_key(name, staged.key)
         elif self.system.now() >= staged.created + STAGED_KEY_TTL_SECONDS:
             await self.stage_key(name, None)
 
     async def stage_key(self, name: str, staged: StagedKey | None) -> None:
-        """Store or delete an account's staged key."""
+        """Store or delete an account's staged key, and delete those of abandoned attempts to create an account."""
         with self.view.transaction() as tx:
+            for other_name, other in STAGED_KEYS.all(tx).items():
+                if self.system.now() >= other.created + STAGED_KEY_TTL_SECONDS and not ACCOUNTS.get(tx, other_name):
+                    STAGED_KEYS.put(tx, other_name, other, None)
             STAGED_KEYS.put(tx, name, None, staged)
         await tx.commit()
 

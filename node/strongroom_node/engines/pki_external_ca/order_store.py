@@ -3,11 +3,13 @@
 from collections.abc import Sequence
 from typing import Final
 
+import structlog
 from msgspec.structs import replace
 
 from strongroom_node.engines.pki_external_ca import timing
-from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
+from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine
 from strongroom_node.engines.pki_external_ca.records import (
+    NAME_DELAYS,
     OPEN_INDEX,
     ORDERS,
     SERIAL_INDEX,
@@ -17,18 +19,23 @@ from strongroom_node.engines.pki_external_ca.records import (
     Role,
     Series,
     Status,
+    hash_names,
 )
 from strongroom_node.sdk.acme._keys import build_csr, encode_key, generate_key
+from strongroom_node.sdk.acme._limits import ORDER_BACKOFF, Delay, compute_issuance_delay
 from strongroom_storage.crypto.entropy import random_uuid
 from strongroom_storage.transaction import Transaction
 
 ORDER_TASK: Final = "acme-order"
-"""The task of an order that is unfinished, or still has TXT records. A namespace's limit counts these."""
+"""The task of an unfinished order. A namespace's limit counts these."""
+CLEANUP_TASK: Final = "acme-cleanup"
 DELETION_TASK: Final = "acme-deletion"
 RENEWAL_TASK: Final = "acme-renewal"
 
 CACHED_CERTIFICATES_MAX: Final = 10
 """How many certificates of a series `cached` considers. An older one matters only if all newer ones are revoked."""
+
+_log = structlog.get_logger("pki-external-ca")
 
 
 def generate_key_and_csr(role: Role, identifiers: Sequence[str]) -> tuple[bytes, bytes]:
@@ -38,17 +45,17 @@ def generate_key_and_csr(role: Role, identifiers: Sequence[str]) -> tuple[bytes,
 
 
 def build_order(
-    role_name: str, role: Role, identifiers: tuple[str, ...], entity_id: str, keys: tuple[bytes, bytes], now: float
+    role_name: str, role: Role, identifiers: tuple[str, ...], entity_id: str, private_key: bytes, csr: bytes, now: float
 ) -> Order:
-    """Build a new order. `keys` are its private key, which may be empty, and its CSR."""
+    """Build a new order. `private_key` is empty if the CSR is the caller's."""
     return Order(
         id=random_uuid(),
         role_name=role_name,
         role_id=role.id,
         entity_id=entity_id,
         identifiers=identifiers,
-        private_key=keys[0],
-        csr=keys[1],
+        private_key=private_key,
+        csr=csr,
         created=now,
         updated=now,
         expires=now + timing.ORDER_TTL_SECONDS,
@@ -62,33 +69,45 @@ def build_serial_key(serial_number: str) -> str:
 
 
 def find_due_time(order: Order) -> float:
-    """Return when an order's task has work, or 0 for never."""
-    if order.status.is_final:
-        return order.next_work if order.txt_records else 0.0
-    return min(order.next_work, order.expires)
+    """Return when the next step of an order is due, or 0 if it has finished."""
+    return 0.0 if order.status.is_final else min(order.next_work, order.expires)
 
 
 def put_order(engine: ExternalCAEngine, tx: Transaction, order: Order) -> None:
-    """Store an order, and schedule its next step, or else its deletion."""
+    """Store an order, and schedule its next step, or else its cleanup and deletion."""
     ORDERS.put(tx, order.id, None, order)
+    engine.system.schedule(tx, ORDER_TASK, order.id, find_due_time(order))
     open_key = f"{OPEN_INDEX}{order.role_id}/{order.id}"
     if order.status.is_final:
         tx.delete(open_key)
-        has_role = find_role(tx, order.role_name, order.role_id) is not None
-        engine.system.schedule(
-            tx, DELETION_TASK, order.id, timing.compute_deletion_time(order) if has_role else order.updated
-        )
+        engine.system.schedule(tx, CLEANUP_TASK, order.id, order.next_work if order.txt_records else 0)
+        engine.system.schedule(tx, DELETION_TASK, order.id, engine.system.now())  # which finds the actual time
     else:
         tx.put(open_key, b"")
-    engine.system.schedule(tx, ORDER_TASK, order.id, find_due_time(order))
 
 
 def delete_order(engine: ExternalCAEngine, tx: Transaction, order: Order) -> None:
     """Delete a finished order, with its key."""
     ORDERS.put(tx, order.id, order, None)
-    engine.system.schedule(tx, ORDER_TASK, order.id, 0)
+    engine.system.schedule(tx, CLEANUP_TASK, order.id, 0)
+    engine.system.schedule(tx, DELETION_TASK, order.id, 0)
     if order.certificate is not None:
         tx.delete(build_serial_key(order.certificate.serial_number))
+    for record in order.txt_records:
+        _log.warning("TXT record may remain; delete it by hand", mount=engine.mount.path, name=record.name)
+
+
+def _delete_renewals(engine: ExternalCAEngine, tx: Transaction, *order_ids: str) -> None:
+    """Delete the renewals that a series no longer lists. No quota stops them, so their number must be bounded."""
+    for order_id in filter(None, order_ids):
+        if (order := ORDERS.get(tx, order_id)) is not None and order.is_renewal:
+            delete_order(engine, tx, order)
+
+
+def delete_name_delays(tx: Transaction, identifiers: Sequence[str]) -> None:
+    """Let other renewals with these names start."""
+    for identifier in identifiers:
+        NAME_DELAYS.put(tx, hash_names(identifier), None, None)
 
 
 def put_series(engine: ExternalCAEngine, tx: Transaction, key: str, series: Series) -> None:
@@ -104,16 +123,19 @@ def add_certificate(engine: ExternalCAEngine, tx: Transaction, order: Order, cer
         return
     before = SERIES.get(tx, order.series_key)
     other_renewal_id = "" if before is None or before.renewal_order_id == order.id else before.renewal_order_id
+    order_ids = (order.id, *(before.order_ids if before else ()))
+    _delete_renewals(engine, tx, *order_ids[CACHED_CERTIFICATES_MAX:], before.failed_order_id if before else "")
+    delete_name_delays(tx, order.identifiers)
     series = Series(
         role_name=order.role_name,
         role_id=order.role_id,
         entity_id=order.entity_id,
         identifiers=order.identifiers,
-        order_ids=(order.id, *(before.order_ids if before else ()))[:CACHED_CERTIFICATES_MAX],
+        order_ids=order_ids[:CACHED_CERTIFICATES_MAX],
         serial_number=certificate.serial_number,
         not_before=certificate.not_before,
         not_after=certificate.not_after,
-        renew_at=timing.compute_renewal_time(certificate, engine.system.now()),
+        delay=compute_issuance_delay(certificate.not_after - certificate.not_before, engine.system.now()),
         renewal_order_id=other_renewal_id,
         # A caller's new order resumes a stopped renewal, but a renewal that was in flight does not.
         is_stopped=before is not None and before.is_stopped and before.renewal_order_id == order.id,
@@ -124,9 +146,8 @@ def add_certificate(engine: ExternalCAEngine, tx: Transaction, order: Order, cer
 def add_failure(series: Series, reason: str, now: float, delay_seconds_min: float = 0.0) -> Series:
     """Return a series after a failed renewal."""
     failures = series.failures + 1
-    delay_seconds = max(timing.RENEWAL_BACKOFF.compute_delay(failures), delay_seconds_min)
-    renew_at = max(series.renew_at, now + delay_seconds)
-    return replace(series, renewal_order_id="", failures=failures, last_error=reason, renew_at=renew_at)
+    delay = Delay(now, max(ORDER_BACKOFF.compute_delay(failures), delay_seconds_min))
+    return replace(series, renewal_order_id="", failures=failures, last_error=reason, delay=delay)
 
 
 def fail_renewal(engine: ExternalCAEngine, tx: Transaction, order: Order, delay_seconds_min: float) -> None:
@@ -134,7 +155,8 @@ def fail_renewal(engine: ExternalCAEngine, tx: Transaction, order: Order, delay_
     series = SERIES.get(tx, order.series_key)
     if series is not None and series.renewal_order_id == order.id:
         failed_series = add_failure(series, order.last_error, engine.system.now(), delay_seconds_min)
-        put_series(engine, tx, order.series_key, failed_series)
+        put_series(engine, tx, order.series_key, replace(failed_series, failed_order_id=order.id))
+        _delete_renewals(engine, tx, series.failed_order_id)
 
 
 def mark_revoked(engine: ExternalCAEngine, tx: Transaction, order: Order, *, stops_renewal: bool) -> Order:
@@ -144,8 +166,8 @@ def mark_revoked(engine: ExternalCAEngine, tx: Transaction, order: Order, *, sto
     put_order(engine, tx, revoked_order)
     series = SERIES.get(tx, order.series_key)
     if series is not None and series.order_ids[0] == order.id:
-        renew_at = series.renew_at if series.failures else now  # a failing renewal keeps its backoff
-        series = replace(series, is_revoked=True, renew_at=renew_at, is_stopped=series.is_stopped or stops_renewal)
+        delay = series.delay if series.failures else Delay()  # a failing renewal keeps its backoff
+        series = replace(series, is_revoked=True, delay=delay, is_stopped=series.is_stopped or stops_renewal)
         put_series(engine, tx, order.series_key, series)
     return revoked_order
 

@@ -7,6 +7,7 @@
 | `order/<ID>` | An order, with its key and certificate |
 | `open/<role ID>/<order ID>`, `serial/<hex>` | Indexes of the unfinished orders, and of the certificates |
 | `series/<role ID>/<hash of the names>` | The certificates of one set of names, and the state of their renewal |
+| `name-delay/<hash of a name>` | The delay after a renewal with that name has started, until one succeeds |
 """
 
 import hashlib
@@ -16,6 +17,7 @@ from typing import Final
 
 import msgspec
 
+from strongroom_node.sdk.acme._limits import Delay
 from strongroom_node.sdk.records import Records
 
 DNS_01: Final = "dns-01"
@@ -131,8 +133,9 @@ class TXTRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     provider: str
     identifier: str
     value: str
-    published: float = 0.0
+    is_published: bool = False
     receipt: str = ""
+    is_propagated: bool = False
 
     @property
     def name(self) -> str:
@@ -156,6 +159,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     role_name: str
     role_id: str
     entity_id: str = ""
+    is_renewal: bool = False
     identifiers: tuple[str, ...]
     csr: bytes
     private_key: bytes = b""
@@ -176,6 +180,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     fulfilled_types: dict[str, str] = {}
     """The challenge that the caller has fulfilled, by identifier."""
     txt_records: tuple[TXTRecord, ...] = ()
+    silent_since: float = 0.0
+    """Since when the only obstacle is a name server that does not respond."""
     is_finalized: bool = False
     """Whether the CA has acknowledged our CSR."""
     certificate: Certificate | None = None
@@ -204,17 +210,25 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     not_before: float
     not_after: float
     is_revoked: bool = False
-    renew_at: float
+    delay: Delay = Delay()
+    """Forbids a renewal, even if it is due."""
     renewal_order_id: str = ""
     """The unfinished order of a renewal."""
+    failed_order_id: str = ""
+    """The last renewal that failed. Earlier ones are deleted."""
     failures: int = 0
     last_error: str = ""
     is_stopped: bool = False
 
 
+def hash_names(*identifiers: str) -> str:
+    """Return the key segment for a set of normalized names."""
+    return hashlib.sha256(" ".join(sorted(identifiers)).encode()).hexdigest()
+
+
 def build_series_key(role_id: str, identifiers: Iterable[str]) -> str:
-    """Return the key of a role's series for a set of normalized names."""
-    return f"{role_id}/{hashlib.sha256(' '.join(sorted(identifiers)).encode()).hexdigest()}"
+    """Return the key of a role's series for a set of names."""
+    return f"{role_id}/{hash_names(*identifiers)}"
 
 
 ACCOUNTS: Final = Records("account/", Account, count_max=ACCOUNTS_MAX)
@@ -222,3 +236,4 @@ STAGED_KEYS: Final = Records("staged-key/", StagedKey)
 ROLES: Final = Records("role/", Role, count_max=ROLES_MAX)
 ORDERS: Final = Records("order/", Order, field="order_id")
 SERIES: Final = Records("series/", Series)
+NAME_DELAYS: Final = Records("name-delay/", Delay)

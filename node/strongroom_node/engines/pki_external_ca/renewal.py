@@ -8,8 +8,11 @@ from msgspec.structs import replace
 from strongroom_node.engines.pki_external_ca import order_store, timing
 from strongroom_node.engines.pki_external_ca.dns.providers import find_manual_identifier
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, find_role
-from strongroom_node.engines.pki_external_ca.records import ORDERS, SERIES, Role, Series
+from strongroom_node.engines.pki_external_ca.records import NAME_DELAYS, ORDERS, SERIES, Role, Series, hash_names
+from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, DAY_SECONDS, Delay
 from strongroom_node.sdk.tasks import TaskType
+from strongroom_storage.transaction import Transaction
+from strongroom_storage.view import StorageView
 
 _log = structlog.get_logger("pki-external-ca")
 
@@ -31,54 +34,77 @@ async def renew_series(engine: ExternalCAEngine, key: str) -> float | None:
     if role is not None and series.renewal_order_id:
         return None  # the end of that order schedules this task
     is_renewed = role is not None and role.auto_renew and not series.is_stopped
-    end_time = series.not_after + (timing.EXPIRED_RETENTION_SECONDS if is_renewed else 0)
+    end_time = timing.compute_end_time(series, is_renewed=is_renewed)
     now = engine.system.now()
     if role is None or now >= end_time:
-        await _delete_series(engine, key, series, has_role=role is not None)
-        return None
-    if not is_renewed or now < series.renew_at:
-        return min(series.renew_at, end_time) if is_renewed else end_time
-    await _order_renewal(engine, key, series, role)
+        await _delete_series(engine, key, series)
+    elif not is_renewed:
+        return end_time
+    elif (delay := series.delay.rebase(now)) != series.delay:
+        await _replace_series(engine, key, series, replace(series, delay=delay))
+    elif now < (renewal_time := timing.compute_renewal_time(series)):
+        return min(renewal_time, end_time)
+    elif _is_name_busy(engine.view, series, now):
+        return now + timing.NAME_POLL_SECONDS
+    else:
+        await _order_renewal(engine, key, series, role)
     return None
 
 
+def _is_name_busy(source: StorageView | Transaction, series: Series, now: float) -> bool:
+    """Return whether a recent renewal with one of the names has not succeeded. The CA counts failures by name."""
+    delays = filter(None, (NAME_DELAYS.get(source, hash_names(name)) for name in series.identifiers))
+    return any(delay.start - CLOCK_TOLERANCE_SECONDS <= now < delay.end for delay in delays)
+
+
 async def _order_renewal(engine: ExternalCAEngine, key: str, series: Series, role: Role) -> None:
-    """Store a new order or the reason against it. If the series has changed meanwhile, its task is scheduled anyway."""
-    order = None
     if obstacle := find_obstacle(engine, role, series.identifiers, series.entity_id):
         _log.warning("certificate cannot be renewed", mount=engine.mount.path, role=series.role_name, reason=obstacle)
-        next_series = order_store.add_failure(series, obstacle, engine.system.now())
-    else:
-        keys = await engine.system.run_long(order_store.generate_key_and_csr, role, series.identifiers)
-        now = engine.system.now()
-        order = order_store.build_order(series.role_name, role, series.identifiers, series.entity_id, keys, now)
-        next_series = replace(series, renewal_order_id=order.id)
+        await _replace_series(engine, key, series, order_store.add_failure(series, obstacle, engine.system.now()))
+        return
+    private_key, csr = await engine.system.run_long(order_store.generate_key_and_csr, role, series.identifiers)
+    now = engine.system.now()
+    order = order_store.build_order(series.role_name, role, series.identifiers, series.entity_id, private_key, csr, now)
     with engine.view.transaction() as tx:
-        if SERIES.get(tx, key) == series:
-            order_store.put_series(engine, tx, key, next_series)
-            if order is not None:
-                order_store.put_order(engine, tx, order)
+        if SERIES.get(tx, key) != series or _is_name_busy(tx, series, now):
+            engine.system.schedule(tx, order_store.RENEWAL_TASK, key, now + 1)
+        else:
+            order_store.put_series(engine, tx, key, replace(series, renewal_order_id=order.id))
+            order_store.put_order(engine, tx, replace(order, is_renewal=True))
+            for name in series.identifiers:
+                NAME_DELAYS.put(tx, hash_names(name), None, Delay(now, timing.NAME_DELAY_SECONDS))
     await tx.commit()
 
 
-async def _delete_series(engine: ExternalCAEngine, key: str, series: Series, *, has_role: bool) -> None:
-    """Delete a series. Without a role nobody can read its keys, so their orders are deleted too."""
+async def _replace_series(engine: ExternalCAEngine, key: str, before: Series, after: Series) -> None:
+    """Store a series, unless another write has changed it. Either way, its task is scheduled again."""
+    with engine.view.transaction() as tx:
+        if SERIES.get(tx, key) == before:
+            order_store.put_series(engine, tx, key, after)
+    await tx.commit()
+
+
+async def _delete_series(engine: ExternalCAEngine, key: str, series: Series) -> None:
     with engine.view.transaction() as tx:
         if SERIES.get(tx, key) == series:
             SERIES.put(tx, key, series, None)
-            for order_id in () if has_role else series.order_ids:
+            order_store.delete_name_delays(tx, series.identifiers)
+            for order_id in series.order_ids:
                 engine.system.schedule(tx, order_store.DELETION_TASK, order_id, engine.system.now())
     await tx.commit()
 
 
 async def delete_finished_order(engine: ExternalCAEngine, order_id: str) -> float | None:
-    """Delete a finished order. While it has TXT records, wait until its retention ends."""
+    """Delete a finished order after its retention, or once its role and its TXT records are gone."""
+    now = engine.system.now()
     with engine.view.transaction() as tx:
         if (order := ORDERS.get(tx, order_id)) is None:
             return None
-        deletion_time = timing.compute_deletion_time(order)
-        if order.txt_records and engine.system.now() < deletion_time:
-            return deletion_time
+        if order.txt_records or find_role(tx, order.role_name, order.role_id) is not None:
+            if now < (deletion_time := timing.compute_deletion_time(order)):
+                return deletion_time
+            if (series := SERIES.get(tx, order.series_key)) is not None and series.order_ids[0] == order.id:
+                return now + DAY_SECONDS  # the clock may be ahead
         order_store.delete_order(engine, tx, order)
     await tx.commit()
     return None

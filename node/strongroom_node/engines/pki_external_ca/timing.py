@@ -4,18 +4,18 @@ Each attempt is stored before it starts, so these bounds hold across restarts an
 of Let's Encrypt (https://letsencrypt.org/docs/rate-limits/):
 
 - 300 orders per account in 3 hours. We submit an order at most 5 times, and a set of names has one open renewal.
-- 5 failed validations per name in an hour, and 1 a day in the long run. A renewal fails at most 4 times in an hour, and
-  later once a day.
-- 5 certificates per set of names in a week, or 1 in 34 hours. A renewal waits for a third of the lifetime, and for 34
-  hours after a certificate that we could not use.
+- 5 failed validations per name in an hour, and 1 a day in the long run. A mount's renewals fail at most 4 times in an
+  hour for one name, and each later once a day.
+- 5 certificates per set of names in a week, or 1 in 34 hours. A renewal waits for 34 hours after a certificate, or for
+  a third of a shorter lifetime.
 """
 
+import math
 from typing import Final
 
 from strongroom_client.common.backoff import Backoff
-from strongroom_node.engines.pki_external_ca.records import Certificate, Order, Series
-
-DAY_SECONDS: Final = 86400.0
+from strongroom_node.engines.pki_external_ca.records import Order, Series
+from strongroom_node.sdk.acme._limits import DAY_SECONDS
 
 ORDER_TTL_SECONDS: Final = DAY_SECONDS
 """How long an order may take, as in Vault. A person may have to fulfill its challenges."""
@@ -25,12 +25,18 @@ SUBMISSION_BACKOFF: Final = Backoff(10.0, 3600.0)
 ERROR_BACKOFF: Final = Backoff(1.0, 600.0)
 """The delay after a failed request to the CA or a DNS provider that uses up no rate limit."""
 CLEANUP_BACKOFF: Final = Backoff(10.0, 6 * 3600.0)
-RENEWAL_BACKOFF: Final = Backoff(300.0, DAY_SECONDS)
-UNUSABLE_CERTIFICATE_DELAY_SECONDS: Final = 34 * 3600.0
+NAME_DELAY_SECONDS: Final = 900.0
+"""How long a renewal keeps others with one of its names waiting. The CA forgives a failed validation in 12 minutes."""
+NAME_POLL_SECONDS: Final = 15.0
+"""How often a waiting renewal checks whether the other one has succeeded."""
+SILENT_SERVER_GRACE_SECONDS: Final = 120.0
+"""How long to wait for a name server that does not respond. It may be down, or our firewall may block the query."""
 
 FAILED_ORDER_RETENTION_SECONDS: Final = 7 * DAY_SECONDS
 EXPIRED_RETENTION_SECONDS: Final = 30 * DAY_SECONDS
 """How long an expired certificate stays, and its renewal is retried."""
+FINAL_FAILURES_MIN: Final = 30
+"""A renewal is given up only after this many failures, which take three weeks. One wrong clock cannot end it."""
 
 
 def compute_poll_delay(polls: int) -> float:
@@ -38,13 +44,17 @@ def compute_poll_delay(polls: int) -> float:
     return polls / 2
 
 
-def compute_renewal_time(certificate: Certificate, now: float) -> float:
-    """Return when to renew a new certificate: after two thirds of its lifetime.
+def compute_renewal_time(series: Series) -> float:
+    """Return when to renew: after two thirds of the lifetime or a revocation, but not during the series' delay."""
+    due_time = 0.0 if series.is_revoked else series.not_after - (series.not_after - series.not_before) / 3
+    return max(due_time, series.delay.end)
 
-    It is kept for at least one third, or a clock that is far ahead would make every new certificate due at once.
-    """
-    third = (certificate.not_after - certificate.not_before) / 3
-    return max(certificate.not_after - third, now + third)
+
+def compute_end_time(series: Series, *, is_renewed: bool) -> float:
+    """Return when a series is deleted."""
+    if not is_renewed:
+        return series.not_after
+    return series.not_after + EXPIRED_RETENTION_SECONDS if series.failures >= FINAL_FAILURES_MIN else math.inf
 
 
 def compute_warning_time(series: Series) -> float:

@@ -5,6 +5,7 @@ changes it, and stores a submission or a TXT value before it sends it.
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Final
 
 import structlog
@@ -18,6 +19,7 @@ from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine, fin
 from strongroom_node.engines.pki_external_ca.records import ORDERS, Certificate, Order, Role, Status, TXTRecord
 from strongroom_node.sdk.acme._client import ACMEClient
 from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected, ACMEUnavailable
+from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
 from strongroom_node.sdk.acme._resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.crypto.certificates import encode_der
@@ -44,6 +46,10 @@ class OrderRun:
 
     async def advance(self) -> None:
         """Run the steps that are due."""
+        if (seconds_ahead := self.order.updated - self._now()) > CLOCK_TOLERANCE_SECONDS:  # the clock was wrong
+            await self._update(
+                expires=self.order.expires - seconds_ahead, next_work=self.order.next_work - seconds_ahead
+            )
         while not self.order.status.is_final:
             role = find_role(self._engine.view, self.order.role_name, self.order.role_id)
             if role is None:
@@ -57,8 +63,6 @@ class OrderRun:
                 await self._run_step(role)
             else:
                 return
-        if self.order.txt_records and self._now() >= self.order.next_work:
-            await self.remove_txt_records()
 
     async def _run_step(self, role: Role) -> None:
         await self._engine.system.require_active()
@@ -113,18 +117,23 @@ class OrderRun:
     async def publish(self, _client: ACMEClient, _role: Role) -> None:
         """Write the TXT values."""
         for record in self.order.txt_records:
-            if not record.published:
+            if not record.is_published:
                 await self._engine.system.require_active()
                 receipt = await self._dns_clients.require(record).add_value(record)
-                await self._replace_txt_record(record, replace(record, published=self._now(), receipt=receipt))
-        await self._enter(Status.PROPAGATING)
+                self._record_progress(record, replace(record, is_published=True, receipt=receipt))
+        await self._enter(Status.PROPAGATING, silent_since=0.0)
 
     async def await_propagation(self, _client: ACMEClient, _role: Role) -> None:
         """Wait until the name servers have the TXT values. The CA tries only once, and limits failures."""
         for record in self.order.txt_records:
-            if obstacle := await self._dns_clients.require(record).find_propagation_obstacle(record):
-                await self._retry(timing.compute_poll_delay, reason=obstacle)
-                return
+            if record.is_propagated:
+                continue
+            if (obstacle := await self._dns_clients.require(record).find_propagation_obstacle(record)) is not None:
+                silent_since = (self.order.silent_since or self._now()) if obstacle.is_silence else 0.0
+                if not silent_since or self._now() < silent_since + timing.SILENT_SERVER_GRACE_SECONDS:
+                    await self._retry(timing.compute_poll_delay, reason=obstacle.reason, silent_since=silent_since)
+                    return
+            self._record_progress(record, replace(record, is_propagated=True))
         await self._enter(Status.AWAITING_CALLER)
 
     async def await_caller(self, _client: ACMEClient, _role: Role) -> None:
@@ -221,30 +230,34 @@ class OrderRun:
                 except DNSFailed as error:
                     _log.warning("TXT record was not removed", **self._describe(), reason=error.messages[0])
                     continue
-            await self._replace_txt_record(record, None)
-        if self.order.txt_records:
-            attempts = self.order.attempts + 1
-            await self._update(
-                attempts=attempts, next_work=self._now() + timing.CLEANUP_BACKOFF.compute_delay(attempts)
-            )
+            self._record_progress(record, None)
+        await self._retry(timing.CLEANUP_BACKOFF.compute_delay, reason=self.order.last_error)
 
-    async def _replace_txt_record(self, record: TXTRecord, replacement: TXTRecord | None) -> None:
+    def _record_progress(self, record: TXTRecord, replacement: TXTRecord | None) -> None:
+        """Replace or drop a record, and restart the backoff. The step's next write stores this."""
         records = (replacement if each == record else each for each in self.order.txt_records)
-        await self._update(txt_records=tuple(each for each in records if each is not None))
+        self.order = replace(self.order, txt_records=tuple(filter(None, records)), attempts=0)
 
     async def _retry(
-        self, compute_delay: Callable[[int], float], retry_after_seconds: float = 0.0, *, reason: str = ""
+        self,
+        compute_delay: Callable[[int], float],
+        retry_after_seconds: float = 0.0,
+        *,
+        reason: str = "",
+        **changes: Any,
     ) -> None:
         """Repeat the step later, and never before the time that the CA demands or that a submission has stored."""
         attempts = self.order.attempts + 1
         next_work = self._now() + max(compute_delay(attempts), retry_after_seconds)
-        await self._update(attempts=attempts, last_error=reason, next_work=max(next_work, self.order.next_work))
+        await self._update(
+            attempts=attempts, last_error=reason, next_work=max(next_work, self.order.next_work), **changes
+        )
 
     async def _fail(self, reason: str, status: Status = Status.ERROR, *, is_rejection: bool = False) -> None:
         """End the order. `is_rejection` says that the CA has certainly issued nothing."""
         delay_seconds = self.order.next_work - self._now()  # the rest of a Retry-After also delays the next renewal
         if self.order.status is Status.FETCHING and not is_rejection:
-            delay_seconds = max(delay_seconds, timing.UNUSABLE_CERTIFICATE_DELAY_SECONDS)
+            delay_seconds = max(delay_seconds, ISSUANCE_INTERVAL_SECONDS)
         await self._enter(
             status,
             lambda tx, order: order_store.fail_renewal(self._engine, tx, order, delay_seconds),
@@ -263,7 +276,7 @@ class OrderRun:
         with self._engine.view.transaction() as tx:
             if (stored := ORDERS.get(tx, self.order.id)) is None:
                 raise _OrderDeleted
-            order = replace(stored, **changes, updated=self._now())
+            order = replace(stored, **{"txt_records": self.order.txt_records, **changes}, updated=self._now())
             if order.status is Status.AWAITING_CALLER and stored.fulfilled_types != self.order.fulfilled_types:
                 order = replace(order, next_work=self._now())  # the step has not seen the caller's report
             order_store.put_order(self._engine, tx, order)
@@ -297,11 +310,15 @@ async def advance_order(engine: ExternalCAEngine, order_id: str) -> float | None
     if (order := ORDERS.get(engine.view, order_id)) is None:
         return None
     run = OrderRun(engine, order)
-    try:
-        await run.advance()
-    except _OrderDeleted:
-        return None
+    await run.advance()
     return order_store.find_due_time(run.order) or None
+
+
+async def clean_up_order(engine: ExternalCAEngine, order_id: str) -> None:
+    """Remove the TXT values of a finished order. Storing the result schedules a retry, if one is needed."""
+    with suppress(_OrderDeleted):
+        if (order := ORDERS.get(engine.view, order_id)) is not None:
+            await OrderRun(engine, order).remove_txt_records()
 
 
 async def remove_all_txt_records(engine: ExternalCAEngine) -> None:
@@ -323,4 +340,4 @@ async def remove_all_txt_records(engine: ExternalCAEngine) -> None:
         raise UpstreamFailed(f"these TXT records remain: {', '.join(sorted(remaining_names)[:20])}")
 
 
-TASK: Final = TaskType(order_store.ORDER_TASK, advance_order)
+TASKS: Final = (TaskType(order_store.ORDER_TASK, advance_order), TaskType(order_store.CLEANUP_TASK, clean_up_order))

@@ -21,19 +21,20 @@ from strongroom_node.process.unit_hints import add_unit_hint
 from strongroom_node.sdk.acme._client import ACMEClient
 from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected, ACMEUnavailable
 from strongroom_node.sdk.acme._keys import build_csr, decode_key, encode_key, generate_key
+from strongroom_node.sdk.acme._limits import DAY_SECONDS, Delay
 from strongroom_node.sdk.acme._resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.server.acme import state as states
 from strongroom_node.server.acme.account import ListenerAccount
 from strongroom_node.server.acme.responder import ChallengeResponder
 from strongroom_node.server.acme.settings import ACMESettings
-from strongroom_node.server.acme.state import Delay, OrderState, PendingOrder
+from strongroom_node.server.acme.state import OrderState, PendingOrder
 from strongroom_node.server.certificates import CHECK_INTERVAL_SECONDS_MAX, load_stored_certificate, store_key_pair
 from strongroom_storage.files import replace_file
 
 STEP_BACKOFF: Final = Backoff(1.0, 3600.0, 0.25)
 """The delay between polls, and after failures that count against no rate limit, such as an outage."""
 
-STALLED_ORDER_SECONDS: Final = states.DAY_SECONDS
+STALLED_ORDER_SECONDS: Final = DAY_SECONDS
 """An order without progress is abandoned after this time. A CA needs seconds or minutes."""
 
 _log = structlog.get_logger("server")
@@ -174,7 +175,8 @@ class ACMECertificate:
         if isinstance(error, CertificateMismatch) and not is_issued:
             await self._retain_state(states.drop_contested_order(self._state, now))
         else:
-            await self._retain_state(states.drop_order(self._state, now, is_issued=is_issued))
+            is_shared = bool(self._settings.shared_account_key)
+            await self._retain_state(states.drop_order(self._state, now, is_issued=is_issued, is_shared=is_shared))
 
     async def _advance_order(self, client: ACMEClient, order: PendingOrder) -> None:
         resource, retry_after_seconds = await client.fetch_order(order.url)

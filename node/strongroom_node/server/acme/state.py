@@ -6,43 +6,26 @@ seconds on the CA's clock.
 
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Final
 
 import msgspec
 from cryptography import x509
 from msgspec.structs import replace
 
-from strongroom_client.common.backoff import Backoff
+from strongroom_node.sdk.acme._limits import (
+    ISSUANCE_INTERVAL_SECONDS,
+    ORDER_BACKOFF,
+    Delay,
+    Time,
+    compute_issuance_delay,
+)
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.server.certificates import compute_renewal_time
 
-DAY_SECONDS: Final = 86400.0
-ORDER_BACKOFF: Final = Backoff(300.0, DAY_SECONDS)
-"""Allows four orders in the first hour. Let's Encrypt allows five failed validations, and asks for daily retries."""
-ISSUANCE_INTERVAL_SECONDS: Final = 34 * 3600.0
-"""Let's Encrypt restores one of its five certificates for a set of names in this time."""
 CONTESTED_ATTEMPTS_MAX: Final = 5
 """Orders that are repeated at once because another node has completed them. Five nodes can share a set of names."""
-CLOCK_TOLERANCE_SECONDS: Final = 60.0
-"""A smaller difference between two clocks may be the delay of a response."""
-
-_Time = Annotated[float, msgspec.Meta(ge=0, le=1e11)]
-
-
-class Delay(msgspec.Struct, frozen=True):
-    """A period of waiting."""
-
-    start: _Time = 0.0
-    seconds: _Time = 0.0
-
-    @property
-    def end(self) -> float:
-        """Return the time at which the wait is over."""
-        return self.start + self.seconds
-
-    def rebase(self, now: float) -> "Delay":
-        """Restart a delay that began while the clock was ahead. It could otherwise last for years."""
-        return Delay(now, self.seconds) if self.start > now + CLOCK_TOLERANCE_SECONDS else self
+SHARED_ACCOUNT_DELAY_SECONDS: Final = 3600.0
+"""The least delay after a failed order of a shared account, whose five failed validations an hour five nodes share."""
 
 
 class PendingOrder(msgspec.Struct, frozen=True):
@@ -50,7 +33,7 @@ class PendingOrder(msgspec.Struct, frozen=True):
 
     key: bytes
     url: str = ""
-    progressed_at: _Time = 0.0
+    progressed_at: Time = 0.0
     is_finalized: bool = False
     """Whether the CA may have accepted our CSR."""
 
@@ -108,10 +91,11 @@ def count_attempt(state: OrderState, key: bytes, now: float) -> OrderState:
     return replace(state, attempts=attempts, order_delay=delay, order=PendingOrder(key))
 
 
-def drop_order(state: OrderState, now: float, *, is_issued: bool) -> OrderState:
+def drop_order(state: OrderState, now: float, *, is_issued: bool, is_shared: bool = False) -> OrderState:
     """Return the state after an order has failed. `is_issued` means that it may have used up a certificate."""
     is_repeated_waste = is_issued and state.attempts > 1
     delay_seconds = ISSUANCE_INTERVAL_SECONDS if is_repeated_waste else ORDER_BACKOFF.compute_delay(state.attempts)
+    delay_seconds = max(delay_seconds, SHARED_ACCOUNT_DELAY_SECONDS if is_shared else 0.0)
     return replace(state, order=None, order_delay=Delay(now, delay_seconds))
 
 
@@ -125,8 +109,8 @@ def drop_contested_order(state: OrderState, now: float) -> OrderState:
 def complete_order(certificate: x509.Certificate, now: float) -> OrderState:
     """Return the state after a certificate is stored. The delay applies if it is lost, or is due at once."""
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
-    delay_seconds = min(lifetime.total_seconds() / 3, ISSUANCE_INTERVAL_SECONDS)
-    return OrderState(serial=f"{certificate.serial_number:x}", order_delay=Delay(now, delay_seconds))
+    delay = compute_issuance_delay(lifetime.total_seconds(), now)
+    return OrderState(serial=f"{certificate.serial_number:x}", order_delay=delay)
 
 
 def rebase_delays(state: OrderState, now: float) -> OrderState:

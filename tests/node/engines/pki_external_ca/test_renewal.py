@@ -3,15 +3,13 @@
 from itertools import pairwise
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from support.fakes.public_ca.ca import DAY, build_problem
 from support.fakes.public_ca.mount import NAME, ROLE_FIELDS
 from support.fakes.scripted_http import respond
 from support.harness.namespaces import list_keys
 
 from strongroom_node.engines.pki_external_ca import order_store, renewal, timing
-from strongroom_node.engines.pki_external_ca.records import SERIES, Certificate
+from strongroom_node.engines.pki_external_ca.records import SERIES
 from strongroom_node.sdk.errors import BadRequest, NotFound
 
 HOUR = 3600
@@ -70,8 +68,7 @@ async def test_failing_validations_back_off_to_once_a_day_and_end(mount, order_i
     assert times[-1] - times[-2] >= DAY
     assert "could not validate" in (await read_current(mount))["last_error"]
     assert (await mount.read_cached())["order_id"] == order_id
-    mount.node.time += 60 * DAY
-    await mount.run(DAY)
+    await mount.run(56 * DAY)
     assert await mount.find("list", "lookup/certs") is None
 
 
@@ -113,11 +110,58 @@ async def test_cached_works_during_an_outage_and_renewal_resumes(mount, order_id
     assert (len(mount.ca.orders), (await read_current(mount))["last_error"]) == (2, "")
 
 
-@given(st.floats(0, 2e9), st.floats(60, 1e8), st.floats(-1e9, 1e9))
-def test_new_certificate_is_kept_for_a_third_of_its_lifetime_whatever_the_clock(not_before, lifetime, clock_error):
-    certificate = Certificate(chain=(), serial_number="", not_before=not_before, not_after=not_before + lifetime)
-    now = not_before + clock_error
-    assert timing.compute_renewal_time(certificate, now) >= now + lifetime / 3 - 0.01
+@pytest.mark.parametrize(("days", "is_ca_up"), [(70, True), (100, False), (365, True), (365, False)])
+async def test_clock_that_is_briefly_ahead_loses_neither_the_key_nor_the_renewal(mount, order_id, days, is_ca_up):
+    mount.ca.now = lambda: mount.node.time - mount.node.stepped_seconds
+    mount.ca.faults["directory"] = [] if is_ca_up else [respond(503)] * 50
+    mount.node.step_clock(days * DAY)
+    await mount.run(30)
+    mount.node.step_clock(-days * DAY)
+    mount.ca.faults.clear()
+    assert await mount.read_cached()
+    await mount.run(91 * DAY)
+    assert await mount.read_cached()
+    assert len(mount.ca.certificates) == 3
+
+
+async def test_clock_that_stays_ahead_orders_one_certificate_in_34_hours(mount, order_id):
+    mount.ca.now = lambda: mount.node.time - 365 * DAY
+    mount.node.time += 365 * DAY
+    await mount.run(7 * DAY)
+    assert len(mount.ca.certificates) == 1 + 5
+
+
+async def test_old_snapshot_renews_a_certificate_that_expired_long_ago(mount, order_id):
+    mount.node.time += 400 * DAY
+    await mount.run(60)
+    assert await mount.read_cached()
+
+
+async def test_renewals_that_share_a_name_share_its_failed_validations(mount, order_id):
+    for number in range(3):
+        await mount.order(NAME, f"host{number}.{NAME}")
+    mount.ca.validate = lambda _type, name, *_: name != NAME
+    mount.node.time += 60 * DAY
+    await mount.run(HOUR - 60)
+    assert sum(each["status"] == "invalid" for each in mount.ca.authorizations.values()) == 4
+
+
+async def test_renewals_that_share_a_name_follow_each_other_without_a_delay(mount, order_id):
+    await mount.order(NAME, f"host.{NAME}")
+    mount.node.time += 60 * DAY
+    await mount.run(60)
+    assert len(mount.ca.certificates) == 4
+
+
+async def test_ca_with_tiny_lifetimes_cannot_fill_the_store(mount, order_id, monkeypatch):
+    monkeypatch.setattr(order_store, "CACHED_CERTIFICATES_MAX", 2)
+    mount.ca.lifetime_seconds = 1
+    callers_id = (await mount.order(seconds=29))["order_id"]
+    assert len(mount.ca.certificates) == 1 + 6
+    mount.ca.faults["new-order"] = [build_problem(400, "malformed")] * 4
+    await mount.run(HOUR)
+    order_ids = set((await mount.call("list", "lookup/orders"))["keys"])
+    assert len(order_ids - {order_id, callers_id}) == 2 + 1 == len(order_ids) - 2
 
 
 @pytest.mark.parametrize(

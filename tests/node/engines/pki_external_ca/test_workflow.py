@@ -15,8 +15,9 @@ from support.fakes.scripted_http import DISCONNECT, respond
 from support.harness.hold import activate, try_everything_on_hold
 
 from strongroom_node.engines.pki_external_ca import order_store, workflow
-from strongroom_node.engines.pki_external_ca.dns.rfc2136 import SILENT_SERVER_GRACE_SECONDS
+from strongroom_node.engines.pki_external_ca.paths import orders
 from strongroom_node.engines.pki_external_ca.records import ORDERS
+from strongroom_node.engines.pki_external_ca.timing import SILENT_SERVER_GRACE_SECONDS
 from strongroom_node.sdk.acme._keys import generate_key
 from strongroom_node.sdk.errors import BadRequest, ClusterOnHold, UpstreamFailed
 
@@ -142,6 +143,34 @@ async def test_name_server_that_fails_delays_the_order_but_does_not_block_it(mou
     status = await mount.order(seconds=SILENT_SERVER_GRACE_SECONDS)
     assert "does not respond" in status["last_error"]
     assert (await rerun(mount, status, 60))["order_status"] == "completed"
+
+
+async def test_one_lost_query_does_not_end_the_wait_for_a_lagging_secondary(mount):
+    mount.zone.secondary_values = {}
+    status = await mount.order(seconds=SILENT_SERVER_GRACE_SECONDS + 20)
+    for rcode in (dns.rcode.SERVFAIL, dns.rcode.NOERROR) * 3:
+        mount.zone.secondary_rcode = rcode
+        await mount.run(40)
+    assert (await rerun(mount, status, 0))["order_status"] == "vault-challenge-propagating"
+
+
+async def test_lame_name_server_counts_as_silent(mount):
+    mount.zone.secondary_values = {}
+    mount.zone.is_authoritative = False
+    assert (await mount.order())["last_error"].startswith(f"the name server ns2.{ZONE} does not respond")
+
+
+async def test_name_that_is_too_long_for_a_txt_record_fails_at_once(mount):
+    assert "too long for DNS" in (await mount.order(("a" * 59 + ".") * 4 + ZONE))["last_error"]
+
+
+async def test_finished_order_whose_value_cannot_be_removed_is_not_active(mount, monkeypatch):
+    monkeypatch.setattr(orders, "OPEN_ORDERS_PER_NAMESPACE_MAX", 1)
+    mount.zone.update_rcode = dns.rcode.REFUSED
+    await mount.order()
+    mount.node.time += DAY
+    await mount.run(1)
+    assert (await mount.order())["order_status"] == "vault-challenge-fulfillment"
 
 
 async def test_value_that_disappears_from_the_primary_is_written_again(mount):
@@ -381,6 +410,6 @@ async def test_order_that_is_deleted_during_its_cleanup_stays_deleted(mount, mon
     mount.zone.on_update = delete_order
     monkeypatch.setattr(mount.engine.system, "schedule", lambda *_: None)  # only this test runs the task
     order_id = (await mount.call("update", "role/web/new-order", identifiers=NAME))["order_id"]
-    for _ in range(2):
-        assert await workflow.advance_order(mount.engine, order_id) is None
+    for run_task in (workflow.advance_order, workflow.clean_up_order) * 2:
+        assert await run_task(mount.engine, order_id) is None
     assert ORDERS.names(mount.engine.view) == []

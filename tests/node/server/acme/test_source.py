@@ -127,6 +127,13 @@ async def test_failed_validations_in_a_crash_loop_back_off_to_one_a_day(node, ca
     assert count_orders(ca) - orders in {4, 5}
 
 
+async def test_node_with_a_shared_account_fails_one_validation_an_hour(node, ca, tmp_path):
+    share_account_key(tmp_path, node)
+    ca.validate = lambda *_: False
+    await node.check(59, seconds=60)
+    assert count_orders(ca) == 1
+
+
 async def test_deleting_the_state_lifts_the_delay(node, ca):
     ca.faults["new-order"] = [build_problem(400, "rejectedIdentifier")]
     await node.check(2)

@@ -54,6 +54,8 @@ class FakeCA(LoopbackServer):
         self.now, self.validate = now, validate
         self.lifetime_seconds = 90 * DAY
         self.eab_keys: dict[str, bytes] = {}
+        self.rejected_curves = set()
+        """Let's Encrypt rejects P-521, even in a lookup."""
         self.faults: dict[str, list] = {}
         self.requests: list[str] = []
         """The first segment of each request's path."""
@@ -117,6 +119,8 @@ class FakeCA(LoopbackServer):
         return await response if inspect.isawaitable(response) else response
 
     def _new_account(self, key, payload):
+        if key.as_dict().get("crv") in self.rejected_curves:
+            return build_problem(400, "badPublicKey")
         for url, account in self.accounts.items():
             if account["key"].thumbprint() == key.thumbprint():
                 return respond(200, {"status": account["status"], "contact": account["contact"]}, Location=url)
@@ -137,6 +141,8 @@ class FakeCA(LoopbackServer):
 
     def _key_change(self, account, _argument, payload):
         key = jwk.import_key(json.loads(decode(payload["protected"]))["jwk"])
+        if key.as_dict().get("crv") in self.rejected_curves:
+            return build_problem(400, "badPublicKey")
         assert _verify(payload, key)[1] == {"account": account["url"], "oldKey": account["key"].as_dict()}
         account["key"] = key
         return respond(200)

@@ -38,6 +38,7 @@ class FakeRoute53(LoopbackServer):
         self.is_in_sync = True
         self.change_id = "/change/C1"
         self.before_change = lambda: None
+        self.is_throttled = lambda: False
 
     def has_visible_value(self, name, value):
         return self.is_in_sync and f'"{value}"' in self.records.get(f"{name}.", ("", []))[1]
@@ -47,7 +48,9 @@ class FakeRoute53(LoopbackServer):
         _verify_signature(request)
         url = urlsplit(request.target)
         path, query = url.path.removeprefix("/2013-04-01/"), parse_qs(url.query)
-        if path == "hostedzonesbyname":
+        if self.is_throttled():
+            writer.write(_respond_xml(400, "ErrorResponse", "<Error><Code>Throttling</Code></Error>"))
+        elif path == "hostedzonesbyname":
             zone = "<HostedZone><Id>/hostedzone/{}</Id><Name>{}.</Name><Config><PrivateZone>{}</PrivateZone></Config></HostedZone>"
             zones = zone.format("ZPRIVATE", ZONE, "true") + zone.format("ZPUBLIC", ZONE, "false")
             writer.write(_respond_xml(200, "ListHostedZonesByNameResponse", f"<HostedZones>{zones}</HostedZones>"))

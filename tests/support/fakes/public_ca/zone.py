@@ -30,6 +30,7 @@ class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
         self.secondary_values = self.values
         """Replace it to make the secondary lag."""
         self.secondary_rcode = dns.rcode.NOERROR
+        self.is_authoritative = True
         self.update_rcode = dns.rcode.NOERROR
         self.updates = []
         """The name and the value of each change."""
@@ -88,7 +89,7 @@ class FakeZone(LoopbackServer, asyncio.DatagramProtocol):
             (name, "TXT"): [f'"{value}"' for value in values.get(name, ())],
         }.get((name, record_type))
         response = dns.message.make_response(request)
-        response.flags |= dns.flags.AA
+        response.flags |= dns.flags.AA if self.is_authoritative else 0
         if records:
             response.answer.append(dns.rrset.from_text_list(question.name, 1, "IN", record_type, records))
         return response

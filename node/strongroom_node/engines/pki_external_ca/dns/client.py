@@ -1,6 +1,6 @@
 """What the workflow needs from a DNS provider."""
 
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -21,14 +21,21 @@ class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     updated: float = 0.0
 
 
+class Obstacle(NamedTuple):
+    """Why the CA must not validate yet. `is_silence` means that no server lacks the value, but one does not respond."""
+
+    reason: str
+    is_silence: bool = False
+
+
 class DNSClient(Protocol):
     """Changes one value of a TXT record, and keeps the others. Each method is idempotent, and raises DNSFailed."""
 
     async def add_value(self, record: TXTRecord) -> str:
         """Add the value, and return the receipt of the change, if the provider has such."""
 
-    async def find_propagation_obstacle(self, record: TXTRecord) -> str:
-        """Explain why the zone's name servers may lack a published value, or return ""."""
+    async def find_propagation_obstacle(self, record: TXTRecord) -> Obstacle | None:
+        """Return why the zone's name servers may lack a published value, or None."""
 
     async def remove_value(self, record: TXTRecord) -> None:
         """Remove the value."""

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import dns.asyncquery
 import dns.exception
+import dns.flags
 import dns.message
 import dns.name
 import dns.rcode
@@ -20,7 +21,7 @@ import dns.tsig
 import dns.update
 from dns.rdatatype import RdataType
 
-from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, ProviderConfig
+from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, Obstacle, ProviderConfig
 from strongroom_node.engines.pki_external_ca.records import TXTRecord
 from strongroom_node.sdk.names._hosts import parse_ip_address
 from strongroom_node.sdk.system import SystemView
@@ -29,8 +30,6 @@ TSIG_ALGORITHMS: Final = ("hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha
 DNS_PORT: Final = 53
 QUERY_TIMEOUT_SECONDS: Final = 5.0
 """Half of the time that `sdk/tasks.py` allows for an external change."""
-SILENT_SERVER_GRACE_SECONDS: Final = 120.0
-"""How long to wait for a name server that does not respond. It may be down, or our firewall may block the query."""
 NAME_SERVERS_MAX: Final = 13
 ADDRESSES_PER_SERVER_MAX: Final = 4
 
@@ -83,23 +82,22 @@ class RFC2136Client:
         update.delete(f"{record.name}.", RdataType.TXT, f'"{record.value}"')
         await self._send_update(update, record)
 
-    async def find_propagation_obstacle(self, record: TXTRecord) -> str:
+    async def find_propagation_obstacle(self, record: TXTRecord) -> Obstacle | None:
         """Query the primary and every server of the zone's NS records."""
         if not _has_value(await self._query_primary(record.name, RdataType.TXT), record):
             await self._system.require_active()
             await self.add_value(record)  # another order with the same challenge may have removed it
-            return f"{self._config.nameserver} does not serve the TXT record {record.name}; is it a CNAME or delegated?"
+            return Obstacle(f"{self._config.nameserver} does not serve {record.name}; is it a CNAME or delegated?")
         zone = await self._find_zone(record.name)
         response = await self._query_primary(zone.to_text(omit_final_dot=True), RdataType.NS)
         servers = [each.target for each in _list_records(response, zone, RdataType.NS)][:NAME_SERVERS_MAX]
         addresses = [await self._resolve_server(server, zone) for server in servers]
         results = await asyncio.gather(*(self._check_server(each, record) for each in addresses))
-        is_grace_over = self._system.now() >= record.published + SILENT_SERVER_GRACE_SECONDS
-        for server, has_value in zip(servers, results, strict=True):
-            if has_value is False or (has_value is None and not is_grace_over):
-                problem = "does not respond to queries for" if has_value is None else "does not yet have"
-                return f"the name server {server.to_text(omit_final_dot=True)} {problem} the TXT record {record.name}"
-        return ""
+        for result, problem in ((False, "does not yet have"), (None, "does not respond to queries for")):
+            if result in results:
+                server = servers[results.index(result)].to_text(omit_final_dot=True)
+                return Obstacle(f"the name server {server} {problem} the TXT record {record.name}", result is None)
+        return None
 
     async def _check_server(self, addresses: list[str], record: TXTRecord) -> bool | None:
         """Return whether all addresses of a server that respond have the value, or None if none responds."""
@@ -177,7 +175,8 @@ class RFC2136Client:
 async def _resolve_host(host: str) -> list[str]:
     if parse_ip_address(host) is not None:
         return [host]
-    entries = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    async with asyncio.timeout(QUERY_TIMEOUT_SECONDS):
+        entries = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     return [str(entry[4][0]) for entry in entries]
 
 
@@ -188,7 +187,8 @@ async def _query_secondary(address: str, name: str) -> dns.message.Message | Non
         response, _ = await dns.asyncquery.udp_with_fallback(query, address, QUERY_TIMEOUT_SECONDS, DNS_PORT)
     except (OSError, EOFError, dns.exception.DNSException):
         return None
-    return response if response.rcode() in {dns.rcode.NOERROR, dns.rcode.NXDOMAIN} else None
+    is_authoritative = response.flags & dns.flags.AA and response.rcode() in {dns.rcode.NOERROR, dns.rcode.NXDOMAIN}
+    return response if is_authoritative else None
 
 
 def _list_records(response: dns.message.Message, name: dns.name.Name, record_type: RdataType) -> list[Any]:

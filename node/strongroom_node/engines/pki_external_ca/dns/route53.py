@@ -13,7 +13,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
 from strongroom_client.common.aws_signature import AWSKeys
-from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, ProviderConfig
+from strongroom_node.engines.pki_external_ca.dns.client import DNSFailed, Obstacle, ProviderConfig
 from strongroom_node.engines.pki_external_ca.records import TXTRecord
 from strongroom_node.sdk.cloud.aws._route53 import call_route53
 from strongroom_node.sdk.cloud.aws.client import (
@@ -61,6 +61,7 @@ class Route53Client:
         self._config = config
         self._system = system
         self._keys: AWSKeys | None = None
+        self._zone_ids: dict[str, str] = {}
 
     async def add_value(self, record: TXTRecord) -> str:
         """Add the value, and return the ID of the change. A value that exists is written again, to get such an ID."""
@@ -77,11 +78,11 @@ class Route53Client:
         if values != before.values:
             await self._replace_record(zone_id, record.name, before, values)
 
-    async def find_propagation_obstacle(self, record: TXTRecord) -> str:
+    async def find_propagation_obstacle(self, record: TXTRecord) -> Obstacle | None:
         """Check the status of the change."""
         response = await self._call("GetChange", f"change/{record.receipt}")
         is_propagated = response.findtext(".//{*}Status") == "INSYNC"
-        return "" if is_propagated else f"not all name servers of Route 53 have the TXT record {record.name} yet"
+        return None if is_propagated else Obstacle(f"not all name servers of Route 53 have {record.name} yet")
 
     async def _find_zone_id(self, name: str) -> str:
         """Return the configured zone, or else the nearest public one."""
@@ -89,15 +90,19 @@ class Route53Client:
             return _parse_id(self._config.hosted_zone_id)
         domain = name
         while domain:
-            response = await self._call("ListHostedZonesByName", f"hostedzonesbyname?dnsname={quote(domain)}.")
-            for zone in response.iterfind(".//{*}HostedZone"):
-                if (
-                    zone.findtext("{*}Name") == f"{domain}."
-                    and zone.findtext(".//{*}PrivateZone", "").lower() != "true"
-                ):
-                    return _parse_id(zone.findtext("{*}Id", ""))
+            if domain not in self._zone_ids:
+                self._zone_ids[domain] = await self._fetch_zone_id(domain)
+            if self._zone_ids[domain]:
+                return self._zone_ids[domain]
             domain = domain.partition(".")[2]
         raise DNSFailed(f"Route 53 has no public hosted zone for {name}: set hosted_zone_id")
+
+    async def _fetch_zone_id(self, domain: str) -> str:
+        response = await self._call("ListHostedZonesByName", f"hostedzonesbyname?dnsname={quote(domain)}.")
+        for zone in response.iterfind(".//{*}HostedZone"):
+            if zone.findtext("{*}Name") == f"{domain}." and zone.findtext(".//{*}PrivateZone", "").lower() != "true":
+                return _parse_id(zone.findtext("{*}Id", ""))
+        return ""
 
     async def _read_record(self, zone_id: str, name: str) -> _RecordSet:
         target = f"hostedzone/{zone_id}/rrset?maxitems=1&name={quote(name)}.&type=TXT"

@@ -241,10 +241,11 @@ async def _delete_account(engine: ExternalCAEngine, request: Request) -> Respons
                     raise BadRequest(f'ACME account "{name}" is in use by the role "{role_name}"')
             ACCOUNTS.put(tx, name, None, None)
             STAGED_KEYS.put(tx, name, None, None)
+            urls_in_use = {account.url for account in ACCOUNTS.all(tx).values()}  # a key can be imported twice
         await tx.commit()
         engine.evict_client(name)
     try:
-        if client is not None:
+        if client is not None and client.account_url not in urls_in_use:
             await client.deactivate_account()
     except ACMEError as error:
         return Response(warnings=[f"the account was deleted here, but {error.messages[0]}"])

@@ -3,11 +3,12 @@
 import re
 from typing import Any, Final
 
-from strongroom_node.engines.pki_external_ca import order_store
+from strongroom_node.engines.pki_external_ca import order_store, timing
 from strongroom_node.engines.pki_external_ca.engine import ExternalCAEngine
 from strongroom_node.engines.pki_external_ca.inventory import CurrentCertificate, iter_current_certificates
 from strongroom_node.engines.pki_external_ca.paths.orders import STATUS_FIELDS, describe_order
 from strongroom_node.engines.pki_external_ca.records import ORDERS, Order
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.fields import PAGE_FIELDS, Field, Text
 from strongroom_node.sdk.names._equivalents import Equivalent
 from strongroom_node.sdk.parsing.timestamps import format_rfc3339
@@ -50,7 +51,7 @@ def _describe_current(current: CurrentCertificate) -> dict[str, Any]:
         "not_after": format_rfc3339(series.not_after),
         "revoked": series.is_revoked,
         "auto_renew": current.is_renewed,
-        "next_renewal_date": format_rfc3339(series.renew_at) if current.is_renewed else "",
+        "next_renewal_date": format_rfc3339(timing.compute_renewal_time(series)) if current.is_renewed else "",
         "last_error": current.last_error,
     }
 
@@ -59,7 +60,9 @@ async def _list_certificates(engine: ExternalCAEngine, request: Request) -> Resp
     after, limit = request.page
     certificates = {each.series.serial_number: each async for each in iter_current_certificates(engine.view)}
     serials = sorted(serial for serial in certificates if serial > after)[: limit if limit > 0 else None]
-    return listing(serials, {serial: _describe_current(certificates[serial]) for serial in serials})
+    return listing(
+        serials, {serial: _describe_current(certificates[serial]) async for serial in iter_time_sliced(serials)}
+    )
 
 
 _LOOKUP_FIELDS: Final[dict[str, Field]] = {

@@ -17,6 +17,7 @@ from strongroom_node.engines.pki_external_ca.records import (
     Order,
     Role,
     Status,
+    build_series_key,
 )
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.errors import BadRequest, NotFound, PermissionDenied, TooManyRequests
@@ -33,7 +34,7 @@ OPEN_ORDERS_PER_NAMESPACE_MAX: Final = 300
 SERIES_PER_ROLE_MAX: Final = 1000
 """Maximum sets of names with a current certificate. A change of `auto_renew` schedules all in one transaction."""
 STORED_ORDERS_MAX: Final = 10_000
-"""Maximum orders of a mount, of about 5 KiB each."""
+"""Maximum orders of a mount, of 5 KiB each, or 74 KiB with 100 names."""
 
 
 def find_order(engine: ExternalCAEngine, request: Request) -> tuple[Role, Order]:
@@ -96,7 +97,7 @@ def _check_limits(engine: ExternalCAEngine, tx: Transaction, role: Role, series_
 
 async def _create_order(engine: ExternalCAEngine, request: Request) -> Response:
     role = engine.require_role(request)
-    csr = b""
+    private_key = csr = b""
     if bool(request.get("identifiers")) == bool(request.get("csr")):
         raise BadRequest("provide either identifiers or csr")
     if request.get("csr"):
@@ -108,15 +109,19 @@ async def _create_order(engine: ExternalCAEngine, request: Request) -> Response:
         raise BadRequest(violation)
     if DNS_01 not in role.allowed_challenge_types and any(name.startswith("*.") for name in identifiers):
         raise BadRequest("a wildcard needs dns-01 in the role's allowed_challenge_types")
-    keys = (b"", csr) if csr else await engine.system.run_long(order_store.generate_key_and_csr, role, identifiers)
-    order = order_store.build_order(ROLES.key(request), role, identifiers, entity_id, keys, engine.system.now())
+    if not csr:
+        with engine.view.transaction() as tx:  # before the key, which is expensive
+            _check_limits(engine, tx, role, build_series_key(role.id, identifiers))
+        private_key, csr = await engine.system.run_long(order_store.generate_key_and_csr, role, identifiers)
+    now = engine.system.now()
+    order = order_store.build_order(ROLES.key(request), role, identifiers, entity_id, private_key, csr, now)
     with engine.view.transaction() as tx:
         _check_limits(engine, tx, role, order.series_key)
         order_store.put_order(engine, tx, order)
     await tx.commit()
     response = Response(data=describe_order(order))
     if role.auto_renew:
-        obstacle = "its key is the caller's" if csr else renewal.find_obstacle(engine, role, identifiers, entity_id)
+        obstacle = renewal.find_obstacle(engine, role, identifiers, entity_id) if private_key else "it has your key"
         response.warnings = [f"this certificate cannot be renewed automatically: {obstacle}"] if obstacle else []
     return response
 

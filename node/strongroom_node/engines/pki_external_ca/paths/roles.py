@@ -41,8 +41,6 @@ def build_role(before: Role | None, request: Request, now: float) -> Role:
         value = getattr(role, name)
         if not set(choices).issuperset([value] if isinstance(value, str) else value):
             raise BadRequest(f"{name} accepts only {', '.join(choices)}")
-    if before is not None and role.acme_account_name != before.acme_account_name:
-        raise BadRequest("acme_account_name cannot be changed: create another role")
     if role.auto_renew and DNS_01 not in role.allowed_challenge_types:
         raise BadRequest("auto_renew needs dns-01 in allowed_challenge_types, because no caller attends a renewal")
     return role
@@ -67,6 +65,9 @@ async def _write_role(engine: ExternalCAEngine, request: Request) -> Response:
         role = build_role(before, request, engine.system.now())
         if not is_name(role.acme_account_name) or ACCOUNTS.get(tx, role.acme_account_name) is None:
             raise BadRequest("acme_account_name must name an account below config/acme-account")
+        is_moved = before is not None and role.acme_account_name != before.acme_account_name
+        if is_moved and tx.list_page(f"{OPEN_INDEX}{role.id}/", limit=1):
+            raise BadRequest("acme_account_name cannot be changed while the role has active orders: wait for them")
         ROLES.put(tx, name, before, role)
         if before is not None and before.auto_renew != role.auto_renew:
             order_store.wake_role_tasks(engine, tx, role)
@@ -90,7 +91,7 @@ PATHS: Final = ROLES.paths(
     fields={
         "name": Text("Name of the role."),
         "acme_account_name": Text(
-            "The account that orders. It cannot be changed.",
+            "The account that orders and revokes.",
             max_length=512,
             required=True,
             values_from="config/acme-account",

@@ -1,6 +1,7 @@
 """The provider `aws-route53`, against a fake that verifies signatures, and against moto."""
 
 import json
+from itertools import cycle
 
 import pytest
 from support.fakes.public_ca.mount import NAME
@@ -46,6 +47,13 @@ async def test_value_of_a_concurrent_writer_is_not_lost(mount, route53):
     route53.before_change = add_foreign_value
     assert (await mount.order())["order_status"] == "completed"
     assert route53.records == {RECORD: ("60", ['"foreign"'])}
+
+
+async def test_large_order_progresses_although_each_burst_is_throttled(mount, route53):
+    await mount.call("update", PATH, hosted_zone_id="ZPUBLIC", secret_access_key="s")
+    route53.is_throttled = cycle([False] * 5 + [True]).__next__
+    status = await mount.order(*(f"host{number}.{ZONE}" for number in range(12)), seconds=120)
+    assert (status["order_status"], route53.records) == ("completed", {})
 
 
 async def test_failure_is_reported_in_the_order(mount, route53):

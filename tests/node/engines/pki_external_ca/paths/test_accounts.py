@@ -11,6 +11,7 @@ from strongroom_node.engines.pki_external_ca.paths import accounts
 from strongroom_node.engines.pki_external_ca.records import STAGED_KEYS
 from strongroom_node.sdk.acme._client import ACMEClient
 from strongroom_node.sdk.acme._keys import AccountKey, generate_key
+from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.sdk.errors import BadRequest, UpstreamFailed
 
 PATH = "config/acme-account/main"
@@ -115,6 +116,34 @@ async def test_account_works_after_a_rotation_with_an_unknown_outcome(mount, fau
     await mount.run(STAGED_KEY_TTL_SECONDS)
     await mount.order()
     assert STAGED_KEYS.names(mount.engine.view) == []
+
+
+async def test_account_works_after_the_ca_has_rejected_a_type_of_key(mount):
+    mount.ca.rejected_curves = {"P-521"}
+    with pytest.raises(BadRequest, match="badPublicKey"):
+        await mount.call("update", f"{PATH}/rotate-key", key_type="ec-521")
+    assert (await mount.order())["order_status"] == "completed"
+    mount.ca.faults["new-account"] = [respond(404)]  # no answer about the staged key
+    with pytest.raises(UpstreamFailed):
+        await mount.call("update", f"{PATH}/rotate-key")
+    assert (await mount.call("update", f"{PATH}/rotate-key"))["new_active_key_version"] == 1
+
+
+async def test_key_of_an_abandoned_account_is_deleted(mount):
+    for name in ("first", "second"):
+        mount.ca.faults["new-account"] = [respond(500)]
+        mount.node.time += STAGED_KEY_TTL_SECONDS
+        with pytest.raises(UpstreamFailed):
+            await mount.call("update", f"config/acme-account/{name}", directory_url=mount.ca.directory_url)
+    assert STAGED_KEYS.names(mount.engine.view) == ["second"]
+
+
+async def test_deleting_a_second_import_of_a_key_keeps_the_account_active(mount):
+    account_key = encode_pem("PRIVATE KEY", mount.engine.require_account("main").key)
+    fields = {"directory_url": mount.ca.directory_url, "trusted_ca": "\ufeff" + mount.ca.issuer.pem}
+    await mount.call("update", "config/acme-account/copy/import", account_key=account_key, **fields)
+    await mount.call("delete", "config/acme-account/copy")
+    assert (await mount.order())["order_status"] == "completed"
 
 
 async def test_forced_rotation_makes_an_active_order_use_the_new_key(mount):

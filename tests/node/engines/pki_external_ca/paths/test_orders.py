@@ -165,10 +165,14 @@ async def test_invalid_role_is_rejected(mount, fields, message):
         await mount.order(role="new")
 
 
-async def test_role_keeps_its_account(mount):
+async def test_role_moves_to_another_account_only_without_active_orders(mount, manual_order):
     await mount.call("update", "config/acme-account/second", directory_url=mount.ca.directory_url)
-    with pytest.raises(BadRequest, match="cannot be changed"):
+    with pytest.raises(BadRequest, match="cannot be changed while the role has active orders"):
         await mount.call("update", "role/web", acme_account_name="second")
+    await mount.run(DAY)
+    await mount.call("update", "role/web", acme_account_name="second")
+    await mount.call("delete", "config/acme-account/main")
+    assert (await mount.order())["order_status"] == "awaiting-challenge-fulfillment"
 
 
 @pytest.mark.parametrize(
