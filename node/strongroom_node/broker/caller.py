@@ -44,7 +44,7 @@ class Caller:
         socket: TCPStream,
         remote_address: str,
         *,
-        on_authorized: Callable[["Caller"], None],
+        on_authorized: Callable[["Caller", str | None], None],
         log_request: Callable[[RequestRecord], None],
     ) -> None:
         self.remote_address = remote_address
@@ -57,10 +57,10 @@ class Caller:
         self._is_head_request = False
         self._is_record_due = False
 
-    def mark_authorized(self) -> None:
-        """Note that the caller has presented the local password, or a token that a policy allows."""
+    def mark_authorized(self, token: str | None = None) -> None:
+        """Note that the caller has presented the local password, or a `token` that a policy allows."""
         if not self._is_authorized:
-            self._on_authorized(self)
+            self._on_authorized(self, token)
             self._is_authorized = True
 
     async def start_tls(self, stream: Stream, context: ssl.SSLContext) -> None:

@@ -79,5 +79,5 @@ class Interceptor:
             if token is None:
                 return await server_api.read_credential(self._session, service, audit_headers)
             await server_api.require_permission(self._session, token, service, method, audit_headers)
-            caller.mark_authorized()
+            caller.mark_authorized(token)
             return await server_api.read_credential(self._session, service, {})

@@ -11,6 +11,10 @@ KEY_BYTES_MAX: Final = 8 * 1024
 
 CONNECTIONS_MAX: Final = 384
 """Connections whose caller is authorized. Each needs two files, and all limits together fewer than the usual 1,024."""
+RESERVED_CONNECTIONS: Final = 128
+"""The last of them on a shared broker, which only tokens with few connections get, so that one cannot take them all."""
+FEW_CONNECTIONS: Final = 16
+"""A token with this many gets no reserved connection. One run of npm needs 15."""
 ALL_CONNECTIONS_MAX: Final = 512
 """Also those whose caller is not yet authorized. They get the remainder, and displace only each other."""
 IDLE_UPSTREAMS_MAX: Final = 64

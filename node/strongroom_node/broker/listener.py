@@ -38,7 +38,7 @@ class Listener:
         self._log_request = log_request
         self._tasks: set[asyncio.Task[None]] = set()
         self._pending: dict[Caller, asyncio.Task[None]] = {}  # oldest first
-        self._authorized: set[Caller] = set()
+        self._authorized: dict[Caller, str | None] = {}  # with their tokens, on a shared broker
         self._is_closed = False
 
     @asynccontextmanager
@@ -66,7 +66,7 @@ class Listener:
             stream.close()
             self._tasks.discard(task)
             self._pending.pop(caller, None)
-            self._authorized.discard(caller)
+            self._authorized.pop(caller, None)
 
         task = asyncio.create_task(self._serve_caller(caller))
         task.add_done_callback(release)  # also runs for a task that is cancelled before its start
@@ -82,12 +82,16 @@ class Listener:
         counts = Counter(caller.remote_address for caller in self._pending)
         self._pending.pop(max(self._pending, key=lambda caller: counts[caller.remote_address])).cancel()
 
-    def _admit(self, caller: Caller) -> None:
+    def _admit(self, caller: Caller, token: str | None) -> None:
         if len(self._authorized) >= limits.CONNECTIONS_MAX:
             message = f"the broker has reached its limit of {limits.CONNECTIONS_MAX} connections"
             raise RelayFailed(Cause.TOO_MANY_CONNECTIONS, message)
+        is_reserved = len(self._authorized) >= limits.CONNECTIONS_MAX - limits.RESERVED_CONNECTIONS
+        if is_reserved and token is not None and Counter(self._authorized.values())[token] >= limits.FEW_CONNECTIONS:
+            message = f"the broker's last connections are for tokens that have fewer than {limits.FEW_CONNECTIONS}"
+            raise RelayFailed(Cause.TOO_MANY_CONNECTIONS, message)
         self._pending.pop(caller, None)
-        self._authorized.add(caller)
+        self._authorized[caller] = token
 
     async def _serve_caller(self, caller: Caller) -> None:
         try:

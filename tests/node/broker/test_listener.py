@@ -26,6 +26,17 @@ async def test_connection_above_the_limit_gets_503_until_another_closes(shared, 
     pytest.fail("the closed connection still counts")
 
 
+@pytest.mark.parametrize(("mode", "status"), [("shared", 503), ("local", 200)])
+@pytest.mark.guarantee(label="G68")
+async def test_token_with_many_connections_gets_no_reserved_one(bench, monkeypatch, mode, status):
+    monkeypatch.setattr(limits, "RESERVED_CONNECTIONS", limits.CONNECTIONS_MAX - 2)
+    monkeypatch.setattr(limits, "FEW_CONNECTIONS", 1)
+    broker = await bench.start_broker(mode)
+    assert [(await broker.request("GET /")).status for _ in range(3)] == [200, 200, status]
+    if mode == "shared":
+        assert [(await broker.request("GET /", password="root")).status for _ in range(2)] == [200, 503]
+
+
 @pytest.mark.integration
 async def test_burst_of_new_connections_below_the_limit_is_served(shared, monkeypatch):
     monkeypatch.setattr(limits, "SERVER_TIMEOUT_SECONDS", 60)
