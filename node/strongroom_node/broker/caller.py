@@ -50,18 +50,18 @@ class Caller:
         self.remote_address = remote_address
         self.http = HTTPConnection(socket, h11.SERVER)
         self.record = RequestRecord(remote_address)
+        self.is_authorized = False
         self._socket = socket
         self._on_authorized = on_authorized
         self._log_request = log_request
-        self._is_authorized = False
         self._is_head_request = False
         self._is_record_due = False
 
     def mark_authorized(self, token: str | None = None) -> None:
         """Note that the caller has presented the local password, or a `token` that a policy allows."""
-        if not self._is_authorized:
+        if not self.is_authorized:
             self._on_authorized(self, token)
-            self._is_authorized = True
+            self.is_authorized = True
 
     async def start_tls(self, stream: Stream, context: ssl.SSLContext) -> None:
         """Continue with TLS, as the server."""
@@ -76,7 +76,7 @@ class Caller:
         self._is_head_request = False
         try:
             async with asyncio.timeout(
-                limits.IDLE_TIMEOUT_SECONDS if self._is_authorized else limits.HEAD_TIMEOUT_SECONDS
+                limits.IDLE_TIMEOUT_SECONDS if self.is_authorized else limits.HEAD_TIMEOUT_SECONDS
             ):
                 request = await self.receive()
         except TimeoutError:

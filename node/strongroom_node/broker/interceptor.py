@@ -1,11 +1,13 @@
 """Decrypt a tunnel to a listed host, and take each of its requests through the broker's checks, in order."""
 
+import asyncio
 from collections.abc import Sequence
+from weakref import WeakValueDictionary
 
 import h11
 
 from strongroom_client.session import Session
-from strongroom_node.broker import server_api
+from strongroom_node.broker import limits, server_api
 from strongroom_node.broker.caller import Caller
 from strongroom_node.broker.certificates import CertificateAuthority
 from strongroom_node.broker.config import Service
@@ -30,6 +32,7 @@ class Interceptor:
         for authority in self._services:
             self._ca.load_server_context(authority.host)  # report a missing temporary directory at the start
         self._pool = UpstreamPool()
+        self._server_semaphores: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
         placeholder_names = frozenset(name for service in services for name in service.placeholder_names)
         self.manifest = Manifest(self._ca.pem, frozenset(self._services), placeholder_names)
 
@@ -78,6 +81,9 @@ class Interceptor:
         async with server_api.limit_server_time():
             if token is None:
                 return await server_api.read_credential(self._session, service, audit_headers)
-            await server_api.require_permission(self._session, token, service, method, audit_headers)
-            caller.mark_authorized(token)
-            return await server_api.read_credential(self._session, service, {})
+            sender = token if caller.is_authorized else caller.remote_address  # invalid tokens cost nothing to vary
+            semaphore = asyncio.Semaphore(limits.SERVER_CONNECTIONS_PER_CALLER_MAX)
+            async with self._server_semaphores.setdefault(sender, semaphore):
+                await server_api.require_permission(self._session, token, service, method, audit_headers)
+                caller.mark_authorized(token)
+                return await server_api.read_credential(self._session, service, {})

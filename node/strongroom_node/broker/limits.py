@@ -21,6 +21,8 @@ IDLE_UPSTREAMS_MAX: Final = 64
 """Connections to upstreams that wait for another request; enough for four concurrent runs of npm."""
 SERVER_CONNECTIONS_MAX: Final = 16
 """A shared broker's concurrent requests to the server; as many as the client keeps open."""
+SERVER_CONNECTIONS_PER_CALLER_MAX: Final = 8
+"""Those of one token, or of one address before its connections are authorized. A flood then delays only its sender."""
 
 HEAD_TIMEOUT_SECONDS: Final = 10.0
 """For each TLS handshake of a caller, and for each request's head until the caller is authorized."""

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.broker.bench import KEY, encode_basic
 
-from strongroom_node.broker import interceptor, limits
+from strongroom_node.broker import interceptor, limits, server_api
 from strongroom_node.broker.errors import Cause
 
 MANUAL = Path(__file__).parents[3] / "docs/operations/broker.md"
@@ -54,6 +54,28 @@ async def test_callers_without_a_token_displace_only_their_own_addresses_connect
     flood = [await shared.connect(local_addr=("127.0.0.2", 0)) for _ in range(6)]
     assert [await client.read() for client in flood[:4]] == [b""] * 4
     assert [(await tunnel.request("GET /")).status for tunnel in (authorized, bystander)] == [200, 200]
+
+
+@pytest.mark.guarantee(label="G68")
+async def test_pending_decisions_of_one_address_delay_no_other_address_or_authorized_connection(shared, monkeypatch):
+    monkeypatch.setattr(limits, "SERVER_CONNECTIONS_PER_CALLER_MAX", 1)
+    require_permission = server_api.require_permission
+    pending_tokens = []
+
+    async def delay_invalid_tokens(session, token, *arguments):
+        if token.startswith("invalid"):
+            pending_tokens.append(token)
+            await asyncio.Event().wait()
+        await require_permission(session, token, *arguments)
+
+    monkeypatch.setattr(server_api, "require_permission", delay_invalid_tokens)
+    authorized = await shared.open_tunnel()
+    await authorized.request("GET /")
+    for number in range(3):
+        (await shared.open_tunnel(password=f"invalid{number}")).send("GET /")
+    bystander = await shared.open_tunnel(local_addr=("127.0.0.2", 0))
+    assert [(await tunnel.request("GET /")).status for tunnel in (authorized, bystander)] == [200, 200]
+    assert pending_tokens == ["invalid0"]
 
 
 @pytest.mark.parametrize(

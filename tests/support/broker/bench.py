@@ -123,15 +123,15 @@ class RunningBroker:
         self.bench.stack.callback(writer.transport.abort)
         return Client(reader, writer, self.bench.authority)
 
-    async def send_connect(self, authority: str = "", password: str | None = None) -> tuple[Client, Reply]:
-        client = await self.connect()
+    async def send_connect(self, authority: str = "", password: str | None = None, **options) -> tuple[Client, Reply]:
+        client = await self.connect(**options)
         client.authority = authority or client.authority
         credentials = encode_basic(f"any:{self.password if password is None else password}")
         return client, await client.request(f"CONNECT {client.authority}", f"Proxy-Authorization: Basic {credentials}")
 
-    async def open_tunnel(self, authority: str = "", password: str | None = None) -> Client:
+    async def open_tunnel(self, authority: str = "", password: str | None = None, **options) -> Client:
         """Open a tunnel, and verify its certificate as strictly as Python 3.13 does."""
-        client, reply = await self.send_connect(authority, password)
+        client, reply = await self.send_connect(authority, password, **options)
         assert reply.status == 200, reply
         context = ssl.create_default_context(cadata=self.ca_pem)
         context.verify_flags |= ssl.VERIFY_X509_STRICT
