@@ -142,6 +142,7 @@ class Caller:
         if self._is_record_due:
             self._is_record_due = False
             self._log_request(self.record)
+            self.record.error = None  # its traceback forms a cycle, which would retain the connection's buffers
 
     async def linger(self) -> None:
         """End the stream, and discard input until the program closes the connection too."""

@@ -6,6 +6,8 @@ HEAD_BYTES_MAX: Final = 64 * 1024
 """The first line and the headers of a request or a response. Few APIs accept or send more than half of this."""
 HEADERS_MAX: Final = 200
 """The headers of a request or a response; twice the limit of Apache and of Python's client."""
+PATH_ESCAPES_MAX: Final = 2048
+"""The percent signs of a path, which are slow to decode. A fully encoded S3 key has 1,024."""
 KEY_BYTES_MAX: Final = 8 * 1024
 """The longest header that nginx and Apache accept. It also bounds the work of masking each chunk."""
 

@@ -7,6 +7,7 @@ Every method of a stream raises OSError.
 """
 
 import asyncio
+import re
 import ssl
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine
@@ -21,6 +22,9 @@ READ_BYTES: Final = 256 * 1024
 """As much as asyncio receives at once."""
 EVENTS_PER_TURN: Final = 64
 """One read can hold 40,000 tiny chunks. Relaying them without a pause would delay other connections by seconds."""
+
+_TOO_MANY_LINES: Final = re.compile(rb"(?:(?!\r?\n)[^\n]*+\n){%d}" % (limits.HEADERS_MAX + 2))
+"""h11 counts no headers. It needs 30 ms for a head of 15,000 lines, which a caller without a token could send."""
 
 
 class Stream(ABC):
@@ -183,6 +187,7 @@ class HTTPConnection:
                 data = await self.stream.read()
                 is_closed = not data
                 self.protocol.receive_data(data)
+                self._check_request_lines()
         except h11.RemoteProtocolError:
             if not is_closed:
                 raise
@@ -190,6 +195,10 @@ class HTTPConnection:
         if isinstance(event, h11.ConnectionClosed):
             raise ConnectionResetError("the connection closed")
         return event
+
+    def _check_request_lines(self) -> None:
+        if self.protocol.their_state is h11.IDLE and _TOO_MANY_LINES.match(self.protocol.trailing_data[0]):
+            raise h11.RemoteProtocolError("too many headers", error_status_hint=431)
 
     async def send(self, *events: h11.Event) -> None:
         """Send events in one write. Raises OSError."""

@@ -11,6 +11,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
+from strongroom_node.broker import limits
 from strongroom_node.broker.errors import Cause, RelayFailed
 
 HTTPS_PORT: Final = 443
@@ -78,6 +79,8 @@ def parse_path(target: str) -> str:
     if not _PATH_TARGET.fullmatch(target):
         raise RelayFailed(Cause.INVALID_PATH, "the target must be a path that starts with one slash, without a #")
     path = target.partition("?")[0]
+    if path.count("%") > limits.PATH_ESCAPES_MAX:
+        raise RelayFailed(Cause.INVALID_PATH, f"the path has more than {limits.PATH_ESCAPES_MAX} percent signs")
     if _DOT_SEGMENT.search(_decode_path(path)):
         raise RelayFailed(Cause.INVALID_PATH, 'the path has a "." or ".." segment')
     return path

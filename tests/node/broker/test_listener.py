@@ -1,13 +1,17 @@
 """The limits on connections, heads and time."""
 
 import asyncio
+import gc
 import re
+import weakref
 from pathlib import Path
 
 import pytest
 from support.broker.bench import KEY, encode_basic
+from support.harness.polling import wait_until
 
-from strongroom_node.broker import interceptor, limits, server_api
+from strongroom_node.broker import interceptor, limits, listener, server_api
+from strongroom_node.broker.caller import Caller
 from strongroom_node.broker.errors import Cause
 
 MANUAL = Path(__file__).parents[3] / "docs/operations/broker.md"
@@ -87,6 +91,41 @@ async def test_large_head_gets_431(bench, local, headers):
     assert (await local.request("GET /", *headers)).error == (431, "head_too_large")
     assert (await (await local.connect()).request("CONNECT a:1", *headers)).error == (431, "head_too_large")
     assert not bench.api.requests
+
+
+@pytest.mark.parametrize("line", [b"a:\r\n", b"a:\n", b" \n"])
+async def test_too_many_lines_get_431_before_the_head_is_complete(shared, line):
+    client = await shared.connect()
+    client.writer.write(b"CONNECT a:1 HTTP/1.1\r\n" + line * (limits.HEADERS_MAX + 1))
+    assert (await client.receive()).error == (431, "head_too_large")
+
+
+async def test_lines_of_a_body_do_not_count_as_headers(local):
+    body = b"a\r\n" * 2 * limits.HEADERS_MAX
+    headers = [*["A: b"] * (limits.HEADERS_MAX - 3), f"Content-Length: {len(body)}"]
+    tunnel = await local.open_tunnel()
+    assert (await tunnel.request("PUT /", *headers, "A: b", body=body)).status == 200
+    tunnel.send("PUT /", *headers, "Expect: 100-continue")
+    await tunnel.read_until(b"\r\n\r\n")
+    tunnel.writer.write(body)
+    assert (await tunnel.receive()).status == 200
+
+
+async def test_rejected_connection_is_freed_without_the_garbage_collector(shared, monkeypatch):
+    callers = weakref.WeakSet()
+
+    def create_caller(*arguments, **options):
+        callers.add(caller := Caller(*arguments, **options))
+        return caller
+
+    monkeypatch.setattr(listener, "Caller", create_caller)
+    monkeypatch.setattr(limits, "LINGER_SECONDS", 0)
+    gc.disable()
+    try:
+        assert (await shared.request("GET /..", password="invalid")).status == 400
+        await wait_until(lambda: not callers, 5)
+    finally:
+        gc.enable()
 
 
 async def test_caller_without_a_token_is_disconnected_at_each_step(shared, monkeypatch):

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongroom_node.broker import limits
 from strongroom_node.broker.errors import RelayFailed
 from strongroom_node.broker.targets import Authority, PathPattern, parse_authority, parse_path, select_pattern
 
@@ -98,6 +99,14 @@ def test_path_is_rejected_exactly_if_an_upstream_could_read_a_dot_segment_or_a_h
 def test_dot_segment_with_ignored_characters_and_deep_encoding_are_rejected(path):
     with pytest.raises(RelayFailed):
         parse_path(path)
+
+
+@pytest.mark.parametrize("escape", ["%", "%41"])
+def test_percent_signs_are_limited_in_the_path_but_not_in_the_query(escape):
+    path = "/" + escape * limits.PATH_ESCAPES_MAX
+    assert parse_path(f"{path}?{escape}") == path
+    with pytest.raises(RelayFailed, match="percent signs"):
+        parse_path(path + escape)
 
 
 @given(PATTERNS, PATHS)
