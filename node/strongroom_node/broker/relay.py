@@ -50,8 +50,9 @@ async def _run_exchange(
         except TimeoutError:
             message = f"no byte was sent or received for {limits.STALL_TIMEOUT_SECONDS:g} seconds"
             raise RelayFailed(Cause.STALLED, message) from None
-        # An upstream that ignores an unusual body would read it as the start of the next request, which has a key.
-        if head.method in _METHODS_WITH_BODY or not headers.has_body(head):
+        # An upstream that ignores a body would read it as the start of the next request, which has a key. The local
+        # broker, which only prevents accidents, takes that risk for the usual methods.
+        if not headers.has_body(head) or (route.caller_token is None and head.method in _METHODS_WITH_BODY):
             cleanup.pop_all()
             pool.release(route, upstream)
 

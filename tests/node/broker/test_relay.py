@@ -217,6 +217,21 @@ async def test_upstream_connection_is_reused_only_with_the_same_key(bench):
     assert list_connections(bench) == [1, 1, 2, 2, 1]
 
 
+@pytest.mark.parametrize("method", ["POST", "PUT", "PATCH"])
+@pytest.mark.parametrize("is_chunked", [False, True])
+@pytest.mark.guarantee(label="G66")
+async def test_shared_broker_sends_no_key_after_a_body_that_the_upstream_may_have_ignored(
+    bench, shared, method, is_chunked
+):
+    body = b"DELETE /other HTTP/1.1\r\nA: "
+    framing = "Transfer-Encoding: chunked" if is_chunked else f"Content-Length: {len(body)}"
+    tunnel = await shared.open_tunnel()
+    await tunnel.request(f"{method} /", "Content-Length: 0")
+    await tunnel.request(f"{method} /", framing, body=build_chunk(body) + build_chunk(b"") if is_chunked else body)
+    await tunnel.request("GET /")
+    assert list_connections(bench) == [1, 1, 2]
+
+
 async def test_upstream_connection_outlives_its_tunnel_but_serves_no_other_caller_or_host(bench):
     other = f"{OTHER_HOST}:{bench.api.port}"
     broker = await bench.start_shared(bench.service(), bench.service(name="other", authority=other))
