@@ -100,7 +100,8 @@ class _Exchange:
         caller = self._caller.http
         while not isinstance(response := await self._receive_upstream(), h11.Response):
             pass  # an interim response is no progress, so an endless series of them times out
-        headers.check_response(response, is_masked=bool(self._secrets))
+        has_body = self._caller.record.method != "HEAD" and response.status_code not in {204, 304}
+        headers.check_response(response, is_masked=has_body and bool(self._secrets))
         self._caller.record.status = response.status_code
         is_early = caller.protocol.their_state is h11.SEND_BODY  # the rest of the request may never be read
         await caller.send(headers.build_caller_response(response, self._secrets, is_last=is_early))

@@ -164,6 +164,12 @@ async def test_head_and_304_have_no_body_and_keep_the_connection(bench, local):
     assert (reply.status, reply.raw.endswith(b"\r\n\r\n"), await tunnel.read()) == (400, True, b"")
 
 
+@pytest.mark.parametrize(("method", "status"), [("HEAD", 200), ("GET", 204), ("GET", 304)])
+async def test_response_without_a_body_may_name_an_encoding(bench, local, method, status):
+    bench.api.response = build_response(b"", "Content-Encoding: gzip", status=f"{status} A")
+    assert (await local.request(f"{method} /")).status == status
+
+
 async def test_chunked_body_is_requested_with_100_and_loses_its_trailers(bench, local):
     tunnel = await local.open_tunnel()
     tunnel.send("PUT /", "Expect: 100-continue", "Transfer-Encoding: chunked")
