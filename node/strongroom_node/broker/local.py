@@ -1,6 +1,7 @@
 """The broker of `strongroom run`: a proxy on loopback for one program, and that program's environment."""
 
 import hmac
+import os
 import re
 import secrets
 import ssl
@@ -68,9 +69,8 @@ async def open_broker(
         bundle_path = _write_bundle(manifest.ca_pem, cleanup)
         listening_socket = cleanup.enter_context(bind_socket(Authority("127.0.0.1", 0)))
         await cleanup.enter_async_context(listener.serve(listening_socket))
-        yield manifest.build_variables(
-            f"http://broker:{password}@127.0.0.1:{listening_socket.getsockname()[1]}", bundle_path
-        )
+        proxy_url = f"http://broker:{password}@127.0.0.1:{listening_socket.getsockname()[1]}"
+        yield manifest.build_variables(proxy_url, bundle_path, os.environ)
 
 
 async def _serve_program(password: str, manifest: Manifest, serve_tunnel: _TunnelServer, caller: Caller) -> None:

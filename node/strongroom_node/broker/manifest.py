@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,7 +15,7 @@ MANIFEST_PATH: Final = b"/broker.json"
 PLACEHOLDER: Final = "strongroom-broker-placeholder"
 BUNDLE_VARIABLES: Final = (
     *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"),
-    *("NODE_EXTRA_CA_CERTS", "npm_config_cafile"),
+    *("NODE_EXTRA_CA_CERTS", "npm_config_cafile", "NPM_CONFIG_CAFILE"),
 )
 PEM_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----", re.ASCII)
 
@@ -32,11 +33,13 @@ class Manifest:
         hosts = sorted(authority.with_port for authority in self.authorities)
         return json.dumps({"ca": self.ca_pem, "hosts": hosts, "env": sorted(self.placeholder_names)}).encode()
 
-    def build_variables(self, proxy_url: str, bundle_path: str) -> dict[str, str]:
+    def build_variables(self, proxy_url: str, bundle_path: str, inherited: Mapping[str, str]) -> dict[str, str]:
         """Return the variables that a program gets in addition to the inherited ones, or in their place."""
-        # Clients read `localhost` as its subdomains too, and would send a service's requests past the broker.
-        has_local_service = any(f".{authority.host}".endswith(".localhost") for authority in self.authorities)
-        no_proxy = "127.0.0.1,::1" if has_local_service else "localhost,127.0.0.1,::1"
+        exemptions = ["localhost", "127.0.0.1", "::1"]
+        # `NO_PROXY` also applies to plain HTTP, which bypasses the broker, and must still reach internal hosts.
+        if any(value for name, value in inherited.items() if name.upper() in {"HTTP_PROXY", "ALL_PROXY"}):
+            exemptions += (inherited.get("no_proxy") or inherited.get("NO_PROXY", "")).replace(",", " ").split()
+        no_proxy = ",".join(entry for entry in dict.fromkeys(exemptions) if not self._covers_service(entry))
         return {
             **dict.fromkeys(sorted(self.placeholder_names), PLACEHOLDER),
             **dict.fromkeys(BUNDLE_VARIABLES, bundle_path),
@@ -44,6 +47,14 @@ class Manifest:
             **dict.fromkeys(("NO_PROXY", "no_proxy"), no_proxy),
             "NODE_USE_ENV_PROXY": "1",
         }
+
+    def _covers_service(self, entry: str) -> bool:
+        """Return whether an entry of `NO_PROXY` could send a service's requests past the broker.
+
+        Clients differ: requests takes an entry for any suffix of a name, and Go accepts a port and a leading `*.`.
+        """
+        suffix = re.sub(r":[0-9]+\Z", "", entry.lower()).strip("*.")
+        return any(authority.host.endswith(suffix) for authority in self.authorities)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,8 @@ from support.servers.loopback import LoopbackServer
 
 from strongroom_node.broker import limits, remote
 from strongroom_node.broker.errors import BrokerFailed
-from strongroom_node.broker.manifest import PLACEHOLDER
+from strongroom_node.broker.manifest import PLACEHOLDER, Manifest
+from strongroom_node.broker.targets import Authority
 
 
 @pytest.mark.parametrize("mode", ["local", "remote"])
@@ -25,7 +26,7 @@ async def test_program_gets_the_proxy_a_bundle_and_placeholders(bench, mode):
         **dict.fromkeys(("HTTPS_PROXY", "https_proxy"), f"http://broker:{broker.password}@127.0.0.1:{broker.port}"),
         **dict.fromkeys(("NO_PROXY", "no_proxy"), "localhost,127.0.0.1,::1"),
         **dict.fromkeys(("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO"), bundle),
-        **dict.fromkeys(("NODE_EXTRA_CA_CERTS", "npm_config_cafile"), bundle),
+        **dict.fromkeys(("NODE_EXTRA_CA_CERTS", "npm_config_cafile", "NPM_CONFIG_CAFILE"), bundle),
         **dict.fromkeys(("GH_TOKEN", "API_KEY"), PLACEHOLDER),
         "NODE_USE_ENV_PROXY": "1",
     }
@@ -49,6 +50,20 @@ async def test_bundle_has_each_trusted_root_once_and_nothing_else_of_their_files
 async def test_service_on_localhost_is_not_exempt_from_the_proxy(bench):
     broker = await bench.start_local(bench.service(authority="localhost:1"))
     assert broker.variables["no_proxy"] == "127.0.0.1,::1"
+
+
+@pytest.mark.parametrize(
+    ("inherited", "added"),
+    [
+        ({"http_proxy": "a", "no_proxy": ".corp.test, 10.0.0.0/8,localhost,"}, ",.corp.test,10.0.0.0/8"),
+        ({"ALL_PROXY": "a", "NO_PROXY": "wiki:80"}, ",wiki:80"),
+        ({"HTTP_PROXY": "a", "NO_PROXY": f"*,{HOST}:443,.{HOST}.,*.Example.test,ample.test,a.{HOST}"}, f",a.{HOST}"),
+        ({"HTTP_PROXY": "", "HTTPS_PROXY": "a", "NO_PROXY": "wiki"}, ""),
+    ],
+)
+def test_inherited_proxy_for_plain_http_keeps_the_exemptions_that_cover_no_service(inherited, added):
+    variables = Manifest("", frozenset({Authority(HOST, 443)}), frozenset()).build_variables("", "", inherited)
+    assert variables["NO_PROXY"] == variables["no_proxy"] == "localhost,127.0.0.1,::1" + added
 
 
 @pytest.mark.parametrize(

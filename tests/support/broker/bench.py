@@ -273,7 +273,7 @@ async def running_bench(directory: Path, monkeypatch):
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve_test_names)
     monkeypatch.setattr(socket.socket, "connect", connect_loopback)
-    for name in ("https_proxy", "http_proxy", "no_proxy"):
+    for name in ("https_proxy", "http_proxy", "all_proxy", "no_proxy"):
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.upper(), raising=False)
     loop_errors = []
