@@ -30,6 +30,9 @@ from strongroom_node.broker.targets import Authority
 if TYPE_CHECKING:
     from strongroom_node.broker.interceptor import Interceptor
 
+OPEN_FILES_MIN: Final = 1024
+"""What the limits on connections assume. The default of macOS is 256."""
+
 _HASHED_NAME: Final = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 """The files that OpenSSL reads in a directory of CAs."""
 
@@ -63,6 +66,7 @@ async def open_broker(
         if record.error is not None and record.error.cause is Cause.INTERNAL_ERROR:
             warn(f"{record.error}: {record.error.detail}")
 
+    _raise_file_limit()
     password = secrets.token_hex(16)
     listener = Listener(partial(_serve_program, password, manifest, serve_tunnel), warn_about_internal_error)
     async with cleanup:
@@ -84,6 +88,17 @@ async def _serve_program(password: str, manifest: Manifest, serve_tunnel: _Tunne
     else:
         with closing(await connect(authority)) as target:
             await join_streams(await caller.accept_tunnel(), target)
+
+
+def _raise_file_limit() -> None:
+    """Raise the limit on open files only as far as needed, because the program inherits it."""
+    if sys.platform != "win32":
+        import resource  # noqa: PLC0415 -- Windows lacks it
+
+        soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft_limit < OPEN_FILES_MIN:
+            with suppress(OSError, ValueError):  # a system call filter may deny it
+                resource.setrlimit(resource.RLIMIT_NOFILE, (min(OPEN_FILES_MIN, hard_limit), hard_limit))
 
 
 def _load_services(path: Path) -> Sequence[Service]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import resource
 import sys
 import tempfile
 from contextlib import AsyncExitStack
@@ -235,3 +236,14 @@ async def test_host_that_the_shared_broker_no_longer_serves_gets_502(bench):
     server.response = build_response(status="403 No")
     _, reply = await broker.send_connect()
     assert reply.message.endswith(f"opened no tunnel to {bench.authority}: the proxy responded with status 403")
+
+
+@pytest.mark.parametrize(
+    ("inherited", "expected"), [((256, 9999), (1024, 9999)), ((256, 512), (512, 512)), ((2048, 9999), (2048, 9999))]
+)
+async def test_low_limit_on_open_files_is_raised(bench, monkeypatch, inherited, expected):
+    current = {resource.RLIMIT_NOFILE: inherited}
+    monkeypatch.setattr(resource, "getrlimit", current.get)
+    monkeypatch.setattr(resource, "setrlimit", current.__setitem__)
+    await bench.start_local()
+    assert current[resource.RLIMIT_NOFILE] == expected
