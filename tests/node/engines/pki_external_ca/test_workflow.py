@@ -145,6 +145,7 @@ async def test_name_server_that_fails_delays_the_order_but_does_not_block_it(mou
     assert (await rerun(mount, status, 60))["order_status"] == "completed"
 
 
+@pytest.mark.integration
 async def test_one_lost_query_does_not_end_the_wait_for_a_lagging_secondary(mount):
     mount.zone.secondary_values = {}
     status = await mount.order(seconds=SILENT_SERVER_GRACE_SECONDS + 20)

@@ -1,5 +1,6 @@
 """Who may order, read and revoke which names, and which secrets no response has."""
 
+import asyncio
 import re
 
 import msgspec
@@ -288,6 +289,24 @@ async def test_open_orders_are_limited_per_role_and_namespace(mount, tenant, mon
     mount.node.time += DAY
     await mount.run(30)
     assert (await mount.order())["order_status"] == "vault-challenge-propagating"
+
+
+async def test_limit_holds_for_concurrent_orders_and_is_checked_before_a_key_is_generated(mount, monkeypatch):
+    async def generate_slowly(work, *arguments):
+        await barrier.wait()
+        return work(*arguments)
+
+    barrier = asyncio.Barrier(2)
+    monkeypatch.setattr(orders, "OPEN_ORDERS_PER_ROLE_MAX", 1)
+    monkeypatch.setattr(mount.engine.system, "run_long", generate_slowly)
+    requests = [mount.call("update", "role/web/new-order", identifiers=NAME) for _ in range(2)]
+    assert {type(result) for result in await asyncio.gather(*requests, return_exceptions=True)} == {
+        dict,
+        TooManyRequests,
+    }
+    monkeypatch.setattr(mount.engine.system, "run_long", None)
+    with pytest.raises(TooManyRequests):
+        await mount.order()
 
 
 async def test_stored_orders_and_sets_of_names_are_limited(mount, monkeypatch):
