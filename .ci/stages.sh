@@ -48,10 +48,19 @@ stage_interop() { run_tests stage; }
 stage_extended() { run_tests stage; }
 stage_install() { run_tests stage; }
 stage_differences() { run_tests stage; }
-stage_terraform() { run_tests stage; }
 stage_takeover() { run_tests stage; }
 stage_plugins() { run_tests stage; }
 stage_reference() { run_tests stage; }
+
+stage_terraform() {
+  require_program ip iproute2
+  run_tests stage
+}
+
+stage_programs() {
+  require_program ip iproute2
+  run_tests stage WORKERS=0
+}
 
 stage_faults() {
   require_program ip iproute2
@@ -65,7 +74,6 @@ stage_replays() { run_tests stage WORKERS=4; }
 
 stage_tutorials() { run_tests stage WORKERS=0; }
 stage_disaster() { run_tests stage WORKERS=0; }
-stage_programs() { run_tests stage WORKERS=0; }
 stage_remaining() { run_browser_tests WORKERS=3; } # these mostly wait for clusters
 
 stage_ui() { run_browser_tests; }
