@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from strongroom_client.common.tls import Verification, create_client_context
 from strongroom_client.decoding import decode_document
 from strongroom_client.session import Session
 from strongroom_node.broker import server_api
@@ -149,5 +150,6 @@ def _list_trusted_roots() -> list[str]:
         with suppress(OSError):  # OpenSSL also skips a file that it cannot read
             roots += PEM_CERTIFICATE.findall(path.read_text("latin-1"))
     if sys.platform == "win32":
-        roots += map(ssl.DER_cert_to_PEM_cert, ssl.create_default_context().get_ca_certs(binary_form=True))
+        context = create_client_context(Verification.FULL, has_own_cas=False)
+        roots += map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True))
     return list(dict.fromkeys(roots))
