@@ -71,7 +71,8 @@ ROWS = (
         "Accounts of a `pki-external-ca` mount",
         external_ca.ACCOUNTS_MAX,
         "",
-        "engines/pki_external_ca/paths/accounts:prefix",
+        "engines/pki_external_ca/paths/accounts:prefix engines/pki_external_ca/paths/accounts:ACCOUNTS "
+        "engines/pki_external_ca/engine:STAGED_KEYS",
     ),
     Row(
         "DNS providers of one type in such a mount", PROVIDERS_MAX, "", "engines/pki_external_ca/dns/providers:records"

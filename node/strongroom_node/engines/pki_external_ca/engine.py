@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from strongroom_node.engines.pki_external_ca import names
 from strongroom_node.engines.pki_external_ca.records import (
     ACCOUNTS,
+    ACCOUNTS_MAX,
     ROLES,
     STAGED_KEYS,
     Account,
@@ -130,9 +131,16 @@ class ExternalCAEngine(WebEngine):
     async def stage_key(self, name: str, staged: StagedKey | None) -> None:
         """Store or delete an account's staged key, and delete those of abandoned attempts to create an account."""
         with self.view.transaction() as tx:
+            attempt_count = 0
             for other_name, other in STAGED_KEYS.all(tx).items():
-                if self.system.now() >= other.created + STAGED_KEY_TTL_SECONDS and not ACCOUNTS.get(tx, other_name):
+                if other_name == name or ACCOUNTS.get(tx, other_name) is not None:
+                    continue
+                if self.system.now() >= other.created + STAGED_KEY_TTL_SECONDS:
                     STAGED_KEYS.put(tx, other_name, other, None)
+                else:
+                    attempt_count += 1
+            if attempt_count >= ACCOUNTS_MAX and ACCOUNTS.get(tx, name) is None:
+                raise BadRequest(f"the outcome of {ACCOUNTS_MAX} attempts to create accounts is unknown: wait an hour")
             STAGED_KEYS.put(tx, name, None, staged)
         await tx.commit()
 

@@ -6,6 +6,7 @@ from support.fakes.public_ca.mount import NAME, ROLE_FIELDS
 from support.fakes.scripted_http import DISCONNECT, respond
 from support.samples.certificates import Issued
 
+from strongroom_node.engines.pki_external_ca import engine
 from strongroom_node.engines.pki_external_ca.engine import STAGED_KEY_TTL_SECONDS
 from strongroom_node.engines.pki_external_ca.paths import accounts
 from strongroom_node.engines.pki_external_ca.records import STAGED_KEYS
@@ -136,6 +137,16 @@ async def test_key_of_an_abandoned_account_is_deleted(mount):
         with pytest.raises(UpstreamFailed):
             await mount.call("update", f"config/acme-account/{name}", directory_url=mount.ca.directory_url)
     assert STAGED_KEYS.names(mount.engine.view) == ["second"]
+
+
+async def test_unfinished_accounts_are_limited_without_blocking_a_retry_or_a_rotation(mount, monkeypatch):
+    monkeypatch.setattr(engine, "ACCOUNTS_MAX", 1)
+    mount.ca.faults["new-account"] = [respond(500)]
+    for name, error_type in (("first", UpstreamFailed), ("second", BadRequest)):
+        with pytest.raises(error_type):
+            await mount.call("update", f"config/acme-account/{name}", directory_url=mount.ca.directory_url)
+    assert await mount.call("update", f"{PATH}/rotate-key")
+    assert await mount.call("update", "config/acme-account/first", directory_url=mount.ca.directory_url)
 
 
 async def test_deleting_a_second_import_of_a_key_keeps_the_account_active(mount):
