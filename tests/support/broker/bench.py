@@ -42,6 +42,11 @@ def encode_basic(credentials: str) -> str:
     return base64.b64encode(credentials.encode()).decode()
 
 
+def abort(writer: asyncio.StreamWriter) -> None:
+    """Abort a connection. A callback must refer to the writer, because newer Pythons close one that is collected."""
+    writer.transport.abort()
+
+
 @dataclass
 class Reply:
     status: int
@@ -120,7 +125,7 @@ class RunningBroker:
 
     async def connect(self, **options) -> Client:
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port, **options)
-        self.bench.stack.callback(writer.transport.abort)
+        self.bench.stack.callback(abort, writer)
         return Client(reader, writer, self.bench.authority)
 
     async def send_connect(self, authority: str = "", password: str | None = None, **options) -> tuple[Client, Reply]:

@@ -38,7 +38,7 @@ def start_listener(app, tmp_path, monkeypatch):
 
         async def connect():
             client = Client(*await asyncio.open_connection("127.0.0.1", port, ssl=context))
-            clients.callback(client.writer.transport.abort)
+            clients.callback(lambda writer: writer.transport.abort(), client.writer)  # a collected writer would close
             assert (await client.get(METRICS)).status == 200
             return client
 
