@@ -90,7 +90,9 @@ async def test_oidc_access_token_works_only_at_the_userinfo_of_its_provider(tmp_
         await node.request("update", "identity/oidc/client/app", assignments="allow_all")
         await node.request("update", "identity/oidc/scope/name", template='{"user": {{identity.entity.name}}}')
         for name in ("one", "two"):
-            await node.request("update", f"identity/oidc/provider/{name}", allowed_client_ids="*")
+            await node.request(
+                "update", f"identity/oidc/provider/{name}", allowed_client_ids="*", scopes_supported="name"
+            )
         client_id = (await node.request("read", "identity/oidc/client/app")).data["client_id"]
         policy = 'path "identity/oidc/provider/one/userinfo" {\n\tcapabilities = ["read", "update"]\n}\n'
         meta = [{1: "client_id", 2: client_id}, {1: "scopes", 2: "openid name"}]
