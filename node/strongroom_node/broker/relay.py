@@ -20,7 +20,6 @@ from strongroom_node.broker.pool import UpstreamPool, UpstreamRoute
 from strongroom_node.broker.streams import HTTPConnection, limit_stalls, run_with_helper
 
 _SAFE_METHODS: Final = frozenset({b"GET", b"HEAD", b"OPTIONS"})
-_METHODS_WITH_BODY: Final = frozenset({b"POST", b"PUT", b"PATCH"})
 
 
 async def relay_request(caller: Caller, request: h11.Request, route: UpstreamRoute, pool: UpstreamPool) -> None:
@@ -50,9 +49,8 @@ async def _run_exchange(
         except TimeoutError:
             message = f"no byte was sent or received for {limits.STALL_TIMEOUT_SECONDS:g} seconds"
             raise RelayFailed(Cause.STALLED, message) from None
-        # An upstream that ignores a body would read it as the start of the next request, which has a key. The local
-        # broker, which only prevents accidents, takes that risk for the usual methods.
-        if not headers.has_body(head) or (route.caller_token is None and head.method in _METHODS_WITH_BODY):
+        # An upstream that ignores a body would read it as the start of the next request, which has a key.
+        if not headers.has_body(head):
             cleanup.pop_all()
             pool.release(route, upstream)
 

@@ -219,19 +219,18 @@ async def test_websocket_gets_426_and_http_1_0_gets_400(bench, local):
 async def test_upstream_connection_is_reused_only_with_the_same_key(bench):
     tunnel = await (await bench.start_local(bench.service("/shop/*"))).open_tunnel()
     for path in ("/shop/a", "/shop/b", "/other", "/other", "/shop/c"):
-        await tunnel.request(f"POST {path}", "Content-Length: 1", body=b"a")
+        await tunnel.request(f"POST {path}", "Content-Length: 0")
     assert list_connections(bench) == [1, 1, 2, 2, 1]
 
 
+@pytest.mark.parametrize("mode", ["local", "shared"])
 @pytest.mark.parametrize("method", ["POST", "PUT", "PATCH"])
 @pytest.mark.parametrize("is_chunked", [False, True])
 @pytest.mark.guarantee(label="G66")
-async def test_shared_broker_sends_no_key_after_a_body_that_the_upstream_may_have_ignored(
-    bench, shared, method, is_chunked
-):
+async def test_no_key_follows_a_body_that_the_upstream_may_have_ignored(bench, mode, method, is_chunked):
     body = b"DELETE /other HTTP/1.1\r\nA: "
     framing = "Transfer-Encoding: chunked" if is_chunked else f"Content-Length: {len(body)}"
-    tunnel = await shared.open_tunnel()
+    tunnel = await (await bench.start_broker(mode)).open_tunnel()
     await tunnel.request(f"{method} /", "Content-Length: 0")
     await tunnel.request(f"{method} /", framing, body=build_chunk(body) + build_chunk(b"") if is_chunked else body)
     await tunnel.request("GET /")
