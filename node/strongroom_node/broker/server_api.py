@@ -23,6 +23,8 @@ RETRIES: Final = 4
 
 _GRANTING_REASONS: Final = ("granted", "root")
 """`allowed` is also true for a path that needs no policy, which a mount named `broker` could have."""
+_NAMESPACE_PROBE_PATH: Final = "broker/sys/internal/ui/mounts"
+"""Needs no policy if `broker` is a namespace, whatever its policies deny."""
 
 
 def build_audit_headers(service: Service, method: str, path: str) -> dict[str, str]:
@@ -53,19 +55,29 @@ async def require_permission(
     """
     path = f"broker/{service.name}"
     operation = "read" if method in {"GET", "HEAD"} else "update"
-    body = {"path": path, "operation": operation, "parameters": {"method": method}}
     requirement = f'{method} needs a valid token without a use limit, and "{operation}" on {path}'
-    try:
-        response = await session.request(
-            "PUT", "sys/explain", body, token=token, headers=headers, idempotent=True, retries=RETRIES
-        )
-    except RequestFailed as error:
-        if error.is_transient:
-            raise
-        raise RelayFailed(Cause.PERMISSION_DENIED, requirement, f"sys/explain: status {error.status}") from error
-    decision = response.data()
+
+    async def explain(body: Mapping[str, object]) -> Mapping[str, Any]:
+        try:
+            response = await session.request(
+                "PUT", "sys/explain", body, token=token, headers=headers, idempotent=True, retries=RETRIES
+            )
+        except RequestFailed as error:
+            if error.is_transient:
+                raise
+            raise RelayFailed(Cause.PERMISSION_DENIED, requirement, f"sys/explain: status {error.status}") from error
+        return response.data()
+
+    decision = await explain({"path": path, "operation": operation, "parameters": {"method": method}})
     if decision.get("allowed") is not True or decision.get("reason") not in _GRANTING_REASONS:
         raise RelayFailed(Cause.PERMISSION_DENIED, f"{requirement}. {decision.get('summary', '')}".strip())
+    # The path leads into a child namespace named `broker`, whose administrators could grant it through their groups.
+    # Its policies are listed with that prefix, which other policies can have too.
+    if any("broker/" in name for name in decision.get("policies") or ()):
+        probe = await explain({"path": _NAMESPACE_PROBE_PATH})
+        if probe.get("reason") == "no_policy_needed":
+            message = 'the token has policies in a child namespace named "broker", which must not decide the request'
+            raise RelayFailed(Cause.PERMISSION_DENIED, message)
 
 
 async def read_credential(session: Session, service: Service, headers: Mapping[str, str]) -> Credential:

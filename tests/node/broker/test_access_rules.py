@@ -118,6 +118,34 @@ async def test_policy_of_another_namespace_grants_nothing(bench):
     assert (await broker.request("GET /", password=await create_token(bench.node, "a/", name="all"))).status == 200
 
 
+@pytest.mark.parametrize(
+    ("namespace", "group_namespace", "status"),
+    [("", "broker/", 403), ("a/", "a/broker/", 403), ("broker/", "broker/", 200)],
+)
+@pytest.mark.guarantee(label="G68")
+async def test_group_grants_a_service_only_if_it_is_in_the_brokers_namespace(bench, namespace, group_namespace, status):
+    request = bench.node.request
+    await create_namespaces(bench.node, "a", "a/broker", "broker")
+    if namespace:
+        await request("update", f"{namespace}sys/mounts/secret", type="kv-v2")
+        await bench.put_key(KEY, f"{namespace}secret/data/api")
+    bench.reader_token = "root"
+    await request("update", "auth/token/roles/people", allowed_entity_aliases=["ann"])
+    auth = (await request("update", "auth/token/create/people", entity_alias="ann", policies=["default"])).auth
+    rules = 'path "*" { policy = "read" }\n path "sys/internal/*" { policy = "deny" }'
+    await request("update", f"{group_namespace}sys/policies/acl/all", policy=rules)
+    await request("update", f"{group_namespace}identity/group", policies=["all"], member_entity_ids=[auth.entity_id])
+    broker = await bench.start_shared(vault=f'namespace = "{namespace}"')
+    assert (await broker.request("GET /", password=auth.client_token)).status == status
+    assert bool(bench.api.requests) == (status == 200)
+
+
+async def test_policy_whose_name_starts_like_a_namespace_grants_a_service(bench, shared):
+    await bench.node.policy("broker/api", USE_SERVICES)
+    auth = (await bench.node.request("update", "auth/token/create", policies=["broker/api"])).auth
+    assert (await shared.request("GET /", password=auth.client_token)).status == 200
+
+
 async def test_path_that_needs_no_policy_grants_nothing(bench):
     await bench.node.request("update", "sys/mounts/broker", type="pki")
     broker = await bench.start_shared(bench.service(name="ca"))
