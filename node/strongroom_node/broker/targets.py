@@ -129,6 +129,8 @@ def select_pattern(patterns: Collection[PathPattern], path: str) -> PathPattern 
     normalized_path = _normalize_path(path)
     specificity = selected.normalize().specificity
     for pattern in patterns:
+        if pattern in matching:  # it has already lost, as the prefix `/a/` does to the exact `/a/`
+            continue
         rival = pattern.normalize()
         is_match = rival.matches(normalized_path) or rival.matches(normalized_path.rstrip("/"))
         if is_match and rival.specificity > specificity:

@@ -136,3 +136,8 @@ def test_prefix_ends_at_its_last_byte_and_an_exact_path_allows_no_trailing_slash
     with pytest.raises(RelayFailed, match="another service"):
         select_pattern([everything, user], "/user/")
     assert select_pattern([everything, shop, user], "/users/") == everything
+
+
+def test_exact_path_with_a_trailing_slash_wins_against_its_prefix():
+    collection, members = PathPattern("/orders/", False), PathPattern("/orders/", True)
+    assert [select_pattern([members, collection], path) for path in ("/orders/", "/orders/1")] == [collection, members]
