@@ -25,6 +25,7 @@ _PATH_TARGET: Final = re.compile(r"/(?![/\\])[!\"$-~]*")
 _DOT_SEGMENT: Final = re.compile(r"/\.\.?(?:[/;?#\0]|\Z)")
 _IGNORED_CHARACTERS: Final = re.compile(r"[\x01-\x20]")
 _PATH_PARAMETERS: Final = re.compile(r";[^/]*")
+_PATH_END: Final = re.compile(r"[?#\0]")
 _SLASHES: Final = re.compile(r"//+")
 
 
@@ -99,6 +100,18 @@ def _normalize_path(path: str) -> str:
     return _SLASHES.sub("/", _PATH_PARAMETERS.sub("", _decode_path(path))).lower()
 
 
+def _list_readings(path: str) -> set[str]:
+    """List the normalized paths that upstreams could take a path for."""
+    spellings = {path}
+    # Servlet containers remove parameters before they decode, so `;%2Fa` disappears. A proxy may have decoded first.
+    for _ in range(DECODING_ROUNDS_MAX + 1):
+        spellings.add(_PATH_PARAMETERS.sub("", path))
+        path = unquote(path)
+    readings = set(map(_normalize_path, spellings))
+    readings |= {_PATH_END.split(reading, 1)[0] for reading in readings}
+    return readings | {reading.rstrip("/") for reading in readings}
+
+
 class PathPattern(NamedTuple):
     """One path, or all that start with it."""
 
@@ -126,14 +139,13 @@ def select_pattern(patterns: Collection[PathPattern], path: str) -> PathPattern 
     if not matching:
         return None
     selected = max(matching, key=lambda pattern: pattern.specificity)
-    normalized_path = _normalize_path(path)
+    readings = _list_readings(path)
     specificity = selected.normalize().specificity
     for pattern in patterns:
         if pattern in matching:  # it has already lost, as the prefix `/a/` does to the exact `/a/`
             continue
         rival = pattern.normalize()
-        is_match = rival.matches(normalized_path) or rival.matches(normalized_path.rstrip("/"))
-        if is_match and rival.specificity > specificity:
+        if rival.specificity > specificity and any(map(rival.matches, readings)):
             message = f"the upstream could read the path as one of another service; write {pattern.path} exactly so"
             raise RelayFailed(Cause.AMBIGUOUS_PATH, message)
     return selected

@@ -141,3 +141,17 @@ def test_prefix_ends_at_its_last_byte_and_an_exact_path_allows_no_trailing_slash
 def test_exact_path_with_a_trailing_slash_wins_against_its_prefix():
     collection, members = PathPattern("/orders/", False), PathPattern("/orders/", True)
     assert [select_pattern([members, collection], path) for path in ("/orders/", "/orders/1")] == [collection, members]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("/;%2fx/admin/a", "/;\\x/admin/a", "/;%5cx/admin/a", "/%3b%252fx/admin/a", "/%2525253b%5cx/admin/a"),
+        *("/keys;%2fa", "/keys%3fa", "/keys%23", "/keys%00", "/keys/%3f"),
+    ],
+)
+def test_parameter_with_a_slash_or_an_encoded_end_does_not_evade_a_longer_pattern(path):
+    everything = PathPattern("/", True)
+    assert select_pattern([everything, PathPattern("/other/", True)], parse_path(path)) == everything
+    with pytest.raises(RelayFailed, match="another service"):
+        select_pattern([everything, PathPattern("/admin/", True), PathPattern("/keys", False)], path)
