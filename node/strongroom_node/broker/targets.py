@@ -6,6 +6,7 @@ to a more specific pattern.
 """
 
 import re
+import unicodedata
 from collections.abc import Collection
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, NamedTuple
@@ -24,6 +25,12 @@ _PATH_TARGET: Final = re.compile(r"/(?![/\\])[!\"$-~]*")
 """Printable ASCII without a fragment. URL parsers take what follows two leading slashes for a host."""
 _DOT_SEGMENT: Final = re.compile(r"/\.\.?(?:[/;?#\0]|\Z)")
 _IGNORED_CHARACTERS: Final = re.compile(r"[\x01-\x20]")
+_UNICODE_ESCAPE: Final = re.compile(r"%[uU]([0-9A-Fa-f]{4})")
+"""No standard has it, but IIS and Jetty decode it."""
+_OVERLONG_ASCII: Final = re.compile(r"(?:[\xc0\xc1]|\xe0[\x80\x81]|\xf0\x80[\x80\x81])[\x80-\xbf]")
+"""Invalid UTF-8 that old decoders accept. The last two bytes hold the character's seven bits."""
+_ASCII_VARIANTS: Final = re.compile(r"[\u017f\u2024\u2025\ufe30\ufe52\ufe68\uff01-\uff5e]+")
+"""A long s, other dots and backslashes, and full-width forms. Normalizing other text can expand it 18-fold."""
 _PATH_PARAMETERS: Final = re.compile(r";[^/]*")
 _PATH_END: Final = re.compile(r"[?#\0]")
 _SLASHES: Final = re.compile(r"//+")
@@ -87,12 +94,29 @@ def parse_path(target: str) -> str:
     return path
 
 
+def _list_decodings(path: str) -> list[str]:
+    """List a path, and what each round of decoding changes it to. Raises RelayFailed."""
+    decodings = [path]
+    while (decoded := _unquote_bytes(decodings[-1])) != decodings[-1]:
+        if len(decodings) > DECODING_ROUNDS_MAX:
+            raise RelayFailed(Cause.INVALID_PATH, f"the path is percent-encoded more than {DECODING_ROUNDS_MAX} times")
+        decodings.append(decoded)
+    return decodings
+
+
 def _decode_path(path: str) -> str:
-    for _ in range(DECODING_ROUNDS_MAX):
-        path = unquote(path)
-    if unquote(path) != path:
-        raise RelayFailed(Cause.INVALID_PATH, f"the path is percent-encoded more than {DECODING_ROUNDS_MAX} times")
+    path = _list_decodings(path)[-1]
+    if not path.isascii():
+        path = _OVERLONG_ASCII.sub(lambda match: chr((ord(match[0][-2]) & 1) << 6 | ord(match[0][-1]) & 0x3F), path)
+        path = path.encode("latin-1").decode(errors="replace")
+        path = _ASCII_VARIANTS.sub(lambda match: unicodedata.normalize("NFKC", match[0]), path)
     return _IGNORED_CHARACTERS.sub("", path).replace("\\", "/")
+
+
+def _unquote_bytes(path: str) -> str:
+    """Decode one round of escapes. Each character of the argument and of the result stands for one byte."""
+    path = _UNICODE_ESCAPE.sub(lambda match: chr(int(match[1], 16)).encode(errors="replace").decode("latin-1"), path)
+    return unquote(path, "latin-1")
 
 
 def _normalize_path(path: str) -> str:
@@ -102,11 +126,9 @@ def _normalize_path(path: str) -> str:
 
 def _list_readings(path: str) -> set[str]:
     """List the normalized paths that upstreams could take a path for."""
-    spellings = {path}
+    decodings = _list_decodings(path)
     # Servlet containers remove parameters before they decode, so `;%2Fa` disappears. A proxy may have decoded first.
-    for _ in range(DECODING_ROUNDS_MAX + 1):
-        spellings.add(_PATH_PARAMETERS.sub("", path))
-        path = unquote(path)
+    spellings = {decodings[-1], *(_PATH_PARAMETERS.sub("", each) for each in decodings if ";" in each)}
     readings = set(map(_normalize_path, spellings))
     readings |= {_PATH_END.split(reading, 1)[0] for reading in readings}
     return readings | {reading.rstrip("/") for reading in readings}
@@ -139,13 +161,12 @@ def select_pattern(patterns: Collection[PathPattern], path: str) -> PathPattern 
     if not matching:
         return None
     selected = max(matching, key=lambda pattern: pattern.specificity)
-    readings = _list_readings(path)
     specificity = selected.normalize().specificity
-    for pattern in patterns:
-        if pattern in matching:  # it has already lost, as the prefix `/a/` does to the exact `/a/`
-            continue
-        rival = pattern.normalize()
-        if rival.specificity > specificity and any(map(rival.matches, readings)):
-            message = f"the upstream could read the path as one of another service; write {pattern.path} exactly so"
+    # A matching pattern has already lost, as the prefix `/a/` does to the exact `/a/`.
+    rivals = [each for each in patterns if each not in matching and each.normalize().specificity > specificity]
+    readings = _list_readings(path) if rivals else ()
+    for rival in rivals:
+        if any(map(rival.normalize().matches, readings)):
+            message = f"the upstream could read the path as one of another service; write {rival.path} exactly so"
             raise RelayFailed(Cause.AMBIGUOUS_PATH, message)
     return selected

@@ -155,3 +155,33 @@ def test_parameter_with_a_slash_or_an_encoded_end_does_not_evade_a_longer_patter
     assert select_pattern([everything, PathPattern("/other/", True)], parse_path(path)) == everything
     with pytest.raises(RelayFailed, match="another service"):
         select_pattern([everything, PathPattern("/admin/", True), PathPattern("/keys", False)], path)
+
+
+@pytest.mark.parametrize(
+    "dots",
+    [
+        "%u2025",
+        "%c0%ae%C0%AE",
+        "%e0%80%ae.",
+        "%f0%80%80%ae.",
+        "%c0%25ae.",
+        "%u002e%U002E",
+        "%25u002e.",
+        "%ef%bc%8e%uff0e",
+    ],
+)
+@pytest.mark.parametrize("slash", ["/", "%c0%af", "%c1%9c", "%u002f", "%ef%bc%8f"])
+def test_dot_segment_in_a_legacy_encoding_is_rejected(dots, slash):
+    with pytest.raises(RelayFailed, match="segment"):
+        parse_path(f"/a{slash}{dots}/b")
+
+
+@pytest.mark.parametrize("path", ["/%u0061dmin/a", "/%c1%a1dmin/a", "/%ef%bd%81dmin/a", "/key%c5%bf"])
+def test_legacy_encoding_does_not_evade_a_longer_pattern(path):
+    with pytest.raises(RelayFailed, match="another service"):
+        select_pattern([PathPattern("/", True), PathPattern("/admin/", True), PathPattern("/keys", False)], path)
+
+
+@pytest.mark.parametrize("path", ["/%c3%a9", "/%c0%ae%c0%ae.txt", "/%c0%e0/%ff", "/%ud800", "/%e2%80%a6/", "/100%u"])
+def test_other_text_in_any_encoding_is_accepted(path):
+    assert select_pattern([PathPattern("/", True), PathPattern("/a/", True)], parse_path(path)).path == "/"
