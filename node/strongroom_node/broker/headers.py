@@ -28,11 +28,13 @@ _HOP_BY_HOP: Final = frozenset(
 _SET_BY_BROKER: Final = frozenset({b"host", b"content-length", b"expect"})
 _OVERRIDES: Final = frozenset(
     {b"x-http-method-override", b"x-http-method", b"x-method-override"}
-    | {b"x-original-url", b"x-rewrite-url", b"x-forwarded-host", b"forwarded"}
+    | {b"x-original-url", b"x-original-uri", b"x-rewrite-url", b"x-forwarded-host", b"forwarded"}
 )
 """With these, an upstream would use another method, path or host than the one that was checked."""
 _RESERVED: Final = _HOP_BY_HOP | _SET_BY_BROKER | _OVERRIDES | {b"accept-encoding", b"range"}
 
+_PUNCTUATION_TO_HYPHENS: Final = bytes(byte if bytes([byte]).isalnum() else ord("-") for byte in range(256))
+"""CGI and its descendants read a hyphen in a header's name as an underscore. PHP does so with a dot too."""
 _METHOD: Final = re.compile(r"(?!(?:TRACE|TRACK|CONNECT)\Z)[A-Z][A-Z-]{0,31}")
 """TRACE and TRACK echo the request. Some upstreams ignore case, so `delete` would evade a rule against DELETE."""
 _HEADER_NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
@@ -82,7 +84,7 @@ def can_carry_key(name: str) -> bool:
 
 
 def _normalize_name(name: bytes) -> bytes:
-    return name.lower().replace(b"_", b"-")  # CGI and its descendants do not distinguish the two
+    return name.lower().translate(_PUNCTUATION_TO_HYPHENS)
 
 
 def list_values(head: h11.Request | h11.Response, name: bytes) -> list[bytes]:

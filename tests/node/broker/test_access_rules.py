@@ -270,7 +270,7 @@ async def test_methods_that_echo_or_tunnel_are_rejected_in_any_case(bench, local
     "name",
     [
         *("X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override", "X-Original-URL", "X-Rewrite-URL"),
-        *("X-Forwarded-Host", "Forwarded", "x_http_method_override"),
+        *("X-Forwarded-Host", "Forwarded", "x_http_method_override", "X.HTTP.Method~Override", "X-Original-URI"),
     ],
 )
 @pytest.mark.guarantee(label="G66")
