@@ -15,6 +15,8 @@ LISTENER_SETTINGS: Final = ("address", "ca_key_file", "tls_cert_file", "tls_key_
 
 _SERVICE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 """One segment of a policy's path, without its wildcards."""
+_NUMBER: Final = re.compile(r"[0-9]+|0x[0-9a-f]*")
+"""URL parsers take a host with such a last label for an IPv4 address, as in `127.1`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +99,8 @@ def parse_local_config(text: str) -> tuple[Service, ...]:
 
 def decode_shared_config(block: hcl.Block) -> SharedBrokerConfig:
     """Decode the `broker` block of `strongroom proxy`. Raises HCLError."""
+    if block.labels:
+        raise hcl.HCLError(block.position, "expected broker { ... }")
     settings = _Settings(block, LISTENER_SETTINGS, "service")
     address = parse_authority(settings.read_string("address", is_required=True))
     if address is None:
@@ -118,11 +122,16 @@ def decode_shared_config(block: hcl.Block) -> SharedBrokerConfig:
 
 def _list_blocks(parent: hcl.ObjectValue, name: str, label_count: int) -> list[hcl.Block]:
     blocks = list(hcl.blocks(parent, name, label_count))
-    invalid_positions = [item.position for item in parent.find_all(name) if isinstance(item.value, hcl.Literal)]
+    invalid_positions = [item.position for item in parent.find_all(name) if not _has_only_objects(item.value)]
     invalid_positions += [block.position for block in blocks if len(block.labels) != label_count]
     if invalid_positions:
         raise hcl.HCLError(invalid_positions[0], f"expected {name} " + '"NAME" ' * label_count + "{ ... }")
     return blocks
+
+
+def _has_only_objects(value: hcl.Value) -> bool:
+    elements = value.items if isinstance(value, hcl.ListValue) else (value,)
+    return all(isinstance(element, hcl.ObjectValue) for element in elements)
 
 
 def _decode_services(broker: hcl.Block) -> tuple[Service, ...]:
@@ -174,7 +183,7 @@ def _decode_host(settings: _Settings) -> tuple[Authority, PathPattern]:
     authority = parse_authority(host, HTTPS_PORT)
     if authority is None:
         raise settings.build_error("host", "must be NAME[:PORT][/PATH], without a scheme or a wildcard in the name")
-    if authority.ip_address is not None:
+    if authority.ip_address is not None or _NUMBER.fullmatch(authority.host.rpartition(".")[2]):
         raise settings.build_error("host", "must have a name, because the broker's CA excludes IP addresses")
     pattern = PathPattern("/" + rest.removesuffix("*"), is_prefix=rest.endswith("*") or not slash)
     if "*" in pattern.path or "?" in pattern.path:

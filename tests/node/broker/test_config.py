@@ -25,9 +25,9 @@ def format_service(name="a", **settings):
 
 @pytest.fixture
 def load(tmp_path):
-    def load(auto_auth=AUTO_AUTH, program="proxy", **settings):
+    def load(auto_auth=AUTO_AUTH, program="proxy", label="", **settings):
         path = tmp_path / "proxy.hcl"
-        path.write_text(f"{auto_auth}\nbroker {{\n{format_settings(LISTENER | settings)}\n{format_service()}}}")
+        path.write_text(f"{auto_auth}\nbroker {label} {{\n{format_settings(LISTENER | settings)}\n{format_service()}}}")
         return load_config([str(path)], {}, program)
 
     return load
@@ -52,6 +52,13 @@ def test_host_has_a_name_a_port_and_a_path(host, port, pattern):
 def test_json_means_the_same_as_hcl():
     document = json.dumps({"broker": {"service": {"a": REQUIRED}}})
     assert parse_local_config(document) == parse_local_config(f"broker {{ {format_service()} }}")
+    with_lists = json.dumps({"broker": [{"service": [{"a": [REQUIRED]}]}]})
+    assert parse_local_config(with_lists) == parse_local_config(document)
+
+
+@pytest.mark.parametrize("host", ["1.test", "3com", "a.0xz"])
+def test_name_with_digits_is_no_address(host):
+    assert parse_local_config(f"broker {{ {format_service(host=host)} }}")
 
 
 @pytest.mark.parametrize(
@@ -61,6 +68,7 @@ def test_json_means_the_same_as_hcl():
         *(({"field": value}, "field needs a string") for value in ("", 5, ["a"], "MARKED\n")),
         *(({"host": host}, "host must be NAME") for host in ("*.a.test", "a*", "https://a.test", "MARKED@a", "a:0")),
         *(({"host": host}, "excludes IP addresses") for host in ("127.0.0.1", "[::1]:8")),
+        *(({"host": host}, "excludes IP addresses") for host in ("127.1", "2130706433", "0X7f000001", "10.0.0.256")),
         *(({"host": host}, "only at its end") for host in ("a/*/b", "a/**", "a/b?MARKED")),
         *(({"host": host}, "matches no request") for host in ("a/../b", "a//b", "a/b c", "a/é")),
         *(({"methods": value}, "at least one string") for value in ([], "GET")),
@@ -93,6 +101,8 @@ def test_invalid_service_is_rejected_without_quoting_its_values(settings, messag
         ("broker { }", "at least one service"),
         ('broker { S address = "127.0.0.1:1" }', '"address" is not allowed'),
         ('broker { S service = "b" }', 'expected service "NAME"'),
+        ('broker { S service = ["b"] }', 'expected service "NAME"'),
+        ('broker { S }\nbroker = ["b"]', r"expected broker \{"),
         ('broker { S service { host = "b" } }', 'expected service "NAME"'),
         ('broker { service "a" { field = "a"\n field = "b" } }', "field must be set once"),
         ('broker { service "a" { field "a" { } } }', "without a label"),
@@ -114,6 +124,7 @@ def test_proxy_needs_no_sink_or_listener_for_a_broker(load):
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
+        ({"label": '"a"'}, "expected broker {"),
         ({"address": None}, "address is required"),
         ({"address": "localhost"}, "address must be HOST:PORT"),
         ({"ca_key_file": None}, "ca_key_file is required"),
