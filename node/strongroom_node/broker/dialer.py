@@ -4,7 +4,10 @@ import asyncio
 import os
 import socket
 import ssl
+from collections import defaultdict
 from contextlib import ExitStack
+from itertools import count
+from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
 import h11
@@ -16,6 +19,11 @@ from strongroom_node.broker import limits
 from strongroom_node.broker.errors import Cause, RelayFailed
 from strongroom_node.broker.streams import READ_BYTES, HTTPConnection, Stream, TCPStream, TLSStream
 from strongroom_node.broker.targets import Authority
+
+NEXT_ADDRESS_DELAY_SECONDS: Final = 0.25
+"""As in RFC 8305. Without it, one silent address, as with a broken IPv6 route, would use up the whole timeout."""
+
+_Attempt = asyncio.Task[tuple[asyncio.StreamReader, asyncio.StreamWriter]]
 
 
 async def connect(authority: Authority, context: ssl.SSLContext | None = None) -> Stream:
@@ -36,7 +44,7 @@ async def connect(authority: Authority, context: ssl.SSLContext | None = None) -
 
 async def _open_stream(authority: Authority, proxy: SplitResult | None, context: ssl.SSLContext | None) -> Stream:
     host, port = authority if proxy is None else (proxy.hostname, proxy.port or 80)
-    stream: Stream = TCPStream(*await asyncio.open_connection(host, port, limit=READ_BYTES))
+    stream: Stream = await _race_addresses(await _resolve_host(host, port), port)
     with ExitStack() as cleanup:
         cleanup.callback(stream.close)
         if proxy is not None:
@@ -46,6 +54,43 @@ async def _open_stream(authority: Authority, proxy: SplitResult | None, context:
             await stream.shake_hands()
         cleanup.pop_all()
     return stream
+
+
+async def _resolve_host(host: str | None, port: int) -> list[str]:
+    """Return a host's addresses, with IPv6 and IPv4 in turns."""
+    entries = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    ranks_by_family: defaultdict[int, count[int]] = defaultdict(count)
+    entries.sort(key=lambda entry: next(ranks_by_family[entry[0]]))
+    return [str(entry[4][0]) for entry in entries]
+
+
+async def _race_addresses(addresses: list[str], port: int) -> TCPStream:
+    """Return the first connection that succeeds, or raise the first address's OSError.
+
+    asyncio's `happy_eyeballs_delay` is not used, because it leaks a socket if it is cancelled just after connecting.
+    """
+    attempts: list[_Attempt] = []
+    try:
+        while True:
+            if addresses:
+                attempts.append(asyncio.create_task(asyncio.open_connection(addresses.pop(0), port, limit=READ_BYTES)))
+            pending = [attempt for attempt in attempts if not attempt.done()]
+            if not pending:
+                return TCPStream(*attempts[0].result())  # every attempt has failed, so this raises
+            delay = NEXT_ADDRESS_DELAY_SECONDS if addresses else None
+            await asyncio.wait(pending, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
+            if winner := next(filter(_has_connected, attempts), None):
+                attempts.remove(winner)
+                return TCPStream(*winner.result())
+    finally:
+        for attempt in attempts:
+            if _has_connected(attempt):
+                attempt.result()[1].transport.abort()
+            attempt.cancel()
+
+
+def _has_connected(attempt: _Attempt) -> bool:
+    return attempt.done() and not attempt.cancelled() and attempt.exception() is None
 
 
 async def request_tunnel(stream: Stream, authority: Authority, authorization: str) -> None:
@@ -81,7 +126,5 @@ def describe_error(error: Exception) -> str:
             return "no such host"
         case OSError(errno=int(number)):
             return os.strerror(number).lower()
-        case OSError() if type(error) is OSError:  # asyncio joins the errors of all addresses in one message
-            return "no address of the host accepted a connection"
         case _:
             return str(error) or "the connection closed"

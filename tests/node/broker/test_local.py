@@ -3,17 +3,19 @@
 import asyncio
 import json
 import resource
+import socket
 import sys
 import tempfile
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
 from support.broker.bench import HOST, KEY, OTHER_HOST, encode_basic
 from support.broker.fakes import CompanyProxy, FakeAPI, build_response, create_ca
+from support.harness.polling import wait_until
 from support.servers.loopback import LoopbackServer
 
-from strongroom_node.broker import limits, remote
+from strongroom_node.broker import dialer, limits, remote
 from strongroom_node.broker.errors import BrokerFailed
 from strongroom_node.broker.manifest import PLACEHOLDER, Manifest
 from strongroom_node.broker.targets import Authority
@@ -157,6 +159,58 @@ async def test_tunnel_passes_early_bytes_and_a_half_close(bench, local):
     client.send(f"CONNECT 127.0.0.1:{server.port}", password, body=b"early")
     client.writer.write_eof()
     assert await client.reader.read() == b"HTTP/1.1 200 OK\r\n\r\nearly"
+
+
+@pytest.fixture
+def resolve_to(monkeypatch):
+    """Give every name some addresses. Those of IPv6 are silent, and 127.0.0.2 refuses. Returns the attempts."""
+    attempts = []
+    open_connection = asyncio.open_connection
+
+    async def connect_unless_silent(host, *arguments, **options):
+        attempts.append(host)
+        return await (asyncio.Event().wait() if ":" in host else open_connection(host, *arguments, **options))
+
+    def resolve_to(*addresses):
+        families = [socket.AF_INET6 if ":" in address else socket.AF_INET for address in addresses]
+        entries = [(family, 0, 0, "", (address, 0)) for family, address in zip(families, addresses, strict=True)]
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_: list(entries))
+        monkeypatch.setattr(asyncio, "open_connection", connect_unless_silent)
+        monkeypatch.setattr(dialer, "NEXT_ADDRESS_DELAY_SECONDS", 0.001)
+        return attempts
+
+    return resolve_to
+
+
+async def test_next_address_is_tried_while_the_first_is_silent(bench, local, resolve_to):
+    tunnel = await local.open_tunnel()
+    attempts = resolve_to("::1", "::2", "::3", "127.0.0.2", "127.0.0.1")
+    assert (await tunnel.request("GET /")).status == 200
+    assert attempts[:4] == ["::1", "127.0.0.2", "::2", "127.0.0.1"]
+
+
+async def test_host_whose_addresses_all_refuse_gets_502(local, resolve_to):
+    tunnel = await local.open_tunnel()
+    attempts = resolve_to("127.0.0.2", "127.0.0.2")
+    assert (await tunnel.request("GET /")).error == (502, "upstream_unreachable")
+    assert len(attempts) == 2
+
+
+async def test_cancelled_connection_attempts_leave_no_socket_open(bench, monkeypatch):
+    async def resolve_twice(*_):
+        return ["127.0.0.1", "127.0.0.1"]
+
+    monkeypatch.setattr(dialer, "_resolve_host", resolve_twice)
+    monkeypatch.setattr(dialer, "NEXT_ADDRESS_DELAY_SECONDS", 0)
+    server = await bench.stack.enter_async_context(LoopbackServer(lambda reader, _: reader.read()))
+    for turns in range(20):
+        task = asyncio.create_task(dialer.connect(Authority(HOST, server.port)))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            (await task).close()
+    await wait_until(lambda: not server.connections, 5)
 
 
 async def test_unknown_and_silent_hosts_get_502(bench, local, monkeypatch):
