@@ -130,6 +130,8 @@ class TLSStream(Stream):
             return b"".join(records)
 
     async def _fill(self) -> None:
+        if not self._has_written_eof:
+            self._flush()  # a read can produce a reply that the peer awaits, as when a server renegotiates
         data = await self._inner.read()
         if not data:
             raise ConnectionResetError("the connection closed without ending TLS")

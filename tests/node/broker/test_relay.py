@@ -1,12 +1,14 @@
 """Streaming, keep-alive, and callers or upstreams that misbehave."""
 
 import asyncio
+from asyncio.subprocess import PIPE
 
 import h11
 import pytest
-from support.broker.bench import KEY, OTHER_HOST
+from support.broker.bench import HOST, KEY, OTHER_HOST, TIMEOUT_SECONDS
 from support.broker.fakes import CHUNKED_HEAD, build_chunk, build_response
 from support.harness.polling import wait_until
+from support.servers.server import free_port
 
 from strongroom_node.broker import limits, streams
 
@@ -295,6 +297,28 @@ async def test_upstream_connection_closes_when_the_caller_leaves(bench, mode):
     await tunnel.read_until(b"\r\n\r\n")
     tunnel.writer.close()
     await wait_until(lambda: not bench.api.connections, 5)
+
+
+@pytest.mark.integration
+async def test_upstream_that_renegotiates_tls_before_its_response_is_served(bench):
+    port = free_port()
+    options = ("-accept", f"127.0.0.1:{port}", "-cert", bench.directory / "api.pem", "-tls1_2", "-msg")
+    server = await asyncio.create_subprocess_exec("openssl", "s_server", *options, stdin=PIPE, stdout=PIPE)
+    try:
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            await server.stdout.readuntil(b"ACCEPT")
+            bench.authority = f"{HOST}:{port}"
+            tunnel = await (await bench.start_local()).open_tunnel()
+            tunnel.send("GET /")
+            await server.stdout.readuntil(b"GET / HTTP/1.1")
+            server.stdin.write(b"r\n")  # the command to renegotiate
+            for _ in ("client", "server"):
+                await server.stdout.readuntil(b"Finished")
+            server.stdin.write(build_response())
+            assert (await tunnel.receive()).body == b"ok"
+    finally:
+        server.kill()
+        await server.communicate()
 
 
 async def test_silent_upstream_gets_504(bench, local, monkeypatch):
