@@ -103,7 +103,10 @@ class Caller:
     def parse_connect(self, request: h11.Request) -> Authority:
         """Return the target of the first request, which must be a CONNECT."""
         if request.method != b"CONNECT":
-            raise RelayFailed(Cause.CONNECT_REQUIRED, "the broker relays only HTTPS, through CONNECT")
+            raise RelayFailed(
+                Cause.CONNECT_REQUIRED,
+                "the broker relays only HTTPS, through CONNECT; for plain HTTP, add the host to NO_PROXY",
+            )
         self.record.method = "CONNECT"
         authority = parse_authority(request.target.decode())
         if authority is None or has_body(request):

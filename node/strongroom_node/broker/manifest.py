@@ -36,9 +36,8 @@ class Manifest:
     def build_variables(self, proxy_url: str, bundle_path: str, inherited: Mapping[str, str]) -> dict[str, str]:
         """Return the variables that a program gets in addition to the inherited ones, or in their place."""
         exemptions = ["localhost", "127.0.0.1", "::1"]
-        # `NO_PROXY` also applies to plain HTTP, which bypasses the broker, and must still reach internal hosts.
-        if any(value for name, value in inherited.items() if name.upper() in {"HTTP_PROXY", "ALL_PROXY"}):
-            exemptions += (inherited.get("no_proxy") or inherited.get("NO_PROXY", "")).replace(",", " ").split()
+        # Plain HTTP must still reach internal hosts. npm sends it to `HTTPS_PROXY`, and others to `HTTP_PROXY`.
+        exemptions += (inherited.get("no_proxy") or inherited.get("NO_PROXY", "")).replace(",", " ").split()
         no_proxy = ",".join(entry for entry in dict.fromkeys(exemptions) if not self._covers_service(entry))
         return {
             **dict.fromkeys(sorted(self.placeholder_names), PLACEHOLDER),

@@ -61,10 +61,10 @@ async def test_service_on_localhost_is_not_exempt_from_the_proxy(bench):
         ({"http_proxy": "a", "no_proxy": ".corp.test, 10.0.0.0/8,localhost,"}, ",.corp.test,10.0.0.0/8"),
         ({"ALL_PROXY": "a", "NO_PROXY": "wiki:80"}, ",wiki:80"),
         ({"HTTP_PROXY": "a", "NO_PROXY": f"*,{HOST}:443,.{HOST}.,*.Example.test,ample.test,a.{HOST}"}, f",a.{HOST}"),
-        ({"HTTP_PROXY": "", "HTTPS_PROXY": "a", "NO_PROXY": "wiki"}, ""),
+        ({"NO_PROXY": "registry"}, ",registry"),
     ],
 )
-def test_inherited_proxy_for_plain_http_keeps_the_exemptions_that_cover_no_service(inherited, added):
+def test_inherited_exemptions_are_kept_unless_they_cover_a_service(inherited, added):
     variables = Manifest("", frozenset({Authority(HOST, 443)}), frozenset()).build_variables("", "", inherited)
     assert variables["NO_PROXY"] == variables["no_proxy"] == "localhost,127.0.0.1,::1" + added
 
