@@ -12,6 +12,7 @@ from http import HTTPStatus
 import h11
 
 from strongroom_node.broker import limits
+from strongroom_node.broker.dialer import describe_error
 from strongroom_node.broker.errors import Cause, RelayFailed
 from strongroom_node.broker.headers import ERROR_HEADER, Header, has_body, is_too_large
 from strongroom_node.broker.streams import HTTPConnection, Stream, TCPStream, TLSStream
@@ -66,8 +67,12 @@ class Caller:
     async def start_tls(self, stream: Stream, context: ssl.SSLContext) -> None:
         """Continue with TLS, as the server."""
         tls = TLSStream(stream, context)
-        async with asyncio.timeout(limits.HEAD_TIMEOUT_SECONDS):
-            await tls.shake_hands()
+        try:
+            async with asyncio.timeout(limits.HEAD_TIMEOUT_SECONDS):
+                await tls.shake_hands()
+        except ssl.SSLError as error:
+            message = f"{describe_error(error)}; the client must use TLS, and trust the broker's certificate"
+            raise RelayFailed(Cause.TLS_FAILED, message) from None
         self.http = HTTPConnection(tls, h11.SERVER)
 
     async def receive_request(self) -> h11.Request:

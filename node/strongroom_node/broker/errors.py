@@ -19,6 +19,7 @@ class Cause(Enum):
     INVALID_PATH = "invalid_path", 400
     AMBIGUOUS_PATH = "ambiguous_path", 400
     FORBIDDEN_HEADER = "forbidden_header", 400
+    TLS_FAILED = "tls_failed", 400
     NO_SERVICE = "no_service", 403
     METHOD_NOT_ALLOWED = "method_not_allowed", 403
     PERMISSION_DENIED = "permission_denied", 403

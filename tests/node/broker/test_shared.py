@@ -73,6 +73,24 @@ async def test_secret_that_the_broker_cannot_read_is_named_only_in_its_log(bench
     await wait_until(lambda: "hidden/api" in bench.log.getvalue())
 
 
+async def test_client_that_does_not_trust_the_ca_is_logged_with_its_host(bench, shared):
+    client, _ = await shared.send_connect()
+    unknown_ca_alert = bytes([21, 3, 3, 0, 2, 2, 48])
+    client.writer.write(unknown_ca_alert)
+    assert b"HTTP" not in await client.read()
+    await wait_until(lambda: "error=tls_failed" in bench.log.getvalue(), 5)
+    assert f"host={bench.authority}" in bench.log.getvalue()
+
+
+async def test_plain_request_to_a_tls_listener_gets_400_and_a_health_check_is_not_logged(bench):
+    broker = await bench.start_shared(has_tls=True)
+    probe = await broker.connect()
+    probe.writer.write_eof()
+    assert await probe.read() == b""
+    assert "tls_failed" not in bench.log.getvalue()
+    assert (await (await broker.connect()).request("GET /ca.pem")).error == (400, "tls_failed")
+
+
 async def test_log_has_one_line_for_each_request_without_its_query(bench, shared):
     tunnel = await shared.open_tunnel()
     await tunnel.request("GET /a?private")
