@@ -10,7 +10,7 @@ from strongroom_node.agent.errors import AgentFailed
 from strongroom_node.agent.proxy.listener import reserve_files
 from strongroom_node.broker.caller import RequestRecord
 from strongroom_node.broker.config import SharedBrokerConfig
-from strongroom_node.broker.errors import BrokerFailed
+from strongroom_node.broker.errors import BrokerFailed, Cause
 from strongroom_node.broker.shared import SharedBroker
 
 PATH_LENGTH_MAX: Final = 512
@@ -63,5 +63,6 @@ def _log_request(record: RequestRecord) -> None:
     log = _log.info
     if (error := record.error) is not None:
         fields |= {"error": error.cause.code, "reason": str(error), "detail": error.detail}
-        log = _log.warning if error.cause.status >= 500 else log
+        if error.cause.status >= 500 or error.cause is Cause.SECRET_DENIED:  # no caller can correct these
+            log = _log.warning
     log("broker request", **{name: value for name, value in fields.items() if value != ""})

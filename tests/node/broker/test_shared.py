@@ -73,6 +73,14 @@ async def test_secret_that_the_broker_cannot_read_is_named_only_in_its_log(bench
     await wait_until(lambda: "hidden/api" in bench.log.getvalue())
 
 
+@pytest.mark.parametrize(("token", "level"), [("root", "[WARN]"), ("unknown", "[INFO]")])
+async def test_denial_is_a_warning_only_if_it_concerns_the_brokers_own_token(bench, token, level):
+    broker = await bench.start_shared(bench.service(secret="hidden/api"))
+    await broker.request("GET /", password=token)
+    await wait_until(lambda: "status=403" in bench.log.getvalue())
+    assert level in next(line for line in bench.log.getvalue().splitlines() if "status=403" in line)
+
+
 async def test_client_that_does_not_trust_the_ca_is_logged_with_its_host(bench, shared):
     client, _ = await shared.send_connect()
     unknown_ca_alert = bytes([21, 3, 3, 0, 2, 2, 48])
