@@ -15,6 +15,20 @@ from strongroom_node.broker.listener import Listener, bind_socket
 from strongroom_node.broker.manifest import MANIFEST_PATH
 
 
+def load_listener_context(config: SharedBrokerConfig) -> ssl.SSLContext | None:
+    """Return the listener's TLS context, or None if it has no certificate. Raises BrokerFailed."""
+    if not config.tls_cert_file:
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    try:
+        # Without a password, OpenSSL would prompt for that of an encrypted key.
+        context.load_cert_chain(config.tls_cert_file, config.tls_key_file, password="")
+    except OSError as error:
+        message = f"cannot load the broker's tls_cert_file and tls_key_file: {describe_error(error)}"
+        raise BrokerFailed(message) from error
+    return context
+
+
 class SharedBroker:
     """A bound broker. `session` has the token that reads the secrets, and the namespace in which policies decide."""
 
@@ -36,16 +50,7 @@ class SharedBroker:
 
     def reload_tls(self) -> None:
         """Read the listener's certificate again. Raises BrokerFailed, and then keeps the previous one."""
-        if not self._config.tls_cert_file:
-            return
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        try:
-            # Without a password, OpenSSL would prompt for that of an encrypted key.
-            context.load_cert_chain(self._config.tls_cert_file, self._config.tls_key_file, password="")
-        except OSError as error:
-            message = f"cannot load the broker's tls_cert_file and tls_key_file: {describe_error(error)}"
-            raise BrokerFailed(message) from error
-        self._context = context
+        self._context = load_listener_context(self._config)
 
     async def run(self) -> None:
         """Serve callers until cancelled."""

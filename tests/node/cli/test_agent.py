@@ -21,6 +21,27 @@ def test_check_of_a_valid_configuration_succeeds_without_a_request(strongroom, v
     assert not vault.requests
 
 
+@pytest.mark.parametrize(
+    ("name", "has_tls", "message"),
+    [
+        ("GH_TOKEN", False, ""),
+        ("PATH", False, 'Error: the env of the service "a" cannot list PATH, which selects the code'),
+        ("GH_TOKEN", True, "Error: cannot load the broker's tls_cert_file and tls_key_file: no such file"),
+    ],
+)
+def test_check_of_a_broker_reports_a_reserved_placeholder_and_a_missing_certificate(
+    strongroom, tmp_path, name, has_tls, message
+):
+    tls = f'tls_cert_file = "{tmp_path}/tls.crt" tls_key_file = "{tmp_path}/tls.key"' if has_tls else ""
+    service = f'service "a" {{ host = "a.test" secret = "secret/a" field = "key" env = ["{name}"] }}'
+    block = f'broker {{ address = "127.0.0.1:8220" ca_key_file = "{tmp_path}/ca.key" {tls} {service} }}'
+    (tmp_path / "a.hcl").write_text(AUTH + block)
+    outcome = strongroom("proxy", "-check", f"-config={tmp_path}/a.hcl")
+    assert outcome.code == (1 if message else 0)
+    assert outcome.err.startswith(message)
+    assert not (tmp_path / "ca.key").exists()
+
+
 def test_check_reports_every_error_with_its_line(strongroom, tmp_path):
     (tmp_path / "a.tpl").write_text("one\ntwo {{ nonsense }}")
     (tmp_path / "a.hcl").write_text(

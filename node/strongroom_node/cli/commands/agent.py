@@ -13,6 +13,7 @@ from strongroom_node.cli.http_flags import build_client_settings
 
 if TYPE_CHECKING:
     from strongroom_node.agent.options import AgentOptions
+    from strongroom_node.broker.config import SharedBrokerConfig
 
 FLAGS: Final = (
     Flag("check", "Validate the configuration and its templates, report all errors, and exit.", kind="bool"),
@@ -53,6 +54,25 @@ def _build_options(context: Context, program: Literal["agent", "proxy"]) -> "Age
     )
 
 
+def _list_broker_errors(config: "SharedBrokerConfig") -> list[str]:
+    """List the placeholders that `run` would reject for every caller, and a certificate that does not load."""
+    from strongroom_node.broker.errors import BrokerFailed
+    from strongroom_node.broker.shared import load_listener_context
+    from strongroom_node.cli.secret_files.reserved_names import find_effect
+
+    errors = [
+        f'the env of the service "{service.name}" cannot list {name}, which {effect}'
+        for service in config.services
+        for name in service.placeholder_names
+        if (effect := find_effect(name))
+    ]
+    try:
+        load_listener_context(config)
+    except BrokerFailed as error:
+        errors.append(str(error))
+    return errors
+
+
 def run_agent_or_proxy(context: Context, program: Literal["agent", "proxy"]) -> int:
     """Load the configuration, then check it or run the agent or the proxy until it exits."""
     if sys.platform == "win32":
@@ -63,14 +83,15 @@ def run_agent_or_proxy(context: Context, program: Literal["agent", "proxy"]) -> 
 
     options = _build_options(context, program)
     plan = load_plan(options)  # the effective configuration, with its warnings and errors
-    if plan.errors or context.flags.get_bool("check"):
+    errors = [*plan.errors, *(_list_broker_errors(plan.config.broker) if plan.config.broker else ())]
+    if errors or context.flags.get_bool("check"):
         for warning in plan.notices:
             context.streams.print_stderr(f"Warning: {warning}")
-        for error in plan.errors:
+        for error in errors:
             context.streams.print_stderr(f"Error: {error}")
-        if not plan.errors:
+        if not errors:
             context.streams.print_line("Success! The configuration is valid.")
-        return USAGE_ERROR if plan.errors else OK
+        return USAGE_ERROR if errors else OK
     try:
         return run(plan, options)
     except AgentFailed as error:
