@@ -38,7 +38,7 @@ async def connect(authority: Authority, context: ssl.SSLContext | None = None) -
     except ssl.SSLCertVerificationError as error:
         message = f"the certificate of {route} is not trusted: {error.verify_message}"
         raise RelayFailed(Cause.UPSTREAM_UNTRUSTED, message) from error
-    except (OSError, SettingsInvalid) as error:
+    except (OSError, SettingsInvalid, UnicodeError) as error:  # the last for a proxy's name with an empty label
         raise RelayFailed(Cause.UPSTREAM_UNREACHABLE, f"cannot connect to {route}: {describe_error(error)}") from error
 
 

@@ -149,6 +149,14 @@ async def test_no_proxy_applies_and_a_refusal_of_the_companys_proxy_is_named(ben
     assert "only http:// proxies" in (await local.send_connect(f"{OTHER_HOST}:443"))[1].message
 
 
+async def test_companys_proxy_with_an_invalid_name_gets_502(local, monkeypatch):
+    monkeypatch.setenv("HTTPS_PROXY", "http://ann:MARKED@a..test:1")
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *_: host.encode("idna"))  # as the real one begins
+    reply = await local.request("GET /")
+    assert reply.error == (502, "upstream_unreachable")
+    assert "MARKED" not in reply.message
+
+
 async def test_tunnel_passes_early_bytes_and_a_half_close(bench, local):
     async def echo_after_end(reader, writer):
         writer.write(await reader.read())
