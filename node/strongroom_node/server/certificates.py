@@ -22,6 +22,7 @@ from cryptography.x509.oid import NameOID
 from strongroom_node.config.listener import ListenerConfig
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.runtime.core import Core
+from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS
 from strongroom_node.sdk.errors import BadRequest, RequestError
 from strongroom_node.sdk.request import Operation, Request
@@ -43,7 +44,6 @@ _CHECKS_PER_LIFETIME: Final = 60
 """Number of renewal checks over a certificate's lifetime, within the bounds of the check interval."""
 
 _EXPIRED_AGE: Final = VALIDITY + dt.timedelta(minutes=1)
-_COMMON_NAME_CHARACTERS_MAX: Final = 64
 _log = structlog.get_logger("server")
 
 
@@ -257,7 +257,7 @@ def store_key_pair(path: Path, key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateK
 
 def _build_subject(names: Sequence[str]) -> x509.Name:
     """Build a subject whose CN is the first name of at most 64 characters. Longer names appear only as SANs."""
-    common_names = [name for name in names if len(name) <= _COMMON_NAME_CHARACTERS_MAX][:1]
+    common_names = [name for name in names if len(name) <= COMMON_NAME_CHARACTERS_MAX][:1]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name) for name in common_names])
 
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from strongroom_node.engines.pki.engine import LoadedIssuer, PKIEngine
 from strongroom_node.engines.pki.x509.keypair import PrivateKey
-from strongroom_node.engines.pki.x509.serials import format_serial
 from strongroom_node.engines.pki.x509.signer import IssuedCertificate
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import Block, encode_pem, parse_pem_blocks
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Field, Text

@@ -23,9 +23,10 @@ from strongroom_node.engines.pki.issuer_store import NO_CRL_SIGN_WARNING, has_cr
 from strongroom_node.engines.pki.records import Issuer, RevocationRecord
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
 from strongroom_node.engines.pki.x509.crl_builder import encode_entry
-from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
+from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.engines.pki.x509.signer import to_issued_certificate
 from strongroom_node.engines.pki.x509.validity import format_timestamp
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest, ObjectUnusable, RequestError
 from strongroom_node.sdk.response import Response
 from strongroom_storage.transaction import Transaction

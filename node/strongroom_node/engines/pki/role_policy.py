@@ -20,6 +20,7 @@ from strongroom_node.engines.pki.x509.validity import (
     compute_validity,
     format_timestamp,
 )
+from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.names._domains import match_domains
 from strongroom_node.sdk.names._hosts import (
     NameInvalid,
@@ -41,8 +42,6 @@ NAMES_MAX: Final = 100
 """Maximum names per certificate. Each name adds an entry to the index of issued certificates."""
 
 URI_BYTES_MAX: Final = 2048
-COMMON_NAME_CHARACTERS_MAX: Final = 64
-"""Maximum length of a common name: ub-common-name in RFC 5280, appendix A.1."""
 
 TOTAL_NAME_CHARACTERS_MAX: Final = 64 << 10
 """Maximum total length of a request's names, equal to the maximum size of a CSR.

@@ -9,6 +9,7 @@ from cryptography.x509.oid import NameOID
 
 from strongroom_node.engines.pki_external_ca.records import Role
 from strongroom_node.sdk.acme._resources import IDENTIFIERS_MAX
+from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_subject_key
 from strongroom_node.sdk.errors import BadRequest
@@ -24,8 +25,6 @@ from strongroom_node.sdk.names._hosts import (
 )
 
 DOMAIN_OPTIONS: Final = ("bare_domains", "subdomains", "wildcards", "globs")
-_RSA_EXPONENT_BITS_MAX: Final = 32
-"""As in Go. Verification takes longer with a larger exponent."""
 
 
 def declare_identifiers(description: str, *, query: bool = False) -> StringList:
@@ -63,7 +62,7 @@ def parse_csr(pem: str) -> tuple[bytes, tuple[str, ...]]:
         key = load_subject_key(csr)
         common_names = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         extensions = [each.value for each in csr.extensions if isinstance(each.value, x509.SubjectAlternativeName)]
-        is_slow = isinstance(key, rsa.RSAPublicKey) and key.public_numbers().e.bit_length() > _RSA_EXPONENT_BITS_MAX
+        is_slow = isinstance(key, rsa.RSAPublicKey) and key.public_numbers().e.bit_length() > RSA_EXPONENT_BITS_MAX
         is_signed = not is_slow and csr.is_signature_valid
     except PARSE_ERRORS:
         raise BadRequest("csr is not a certificate signing request in PEM format") from None

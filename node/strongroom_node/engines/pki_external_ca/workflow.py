@@ -22,6 +22,7 @@ from strongroom_node.sdk.acme._errors import ACMEError, ACMERejected, ACMEUnavai
 from strongroom_node.sdk.acme._limits import CLOCK_TOLERANCE_SECONDS, ISSUANCE_INTERVAL_SECONDS
 from strongroom_node.sdk.acme._resources import ACMEOrder, CertificateMismatch, parse_chain
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import encode_der
 from strongroom_node.sdk.errors import UpstreamFailed
 from strongroom_node.sdk.tasks import TaskType
@@ -204,10 +205,9 @@ class OrderRun:
                 raise
             await self._enter(Status.NEW, last_error=error.messages[0])
             return
-        serial = abs(chain[0].serial_number)
         certificate = Certificate(
             chain=tuple(map(encode_der, chain)),
-            serial_number=serial.to_bytes(max(1, (serial.bit_length() + 7) // 8)).hex(":"),
+            serial_number=format_serial(chain[0].serial_number),
             not_before=chain[0].not_valid_before_utc.timestamp(),
             not_after=chain[0].not_valid_after_utc.timestamp(),
         )

@@ -16,6 +16,7 @@ from cryptography.x509.oid import NameOID
 from joserfc.jwk import ECKey, Key, OctKey, RSAKey
 from joserfc.jws import JWSRegistry
 
+from strongroom_node.sdk.crypto._x509 import COMMON_NAME_CHARACTERS_MAX
 from strongroom_node.sdk.crypto.certificates import PARSE_ERRORS, encode_der, parse_pem_blocks
 from strongroom_node.sdk.crypto.keys import load_private_key, validate_private_key
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url, encode_base64url
@@ -23,8 +24,6 @@ from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 KEY_TYPES: Final = ("ec-256", "ec-384", "ec-521", "rsa-2048", "rsa-4096", "rsa-8192")
-COMMON_NAME_CHARACTERS_MAX: Final = 64
-"""The limit ub-common-name of RFC 5280, appendix A.1."""
 
 _CURVES: Final[Mapping[str, ec.EllipticCurve]] = {
     "ec-256": ec.SECP256R1(),

@@ -9,6 +9,7 @@ from joserfc.jwk import Key, OctKey, RSAKey, import_key
 from joserfc.jws import JWSRegistry
 
 from strongroom_node.engines.pki.acme.problems import ACMEProblem
+from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.parsing.encoding import Base64Invalid, decode_base64url
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 
@@ -17,8 +18,6 @@ KEY_BYTES_MAX: Final = 4096
 """Maximum size of an account's JWK. An RSA-8192 key is 1.4 KiB."""
 _RSA_MODULUS_BASE64_LENGTHS: Final = range(342, 1367)
 """Valid lengths of a modulus in base64url: 2048 to 8192 bits. Smaller keys are weak, larger ones slow to verify."""
-RSA_EXPONENT_BITS_MAX: Final = 32
-"""Maximum size of an RSA public exponent, because verification time grows with it. Real keys use 65537."""
 CONTAINERS_MAX: Final = 1000
 """Maximum JSON objects and arrays, which base64 hides from the listener's limits. The largest order has 102."""
 

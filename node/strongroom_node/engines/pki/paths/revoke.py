@@ -34,8 +34,9 @@ from strongroom_node.engines.pki.revocation import (
 from strongroom_node.engines.pki.x509 import keypair
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate, parse_certificate
 from strongroom_node.engines.pki.x509.der import DERInvalid
-from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key, parse_serial
+from strongroom_node.engines.pki.x509.serials import format_serial_key, parse_serial
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import parse_pem_blocks
 from strongroom_node.sdk.engine import SecretType
 from strongroom_node.sdk.errors import BadRequest

@@ -10,14 +10,10 @@ from strongroom_node.engines.pki.crl_publisher import REVOKED_PREFIX
 from strongroom_node.engines.pki.engine import CERTIFICATE_PREFIX, PKIEngine
 from strongroom_node.engines.pki.inventory import EXPIRY_INDEX, NAME_INDEX, build_name_prefix, extract_indexed_names
 from strongroom_node.engines.pki.x509.certificate import ParsedCertificate
-from strongroom_node.engines.pki.x509.serials import (
-    MINUTE_PREFIX_DIGITS,
-    format_serial,
-    format_serial_key,
-    parse_serial,
-)
+from strongroom_node.engines.pki.x509.serials import MINUTE_PREFIX_DIGITS, format_serial_key, parse_serial
 from strongroom_node.engines.pki.x509.validity import IssuanceRejected, format_timestamp, parse_timestamp
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Field, Int, Text
 from strongroom_node.sdk.names._equivalents import Equivalent

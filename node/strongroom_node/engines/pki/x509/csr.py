@@ -24,11 +24,10 @@ from strongroom_node.engines.pki.x509.verification import (
     parse_signed_data,
     verify_signature,
 )
+from strongroom_node.sdk.crypto._x509 import RSA_EXPONENT_BITS_MAX
 from strongroom_node.sdk.errors import BadRequest
 
 CSR_BYTES_MAX: Final = 64 << 10
-RSA_EXPONENT_BITS_MAX: Final = 32
-"""Maximum size of an RSA public exponent, as in Go. With a 3,000-bit exponent, verification takes 10 ms."""
 _ATTRIBUTES_MAX: Final = 64
 
 ATTRIBUTES_TAG: Final = 0xA0

@@ -28,11 +28,6 @@ def format_serial_key(number: int) -> str:
     return f"{number:0{SERIAL_DIGITS}x}"
 
 
-def format_serial(number: int) -> str:
-    """Format a serial number for a response: `0a:1b:…`. A negative one, as some old CAs have, loses its sign."""
-    return abs(number).to_bytes(max(1, (number.bit_length() + 7) // 8)).hex(":")
-
-
 def parse_serial(text: str) -> int | None:
     """Parse a hexadecimal serial number, with optional colons or dashes. Return None if it is invalid."""
     digits = text.replace(":", "").replace("-", "")

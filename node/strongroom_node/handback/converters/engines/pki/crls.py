@@ -8,7 +8,7 @@ from cryptography import x509
 from strongroom_node.engines.pki.crl_publisher import CRL_PREFIX, REVOKED_PREFIX
 from strongroom_node.engines.pki.engine import CRL_CONFIG, DEFAULT_CRL_CONFIG
 from strongroom_node.engines.pki.records import CRLManifest, DeltaCRL
-from strongroom_node.engines.pki.x509.serials import format_serial, format_serial_key
+from strongroom_node.engines.pki.x509.serials import format_serial_key
 from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.converters.engines.pki.certificates import (
     REVOCATION,
@@ -20,6 +20,7 @@ from strongroom_node.handback.converters.engines.pki.issuers import ReturnedIssu
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_storage.crypto.entropy import random_uuid
 
 _MANIFEST: Final = Layout(

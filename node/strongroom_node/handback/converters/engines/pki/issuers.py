@@ -15,11 +15,11 @@ from strongroom_node.engines.pki.engine import (
 )
 from strongroom_node.engines.pki.records import CAKey, Issuer, NameDirectory
 from strongroom_node.engines.pki.x509.keypair import get_key_type, load_public_der
-from strongroom_node.engines.pki.x509.serials import format_serial
 from strongroom_node.handback.context import HandbackMount
 from strongroom_node.handback.go_values import format_time
 from strongroom_node.handback.items import HandbackItem
 from strongroom_node.handback.layout import Layout
+from strongroom_node.sdk.crypto._x509 import format_serial
 from strongroom_node.sdk.crypto.certificates import encode_pem
 from strongroom_node.takeover.converters.engines.pki.issuers import (
     LEAF_BEHAVIORS,
