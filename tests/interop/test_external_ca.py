@@ -183,7 +183,7 @@ def test_leader_that_is_killed_after_ordering_validation_or_issuance_leaves_one_
 
 def test_haproxy_that_the_agent_feeds_serves_a_valid_certificate_through_three_renewals(setup, haproxy):
     setup.start_ca(lifetime_seconds=30)
-    setup.start_cluster(1)
+    setup.start_cluster()
     node, port = setup.cluster.leader(), free_port()
     app = Application(node.address, setup.cluster.token, setup.folder / "web", ca_cert=str(setup.cluster.ca_file))
     setup.mount = app.name
@@ -220,7 +220,7 @@ def test_haproxy_that_the_agent_feeds_serves_a_valid_certificate_through_three_r
 
 def test_outage_of_the_ca_is_reported_before_expiry_and_renewal_resumes(setup):
     setup.start_ca(lifetime_seconds=80)
-    setup.start_cluster(1)
+    setup.start_cluster()
     setup.configure(auto_renew=True)
     certificate = setup.wait_for_certificate(order_id := setup.order())
     setup.relay.should_drop = lambda: True

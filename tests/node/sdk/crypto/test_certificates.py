@@ -40,6 +40,11 @@ def test_pem_with_non_ascii_comments_is_accepted(trusted_by):
     assert len(context.get_ca_certs()) == 1
 
 
+def test_concatenated_pem_files_with_byte_order_marks_are_all_trusted(trusted_by):
+    context = trusted_by("".join(f"\ufeff{trustme.CA().cert_pem.bytes().decode()}" for _ in range(2)))
+    assert len(context.get_ca_certs()) == 2
+
+
 @pytest.mark.parametrize(
     "text", ["nonsense", "\x1fñ½\x85", "-----BEGIN CERTIFICATE-----\nñ\n-----END CERTIFICATE-----"]
 )
