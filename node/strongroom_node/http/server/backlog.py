@@ -60,11 +60,11 @@ class OverloadDetector:
     def record_timeout(self, client: Hashable, now: float, *, is_ambiguous: bool) -> bool:
         """Record that a client has left before its response, and return whether it counts as impatient.
 
-        An ambiguous disconnect may be a half-close, so it counts only for a client with an unambiguous one.
+        An ambiguous disconnect may be a half-close, so it counts only for a client with a recent unambiguous one.
         """
         if client not in self.clients and (is_ambiguous or len(self.clients) >= CLIENTS_MAX):
             return False
-        self.record_loss(now, client)
+        self.record_loss(now, None if is_ambiguous else client)
         self._timeout_count += 1
         return True
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from strongroom_node.http.server.backlog import DetectorTable, OverloadDetector
-from strongroom_node.sdk.concurrency._fair_queue import FairQueue, Ticket
+from strongroom_node.sdk.concurrency._fair_queue import WAIT_LIMIT_SECONDS_MIN, FairQueue, Ticket
 
 ClientAddress = tuple[str, int]
 """A client's address and port; empty and 0 for a Unix socket."""
@@ -45,6 +45,23 @@ _RECORD_HEADER_BYTES: Final = 5
 _TCP_ESTABLISHED: Final = b"\x01"  # the first byte of Linux's `tcp_info`
 
 
+class ProgramDetector(OverloadDetector):
+    """The addresses of one client program that have timed out.
+
+    An interval is overloaded only if the queue had a backlog at one of its losses. Otherwise, the rejections of each
+    patient batch would justify those of the next, on an idle node.
+    """
+
+    has_backlog: bool
+
+    def _judge_interval(self, now: float) -> bool:
+        return self.has_backlog and super()._judge_interval(now)
+
+    def _start_interval(self, now: float) -> None:
+        super()._start_interval(now)
+        self.has_backlog = False
+
+
 class HandshakeQueue:
     """Sockets whose ClientHello has arrived. They take turns by client program, and then by address.
 
@@ -75,7 +92,8 @@ class HandshakeQueue:
         self._queue: FairQueue[socket.socket] = FairQueue()
         self._waiting: dict[socket.socket, tuple[Ticket[socket.socket], ClientAddress]] = {}
         self._groups_by_address: dict[str, set[str]] = {}
-        self._detectors = DetectorTable(OverloadDetector)  # by program
+        self._detectors = DetectorTable(ProgramDetector)
+        self._last_empty_at = 0.0
         self._is_batch_scheduled = False
 
     def __len__(self) -> int:
@@ -84,6 +102,9 @@ class HandshakeQueue:
 
     def add(self, client: socket.socket, peer: ClientAddress, first_bytes: bytes) -> None:
         """Queue a socket, whose unread input starts with `first_bytes`."""
+        now = self._monotonic()
+        if not self._waiting:
+            self._last_empty_at = now
         if not self._waiting or len(self._groups_by_address) >= _ADDRESSES_MAX:
             self._groups_by_address.clear()
         groups = self._groups_by_address.setdefault(peer[0], set())
@@ -92,10 +113,10 @@ class HandshakeQueue:
             group = ""
         groups.add(group)
         source = (group, peer[0])
-        if self._is_overloading(source) and self._queue.find_oldest(source) is not None:
-            self._reject_surplus(client, source)
+        if self._is_overloading(source) and (oldest := self._queue.find_oldest(source)) is not None:
+            self._reject_surplus(client, oldest)
             return
-        self._waiting[client] = self._queue.add(client, source, self._monotonic(), is_rejectable=True), peer
+        self._waiting[client] = self._queue.add(client, source, now, is_rejectable=True), peer
         self._schedule_batch()
 
     def record_timeout(self, address: str, group: str, *, is_ambiguous: bool = False) -> None:
@@ -174,7 +195,11 @@ class HandshakeQueue:
 
     def _record_timeout(self, address: str, group: str, *, is_ambiguous: bool) -> None:
         if self._detectors.record_timeout(group, address, self._monotonic(), is_ambiguous=is_ambiguous):
-            self._record_lost_socket(address)
+            self._report_loss(address, group)
+
+    def _report_loss(self, address: str, group: str) -> None:
+        self._detectors[group].has_backlog |= self._monotonic() - self._last_empty_at >= WAIT_LIMIT_SECONDS_MIN
+        self._record_lost_socket(address)
 
     def _is_overloading(self, source: tuple[str, ...]) -> bool:
         """Return whether an address keeps timing out, and its program has no room for further sockets."""
@@ -191,12 +216,14 @@ class HandshakeQueue:
             if not self._is_overloading(source) or (ticket := self._queue.find_oldest(source)) is None:
                 return
             self._queue.remove(ticket)
-            self._reject_surplus(ticket.item, source)
+            self._reject_surplus(ticket.item, ticket)
 
-    def _reject_surplus(self, client: socket.socket, source: tuple[str, ...]) -> None:
-        group, address = source
-        self._detectors[group].record_loss(self._monotonic(), address)
-        self._record_lost_socket(address)
+    def _reject_surplus(self, client: socket.socket, oldest: Ticket[socket.socket]) -> None:
+        """Close a socket. Its address stays impatient only after a long wait, or patient workers would forever."""
+        group, address = oldest.source
+        now = self._monotonic()
+        self._detectors[group].record_loss(now, address if now - oldest.queued_at >= WAIT_LIMIT_SECONDS_MIN else None)
+        self._report_loss(address, group)
         self._reject(client, "full")
 
     def _reject(self, client: socket.socket, reason: str) -> None:

@@ -13,7 +13,7 @@ import trustme
 from support.harness.edge import FakeCore, edge, message
 
 from strongroom_node.http.server import handshakes
-from strongroom_node.http.server.backlog import RETENTION_SECONDS
+from strongroom_node.http.server.backlog import CLIENT_RETENTION_SECONDS, RETENTION_SECONDS
 from strongroom_node.http.server.handshakes import GROUPS_PER_ADDRESS_MAX, HandshakeQueue
 from strongroom_node.http.settings import ProxyProtocol, Timeouts, TLSSettings
 
@@ -399,16 +399,71 @@ async def test_overloading_address_may_always_have_one_waiting_socket(sockets):
     assert first in sockets.started
 
 
+class FakeSocket:
+    """A connected socket without a file descriptor, for the tests that need thousands."""
+
+    def __init__(self, sockets, address="app", length=300):
+        self.is_closed = False
+        sockets.queue.add(self, (address, 0), build_hello(length))
+
+    def getsockopt(self, *_):
+        return handshakes._TCP_ESTABLISHED
+
+    def close(self):
+        self.is_closed = True
+
+
+async def keep_dialing(sockets, seconds, *, dial_count=25, wait_seconds=0.125, has_backlog=True):
+    """Dial in rounds that each wait. With a backlog, sockets of another program keep the queue from running empty."""
+    for _ in range(round(seconds / wait_seconds)):
+        sockets.started.clear()
+        dials = [FakeSocket(sockets) for _ in range(min(dial_count, handshakes.LIGHT_SOCKETS_MAX))]
+        sockets.now += wait_seconds
+        dials += [FakeSocket(sockets) for _ in range(dial_count - len(dials))]
+        sockets.queue.record_timeout("app", GROUP, is_ambiguous=True)  # the client closes a surplus connection
+        while not all(dial.is_closed or dial in sockets.started for dial in dials):
+            if has_backlog:
+                FakeSocket(sockets, "other", 517)
+            await asyncio.sleep(0)
+
+
+def is_closing_sockets(sockets):
+    is_closing = min(sockets.add().fileno() for _ in range(30)) == -1
+    sockets.queue.close()
+    return is_closing
+
+
 @pytest.mark.parametrize(("dial_count", "is_overloaded"), [(25, True), (10, False), (0, False)])
 async def test_overload_lasts_only_while_the_program_keeps_dialing_a_surplus(sockets, dial_count, is_overloaded):
     await start_overload(sockets)
+    await keep_dialing(sockets, 3, dial_count=dial_count, wait_seconds=0.25)
+    assert is_closing_sockets(sockets) == is_overloaded
+
+
+async def test_patient_batches_do_not_prolong_an_overload(sockets):
+    await start_overload(sockets)
     for _ in range(12):
-        sockets.now += 0.25
-        for _ in range(dial_count):
-            sockets.add()
+        sockets.now += 0.125
+        await keep_dialing(sockets, 0.125, has_backlog=False)
+    assert not is_closing_sockets(sockets)
+
+
+async def test_aborted_dials_are_no_overload_without_a_backlog(sockets):
+    for _ in range(24):
+        sockets.now += 1 / 16
+        sockets.add(has_left=True)
         await sockets.drain()
-    assert (min(sockets.add().fileno() for _ in range(30)) == -1) == is_overloaded
-    await sockets.drain()
+    assert not is_closing_sockets(sockets)
+
+
+@pytest.mark.parametrize(("wait_seconds", "is_overloaded"), [(0.125, False), (0.25, True)])
+async def test_address_counts_as_patient_again_unless_its_sockets_wait_long(sockets, wait_seconds, is_overloaded):
+    await start_overload(sockets)
+    await keep_dialing(sockets, CLIENT_RETENTION_SECONDS - 1, dial_count=20, wait_seconds=wait_seconds)
+    sockets.rejections.clear()
+    await keep_dialing(sockets, 3, dial_count=20, wait_seconds=wait_seconds)
+    assert sockets.rejections
+    assert is_closing_sockets(sockets) == is_overloaded
 
 
 async def run_busy_iterations(sockets, count):
