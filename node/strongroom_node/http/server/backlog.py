@@ -39,6 +39,9 @@ It must get below the client's pool of connections, whose size is unknown. It mu
 distant active node would keep a load rejected that the node can serve.
 """
 
+USED_SHARE_MIN: Final = 1 / 8
+"""Callers that reach the limit, but use less of it on average and have no timeouts, are sending patient batches."""
+
 DIALING_SECONDS: Final = 0.25
 DIALING_WORK_SECONDS: Final = 0.5
 """Callers that have opened a connection that recently may exceed the limit, up to this many seconds of work.
@@ -116,6 +119,7 @@ class Backlog(OverloadDetector):
         self._dialed_at = -math.inf
         self._in_flight_count = 0
         self._in_flight_by_caller: Counter[Hashable] = Counter()
+        self._measured_at = now
 
     def record_dial(self, caller: Hashable, now: float) -> None:
         """Record the first request on a connection. Its caller stays impatient while it rebuilds its pool."""
@@ -123,6 +127,7 @@ class Backlog(OverloadDetector):
 
     def is_surplus(self, caller: Hashable, now: float) -> bool:
         """Return whether a further request of a caller must be rejected. Each may have its share, and at least one."""
+        self._measure_use(now)
         if not self.is_limited(caller, now) or self._in_flight_count < self._limit:
             return False
         if now - self._dialed_at < DIALING_SECONDS and self._in_flight_count < self._dialing_limit:
@@ -137,15 +142,21 @@ class Backlog(OverloadDetector):
         self._in_flight_count += 1
         self._in_flight_by_caller[client] += 1
 
-    def record_completion(self, caller: Hashable) -> None:
+    def record_completion(self, caller: Hashable, now: float) -> None:
         """Count the response to a request that was passed to `record_start`."""
+        self._measure_use(now)
         self._in_flight_count -= 1
         self._in_flight_by_caller[caller] -= 1
         if not self._in_flight_by_caller[caller]:
             del self._in_flight_by_caller[caller]
         self._completion_count += 1
 
+    def _measure_use(self, now: float) -> None:
+        self._used_seconds += (now - self._measured_at) * self._in_flight_count / self._limit
+        self._measured_at = now
+
     def _judge_interval(self, now: float) -> bool:
+        self._measure_use(now)
         has_timeouts = self._timeout_count >= LOSSES_MIN
         self._dialing_limit = 0 if has_timeouts else self._completion_count * DIALING_WORK_SECONDS / INTERVAL_SECONDS
         if not self.is_overloaded:
@@ -161,12 +172,15 @@ class Backlog(OverloadDetector):
             self._limit = max(IN_FLIGHT_INITIAL, self._limit / 2)
         # One quiet interval ends nothing: it lies between a full pool's last closed socket and its first rejection.
         had_losses = self._had_losses
-        self._had_losses = super()._judge_interval(now)
+        is_mostly_unused = self._used_seconds < USED_SHARE_MIN * (now - self._started_at)
+        has_only_batches = self._has_reached_limit and is_mostly_unused and not has_timeouts
+        self._had_losses = not has_only_batches and super()._judge_interval(now)
         return self._had_losses or had_losses
 
     def _start_interval(self, now: float) -> None:
         super()._start_interval(now)
         self._completion_count = 0
+        self._used_seconds = 0.0  # weighted by the share of the limit that was in flight
         self._has_reached_limit = False
 
 

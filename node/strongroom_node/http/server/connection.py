@@ -316,7 +316,7 @@ class HTTPConnection(asyncio.Protocol):
         self._has_responded = True
         self._head = b""
         if self._counted_request is not None:
-            self._counted_request.backlog.record_completion(self._counted_request.caller_hash)
+            self.context.early_rejection.record_completion(self._counted_request)
             self._counted_request = None
         if self._head_bytes > INPUT_BYTES_FREE or not keeps_alive:
             self.discard_parser()  # it would retain the head and any trailers until the next request or the close

@@ -50,7 +50,7 @@ class EarlyRejection:
                 backlog.record_loss(self._monotonic())
 
     def reject_or_count(self, request: CountedRequest, *, is_new_connection: bool) -> bool:
-        """Return whether a request must be rejected. Otherwise it is in flight until `Backlog.record_completion`."""
+        """Return whether a request must be rejected. Otherwise it is in flight until `record_completion`."""
         now = self._monotonic()
         if is_new_connection:
             request.backlog.record_dial(request.caller_hash, now)
@@ -60,6 +60,10 @@ class EarlyRejection:
         else:
             request.backlog.record_start(request.caller_hash)
         return is_surplus
+
+    def record_completion(self, request: CountedRequest) -> None:
+        """Count the response to a request that `reject_or_count` has admitted."""
+        request.backlog.record_completion(request.caller_hash, self._monotonic())
 
     def find_request(self, head: bytes, address: str) -> CountedRequest | None:
         """Identify a request. Return None unless its caller has timed out on its route."""

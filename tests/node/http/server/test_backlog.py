@@ -30,7 +30,7 @@ class Route:
         start = self.now
         for _ in range(served):
             self.backlog.record_start(caller)
-            self.backlog.record_completion(caller)
+            self.backlog.record_completion(caller, self.now)
         self.now = start + 0.75
         for _ in range(timeouts):
             self.backlog.record_timeout(caller, self.now, is_ambiguous=is_ambiguous)
@@ -50,7 +50,7 @@ class Route:
     def measure_limit(self):
         count = self.fill()
         for _ in range(count):
-            self.backlog.record_completion("flood")
+            self.backlog.record_completion("flood", self.now)
         return count
 
 
@@ -72,7 +72,7 @@ def test_limit_begins_after_a_second_with_enough_timeouts(route, timeouts, serve
 
 def test_interrupted_batch_is_no_overload(route):
     route.backlog.record_start("flood")
-    route.backlog.record_completion("flood")
+    route.backlog.record_completion("flood", 0)
     for _ in range(500):
         route.backlog.record_timeout("flood", 0.1, is_ambiguous=False)
     assert not route.backlog.is_limited("flood", 1)
@@ -113,6 +113,25 @@ def test_caller_counts_as_patient_again_while_others_keep_timing_out(route):
 def test_limit_lasts_while_there_is_a_surplus(route, rejections, served, is_limited):
     route.run_second(timeouts=50)
     assert [route.run_second(rejections=rejections, served=served) for _ in range(2)] == [True, is_limited]
+
+
+@pytest.mark.parametrize(
+    ("busy_share", "timeouts", "is_limited"),
+    [(0.1, 0, False), (0.2, 0, True), (0.1, LOSSES_MIN, True)],
+    ids=["idle route", "busy route", "impatient batches"],
+)
+def test_rejected_batches_prolong_the_limit_only_on_a_busy_route(route, busy_share, timeouts, is_limited):
+    route.run_second(timeouts=50)
+    for _ in range(2 * 4):
+        count = route.fill()
+        for _ in range(100 - count):
+            route.backlog.record_loss(route.now, "flood")
+        for _ in range(timeouts):
+            route.backlog.record_timeout("flood", route.now, is_ambiguous=False)
+        for _ in range(count):
+            route.backlog.record_completion("flood", route.now + busy_share / 4)
+        route.now += 1 / 4
+    assert route.backlog.is_limited("flood", route.now) == is_limited
 
 
 @pytest.mark.parametrize(("timeouts", "limits"), [(0, (200, 100)), (LOSSES_MIN, (16, 16))])
@@ -170,7 +189,7 @@ def test_load_that_a_distant_active_node_can_serve_is_not_rejected_for_good(rout
     for tick in range(90 * TICKS_PER_SECOND):
         now = 1 + tick / TICKS_PER_SECOND
         for _ in range(started.popleft()):
-            route.backlog.record_completion("flood")
+            route.backlog.record_completion("flood", now)
         started.append(0)
         for _ in range(3):
             if route.backlog.is_surplus("flood", now):
