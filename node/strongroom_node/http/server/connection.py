@@ -80,6 +80,7 @@ class HTTPConnection(asyncio.Protocol):
         "_input_waiter",
         "_is_charged",
         "_is_reading_paused",
+        "_is_timeout_ambiguous",
         "_owner",
         "_parser",
         "_task",
@@ -122,6 +123,7 @@ class HTTPConnection(asyncio.Protocol):
         self._has_dropped_input = False
         self._is_charged = False
         self._head = b""  # of the request in flight, to find its route if its client times out
+        self._is_timeout_ambiguous: bool | None = None  # None unless `report_timeout` has one to report
         self._counted_request: CountedRequest | None = None
         self._head_bytes = 0  # the memory of the current request's head
         self._has_responded = False
@@ -191,9 +193,18 @@ class HTTPConnection(asyncio.Protocol):
         if is_first_report and (self.is_busy or is_unused):
             is_ambiguous = not self.is_busy or self._may_be_half_closed()
             if not self.is_receiving_body:
-                self.context.early_rejection.record_timeout(self._head, self.peer[0], is_ambiguous=is_ambiguous)
+                self._is_timeout_ambiguous = is_ambiguous
             self._owner.record_impatient_client(self.peer[0], self._handshake_group, is_ambiguous=is_ambiguous)
         return self.is_busy
+
+    def report_timeout(self, status: int) -> None:
+        """Report that the client has left before this response, if its request was served or dropped under load.
+
+        Any other status needs no permission. A caller with an invalid token could then start the limit of a route.
+        """
+        is_ambiguous, self._is_timeout_ambiguous = self._is_timeout_ambiguous, None
+        if is_ambiguous is not None and (status < 300 or status == 503):
+            self.context.early_rejection.record_timeout(self._head, self.peer[0], is_ambiguous=is_ambiguous)
 
     def _may_be_half_closed(self) -> bool:
         """Return whether the client sent all its requests and its EOF at once, and so may still be reading."""

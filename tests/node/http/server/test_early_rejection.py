@@ -17,9 +17,10 @@ from strongroom_client.retry import OUTCOME_HEADER
 from strongroom_node.http.server import backlog
 from strongroom_node.http.server.outbox import Outbox
 from strongroom_node.http.wire.head_preview import BODY_BYTES_MAX
+from strongroom_node.sdk.internal._overload import Overloaded
 
 BODY = b'{"data":{"a":"b"}}'
-LIMIT = backlog.LOSSES_MIN  # the requests that time out stay in flight, and so reach it
+LIMIT = backlog.LOSSES_MIN
 
 
 def build_write(path="secret/data/new", *headers, token="root", body=BODY):
@@ -27,7 +28,7 @@ def build_write(path="secret/data/new", *headers, token="root", body=BODY):
 
 
 class Flood:
-    """A listener whose writes to a path that ends with `slow` wait for `release`."""
+    """A listener whose writes to a path that ends with `slow` wait for `release`, and then raise any `error`."""
 
     def __init__(self, node, server):
         self.node = node
@@ -36,6 +37,7 @@ class Flood:
         self.now = 0.0
         self.waiting_count = 0
         self.release = asyncio.Event()
+        self.error = None
         self.context.early_rejection._monotonic = lambda: self.now
         handle = server.listener.responder.handle
 
@@ -43,24 +45,29 @@ class Flood:
             if request.path.endswith("slow"):
                 self.waiting_count += 1
                 await self.release.wait()
+                if self.error is not None:
+                    raise self.error
             return await handle(request)
 
         server.listener.responder.handle = handle_slowly
 
-    async def start_slow_write(self, path="secret/data/slow"):
+    async def start_slow_write(self, path="secret/data/slow", token="root"):
         count = self.waiting_count
         client = await self.server.connect()
-        client.send(build_write(path))
+        client.send(build_write(path, token=token))
         await self.server.until(lambda: self.waiting_count > count)
         return client
 
-    async def time_out(self, path="secret/data/slow"):
-        client = await self.start_slow_write(path)
+    async def time_out(self, path="secret/data/slow", token="root"):
+        client = await self.start_slow_write(path, token)
         port = client.writer.get_extra_info("sockname")[1]
         (connection,) = (connection for connection in self.server.listener.connections if connection.peer[1] == port)
         client.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         client.writer.transport.abort()
         await self.server.until(lambda: connection.is_lost)
+        self.release.set()
+        await self.server.until(lambda: not connection.is_busy)
+        self.release.clear()
 
     async def overload(self):
         await self.time_out()
@@ -68,6 +75,8 @@ class Flood:
         self.now += 0.75
         for _ in range(backlog.LOSSES_MIN):
             await self.time_out()
+        for _ in range(LIMIT):
+            await self.start_slow_write()
         self.now += 0.25
 
     async def request(self, data):
@@ -207,6 +216,17 @@ async def test_timeouts_do_not_limit_administration_logins_or_external_systems(m
         await flood.node.request("update", "sys/mounts/db", type="database")
         await flood.time_out(path)
         assert not flood.context.early_rejection.backlogs
+
+
+@pytest.mark.parametrize(
+    ("case", "is_counted"), [("served", True), ("dropped", True), ("invalid token", False), ("no permission", False)]
+)
+async def test_timeout_counts_only_if_its_request_is_served_or_dropped(monkeypatch, case, is_counted):
+    async with running_flood(monkeypatch) as flood:
+        token = {"invalid token": "wrong", "no permission": await flood.node.token("default")}.get(case, "root")
+        flood.error = Overloaded("dropped") if case == "dropped" else None
+        await flood.time_out(token=token)
+        assert bool(flood.context.early_rejection.backlogs) == is_counted
 
 
 @pytest.mark.parametrize(
