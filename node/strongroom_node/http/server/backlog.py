@@ -121,6 +121,11 @@ class Backlog(OverloadDetector):
         self._in_flight_by_caller: Counter[Hashable] = Counter()
         self._measured_at = now
 
+    def record_address(self, address: str) -> None:
+        """Record the address of an impatient caller. Addresses never expire, so their number is limited."""
+        if len(self.addresses) < CLIENTS_MAX:
+            self.addresses.add(address)
+
     def record_dial(self, caller: Hashable, now: float) -> None:
         """Record the first request on a connection. Its caller stays impatient while it rebuilds its pool."""
         self._dialed_at = self.clients[caller] = now

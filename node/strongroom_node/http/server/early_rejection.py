@@ -41,7 +41,7 @@ class EarlyRejection:
             return
         key = (preview.method, route)
         if self.backlogs.record_timeout(key, preview.caller_hash, self._monotonic(), is_ambiguous=is_ambiguous):
-            self.backlogs[key].addresses.add(address)
+            self.backlogs[key].record_address(address)
 
     def record_lost_socket(self, address: str) -> None:
         """Count a wasted socket as a loss of its address's callers, whose requests now fail before they are sent."""

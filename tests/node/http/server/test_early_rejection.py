@@ -253,6 +253,15 @@ async def test_caller_is_counted_only_on_the_route_of_its_timeout(flood):
     assert early_rejection.find_request(build_write(token="other", body=b""), "127.0.0.1") is None
 
 
+async def test_long_overload_retains_a_limited_number_of_addresses(flood, monkeypatch):
+    monkeypatch.setattr(backlog, "CLIENTS_MAX", 20)
+    early_rejection = flood.context.early_rejection
+    for number in range(100):
+        flood.now += 1
+        early_rejection.record_timeout(build_write(body=b""), f"192.0.2.{number}", is_ambiguous=False)
+    assert [len(route.addresses) for route in early_rejection.backlogs.values()] == [20]
+
+
 async def test_deferred_rejection_precedes_the_next_response(flood):
     earlier = set(flood.server.listener.connections)
     client = await flood.server.connect()
