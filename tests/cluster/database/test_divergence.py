@@ -92,6 +92,7 @@ def test_peer_leads_elsewhere_unless_this_server_has_its_session_or_a_later_term
 
 
 LED = {"is_connected": True, "term": 9, "last_term": 9}
+UNUSED = {"renewed_at": 969.0, "seconds_since_renewal": 31.5}
 
 
 @pytest.mark.parametrize(
@@ -105,6 +106,13 @@ LED = {"is_connected": True, "term": 9, "last_term": 9}
         pytest.param(9, {}, {"term": 9, "entry_term": 9}, 0, id="nobody leads the later branch"),
         pytest.param(9, {"last_index": 2}, {"last_index": 8}, 1, id="both lag"),
         pytest.param(9, LED | {"history_id": "g"}, {"last_index": 8}, 1, id="another cluster"),
+        pytest.param(0, UNUSED | {"term": 9}, {"is_connected": True}, 1, id="empty node after a restore"),
+        pytest.param(0, UNUSED | {"term": 9}, {}, 1, id="empty node after a restore, without a leader"),
+        pytest.param(9, UNUSED | {"term": 9}, {"last_index": 8}, 1, id="node that has missed a restore"),
+        pytest.param(9, UNUSED, {"term": 9, "entry_term": 9}, 1, id="stopped cluster has left this node's branch"),
+        pytest.param(0, UNUSED | {"term": 9, "renewed_at": 970.0}, {}, 0, id="only the age differs enough"),
+        pytest.param(0, UNUSED | {"term": 9, "seconds_since_renewal": 30.5}, {}, 0, id="only the time differs enough"),
+        pytest.param(0, UNUSED, {"term": 0, "history_id": "g"}, 0, id="new tables on a rebuilt server"),
     ],
 )
 def test_best_server_has_the_latest_log_that_is_in_use_or_has_this_nodes_entries(applied_index, first, second, best):
