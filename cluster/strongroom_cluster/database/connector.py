@@ -75,6 +75,11 @@ class DatabaseConnector:
         """Return the index of the local copy's last entry."""
         return self._get_position().index
 
+    @property
+    def has_several_servers(self) -> bool:
+        """Return whether there are servers to choose from."""
+        return self._dialect.server_count > 1
+
     async def open(self) -> DatabaseSession:
         """Open a session, and verify that it can commit and that the local copy has not diverged from the log.
 
@@ -110,7 +115,7 @@ class DatabaseConnector:
 
         There are several if a former primary has returned.
         """
-        if self._dialect.server_count == 1:
+        if not self.has_several_servers:
             return
         position = self._get_position()
         results = await asyncio.gather(

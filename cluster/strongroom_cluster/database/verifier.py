@@ -32,7 +32,7 @@ _log = structlog.get_logger("strongroom.database")
 
 
 class SearchRequired(Exception):
-    """The log has failed its check, but another host may pass it."""
+    """The log has failed its check or is long unused, and another host may have a better one."""
 
 
 class _PeerAhead(DatabaseDiverged):
@@ -123,6 +123,11 @@ class LogVerifier:
         other_hosts = "".join(f"; {failure}" for failure in self._database.list_login_failures())
         raise DatabaseDiverged(f"{self.state.reason}{other_hosts}. {describe_remedies(directory)}")
 
+    def _require_search_if_unused(self, session: DatabaseSession, extent: LogExtent) -> None:
+        if self._database.has_several_servers and transitions.must_search(self.state, extent.row, session.server_id):
+            self.state = transitions.start_search(self.state)
+            raise SearchRequired
+
     # This node's entries
 
     async def _verify_own_entries(self, session: DatabaseSession) -> None:
@@ -131,6 +136,7 @@ class LogVerifier:
         while True:
             position = self._copy.position
             extent = await session.read_extent(position.index)
+            self._require_search_if_unused(session, extent)
             if not (reason := describe_divergence(position, extent)):
                 break
             self.schedule(Check.PEERS)

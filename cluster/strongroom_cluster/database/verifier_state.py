@@ -4,7 +4,7 @@
 
 - A log with all known entries leads to FOLLOWING, from any phase.
 - A peer that is newly ahead, or uses another server, leads to WAITING.
-- Any other failed check leads to SEARCHING, in which the node tries every host.
+- Any other failed check leads to SEARCHING, in which the node tries every host. So does a log that is long unused.
 - A failed check of the best server leads to PEER_AHEAD, DIVERGED or SUPERSEDED.
 
 Every phase but FOLLOWING repeats the search and the check, so the node serves again once a right server is reachable.
@@ -17,7 +17,13 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from strongroom_cluster.database.decision import LEASE_SECONDS, LeaderRow
-from strongroom_cluster.database.divergence import LocalCopyPosition, LogExtent, is_peer_ahead, may_be_restored
+from strongroom_cluster.database.divergence import (
+    UNUSED_SECONDS,
+    LocalCopyPosition,
+    LogExtent,
+    is_peer_ahead,
+    may_be_restored,
+)
 from strongroom_cluster.database.port import TERM_STEP_MAX
 from strongroom_cluster.network.identity import DatabaseUse, IdentityReport, LogPosition
 
@@ -146,6 +152,16 @@ def must_query_peers(state: VerifierState, check: Check, extent: LogExtent, serv
     return may_have_gone_back and not extent.has_established_leader
 
 
+def must_search(state: VerifierState, row: LeaderRow, server_id: str) -> bool:
+    """Return whether this may be a former primary, which passes every check of a node that has missed the failover."""
+    return row.seconds_since_renewal > UNUSED_SECONDS and server_id != state.best_server_id
+
+
+def start_search(state: VerifierState) -> VerifierState:
+    """Try every host before the next check. A verdict stays until then."""
+    return state._replace(phase=state.phase if state.phase.needs_operator else Phase.SEARCHING, search_at=SEARCH_NOW)
+
+
 def pass_check(state: VerifierState, extent: LogExtent, server_id: str, now: float) -> VerifierState:
     """Follow a log that has all known entries. A check that was scheduled meanwhile stays due."""
     previous, failover = state.verified, state.failover
@@ -178,9 +194,7 @@ def wait_for_peer(state: VerifierState, now: float) -> VerifierState:
 def fail_check(state: VerifierState, verdict: Phase, reason: str, server_id: str, peer: str = "") -> VerifierState:
     """Adopt a verdict that needs an operator, but only on the best server. Otherwise, try every host first."""
     if server_id != state.best_server_id:
-        return state._replace(
-            phase=state.phase if state.phase.needs_operator else Phase.SEARCHING, search_at=SEARCH_NOW
-        )
+        return start_search(state)
     if (state.phase, verdict) == (Phase.SUPERSEDED, Phase.DIVERGED):  # the other branch is only between two leaders
         verdict = Phase.SUPERSEDED
     return state._replace(phase=verdict, reason=reason, awaited_peer=peer)

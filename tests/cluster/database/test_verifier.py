@@ -1,5 +1,6 @@
 """When a node compares the log with its copy and its peers, and whose position it trusts. No server runs."""
 
+import time
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from types import SimpleNamespace
@@ -13,7 +14,7 @@ from strongroom_cluster.database.local_copy import NOOP_ENTRY
 from strongroom_cluster.database.port import DatabaseDiverged, DatabaseUnreachable, LogEntry
 from strongroom_cluster.database.store import DatabaseSettings, open_database_store
 from strongroom_cluster.database.transfer import open_local_copy_state
-from strongroom_cluster.database.verifier_state import Phase
+from strongroom_cluster.database.verifier_state import Check, Phase
 from strongroom_cluster.forwarding.outcome import ForwardedResponse
 from strongroom_cluster.health.quarantine import MARKER_FILE
 from strongroom_cluster.network import peer_connections
@@ -191,6 +192,39 @@ async def test_running_node_tries_every_host_before_it_gives_advice(node, is_oth
     with nullcontext() if is_other_writable else pytest.raises(DatabaseDiverged, match="second: connection refused"):
         await store.log._follower.apply_new_entries()
     assert store.log.verifier.state.phase is (Phase.FOLLOWING if is_other_writable else Phase.DIVERGED)
+
+
+@pytest.mark.parametrize("occasion", ["unseal", "reconnection", "pause"])
+@pytest.mark.parametrize(("unused_seconds", "is_other_writable"), [(60, True), (60, False), (1, True)])
+async def test_node_tries_every_host_before_it_resumes_on_a_long_unused_log(
+    node, monkeypatch, occasion, unused_seconds, is_other_writable
+):
+    node.database.commit(renewed_at=time.monotonic() - unused_seconds)
+    other = ModelDatabase(rng=None, name="second")
+    other.delay = node.database.delay
+    other.commit(log=(*LOG, LogEntry(3, 8, NOOP_ENTRY)), term=8, renewed_at=time.monotonic())
+    other.is_writable = False
+    log = node.create("b", other).log
+    await log._follower.apply_new_entries()
+    log._database._failed_logins.clear()
+    other.is_writable = is_other_writable
+    if occasion == "unseal":
+        log.verifier.schedule(Check.PEERS)
+    elif occasion == "reconnection":
+        log._follower.session.terminate()
+    else:
+        monkeypatch.setattr(verifier_state, "LEASE_SECONDS", -1)
+    await log._follower.apply_new_entries()
+    assert log.applied_index == (3 if unused_seconds == 60 and is_other_writable else 2)
+    assert log.verifier.state.phase is Phase.FOLLOWING
+
+
+async def test_node_with_one_host_keeps_its_session_on_a_long_unused_log(node):
+    node.database.commit(renewed_at=time.monotonic() - 60)
+    session = node.store.log._follower.session
+    node.verifier.schedule(Check.PEERS)
+    await node.poll()
+    assert session.is_open
 
 
 async def test_node_keeps_its_session_for_a_verdict_if_it_cannot_log_in_again(node):
