@@ -32,6 +32,7 @@ class RetainedEntries:
         self._entries: deque[tuple[LogEntry, float]] = deque()  # each with the latest renewal before it
         self._last_row: LeaderRow | None = None
         self._outages: deque[tuple[float, float]] = deque()  # the renewal before each, and its length in seconds
+        self._leaderless_seconds = 0.0  # for which this node has kept reading the latest renewal
         self.clear(index, term)
 
     def clear(self, index: int, term: int) -> None:
@@ -51,13 +52,19 @@ class RetainedEntries:
         """Record a leader row of a log that has all entries, and evict the old ones.
 
         On the same server, only a lease that this node has seen to be that old proves an outage. The node itself may
-        have been disconnected instead.
+        have been disconnected instead. A server that responds but has no leader, as under sealed nodes, has no outage:
+        an operator may be preparing a restore.
         """
         last_row, self._last_row = self._last_row, row
-        if last_row is not None and (gap_seconds := row.renewed_at - last_row.renewed_at) > LEASE_SECONDS:
+        if last_row is not None and row.renewed_at == last_row.renewed_at:
+            if 0 < (poll_seconds := row.seconds_since_renewal - last_row.seconds_since_renewal) <= LEASE_SECONDS:
+                self._leaderless_seconds += poll_seconds
+        elif last_row is not None:
+            gap_seconds = row.renewed_at - last_row.renewed_at
             idle_seconds = gap_seconds if is_new_server else min(gap_seconds, last_row.seconds_since_renewal)
-            if idle_seconds > LEASE_SECONDS:
-                self._outages.append((last_row.renewed_at, idle_seconds - LEASE_SECONDS))
+            if (outage_seconds := idle_seconds - self._leaderless_seconds - LEASE_SECONDS) > 0:
+                self._outages.append((last_row.renewed_at, outage_seconds))
+            self._leaderless_seconds = 0.0
         while self._entries and self._measure_age(self._entries[0][1], row) > _RETENTION_SECONDS:
             self._evict_oldest()
         while self._outages and self._measure_age(self._outages[0][0], row) > _RETENTION_SECONDS:
@@ -65,7 +72,7 @@ class RetainedEntries:
 
     def _measure_age(self, renewed_at: float, last_row: LeaderRow) -> float:
         outage_seconds = sum(seconds for start, seconds in self._outages if start >= renewed_at) if self._outages else 0
-        return last_row.renewed_at - renewed_at - outage_seconds
+        return last_row.renewed_at + self._leaderless_seconds - renewed_at - outage_seconds
 
     def _may_be_replica(self, row: LeaderRow) -> bool:
         last_row = self._last_row

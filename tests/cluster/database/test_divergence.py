@@ -200,6 +200,18 @@ def test_outage_counts_neither_for_the_age_of_entries_nor_for_a_replicas_lag(ret
     assert (retained.size_bytes, list(retained._outages)) == (0, [])
 
 
+@pytest.mark.parametrize("is_unsealed_again", [False, True])
+@pytest.mark.parametrize(("sealed_seconds", "indexes"), [(20, [10, 11]), (40, [])])
+def test_time_without_a_leader_is_no_outage_while_the_server_responds(
+    retained, sealed_seconds, indexes, is_unsealed_again
+):
+    for second in range(1, sealed_seconds + 1):
+        retained.record_row(replace(ROW, seconds_since_renewal=second))
+    if is_unsealed_again:
+        renew(retained, 1000 + sealed_seconds, 1001 + sealed_seconds)
+    assert select_indexes(retained) == indexes
+
+
 def test_absence_of_this_node_is_no_outage(retained):
     renew(retained, 1031, 1031)
     assert select_indexes(retained, renewed_at=1001.0) == [10, 11]
