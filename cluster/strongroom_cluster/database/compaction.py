@@ -110,8 +110,8 @@ class LogCompactor:
 
     async def _ensure_session(self) -> DatabaseSession:
         """Return the compactor's session, reopened if necessary. Raises DatabaseUnreachable after `stop`."""
-        if not self._is_stopping and (self._session is None or not self._session.is_open):
-            self._session = await self._database.open()
+        if not self._is_stopping:
+            self._session = await self._database.reuse_or_open(self._session)
         if self._is_stopping or self._session is None:
             raise DatabaseUnreachable("this node no longer leads")
         return self._session

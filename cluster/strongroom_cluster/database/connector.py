@@ -87,6 +87,20 @@ class DatabaseConnector:
         """
         return await self._open(self._log_in_and_match)
 
+    async def reuse_or_open(self, session: DatabaseSession | None) -> DatabaseSession:
+        """Return an earlier session if its log still has this node's entries, or else a new one. Raises like `open`.
+
+        A former primary that keeps running leaves its idle sessions open.
+        """
+        if session is not None and session.is_open:
+            try:
+                await self.read_matching_extent(session)
+            except DatabaseDiverged:
+                session.terminate()
+            else:
+                return session
+        return await self.open()
+
     async def open_unverified(self) -> DatabaseSession:
         """Open a session that can commit, whatever its log holds. Raises DatabaseUnreachable or DatabaseRejected."""
         return await self._open(self._log_in_and_register)

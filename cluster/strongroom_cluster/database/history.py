@@ -18,8 +18,7 @@ class DatabaseReader:
     async def __call__(self, first: int, last: int, bytes_max: int) -> list[CommittedEntry]:
         """Read consecutive entries. Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable."""
         async with self._lock:
-            if self._session is None or not self._session.is_open:
-                self._session = await self._database.open()
+            self._session = await self._database.reuse_or_open(self._session)
             try:
                 return await _read_entries(self._session, first, last, bytes_max)
             except asyncio.CancelledError:

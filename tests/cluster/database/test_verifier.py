@@ -241,3 +241,27 @@ async def test_other_sessions_skip_a_server_that_lacks_the_nodes_entries(node):
     await store.log._follower.apply_new_entries()
     store.log._database._preferred_server = 1
     assert (await store.log._database.open()).database is node.database
+
+
+@pytest.mark.parametrize("user", ["compactor", "reader"])
+async def test_idle_session_leaves_a_former_primary_that_keeps_running(node, user):
+    promoted = ModelDatabase(rng=None, name="second")
+    promoted.delay = node.database.delay
+    promoted.commits = list(node.database.commits)
+    store = node.create("b", promoted)
+    await store.log._follower.apply_new_entries()
+
+    async def use_session():
+        if user == "compactor":
+            return await store.log._compactor._ensure_session()
+        await store._reader(1, 1, 0)
+        return store._reader._session
+
+    first_session = await use_session()
+    assert await use_session() is first_session
+    promoted.commit(log=(*LOG, LogEntry(3, 8, NOOP_ENTRY)), term=8)
+    store.log._database._preferred_server = 1
+    store.log._follower.session.terminate()
+    await store.log._follower.apply_new_entries()
+    assert (await use_session()).database is promoted
+    assert not first_session.is_open
