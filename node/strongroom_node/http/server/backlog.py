@@ -40,7 +40,10 @@ distant active node would keep a load rejected that the node can serve.
 """
 
 USED_SHARE_MIN: Final = 1 / 8
-"""Callers that reach the limit, but use less of it on average and have no timeouts, are sending patient batches."""
+"""A route is idle if its callers use less of the limit on average, and lose no socket in a backlog of handshakes.
+
+Their timeouts are then cancellations, and their surplus is a batch that the node would serve quickly.
+"""
 
 DIALING_SECONDS: Final = 0.25
 DIALING_WORK_SECONDS: Final = 0.5
@@ -126,6 +129,11 @@ class Backlog(OverloadDetector):
         if len(self.addresses) < CLIENTS_MAX:
             self.addresses.add(address)
 
+    def record_lost_socket(self, now: float) -> None:
+        """Record a socket that a caller has wasted in a backlog of handshakes."""
+        self.record_loss(now)
+        self._has_lost_socket = True
+
     def record_dial(self, caller: Hashable, now: float) -> None:
         """Record the first request on a connection. Its caller stays impatient while it rebuilds its pool."""
         self._dialed_at = self.clients[caller] = now
@@ -157,17 +165,18 @@ class Backlog(OverloadDetector):
         self._completion_count += 1
 
     def _measure_use(self, now: float) -> None:
-        self._used_seconds += (now - self._measured_at) * self._in_flight_count / self._limit
+        self._used_seconds += (now - self._measured_at) * min(1, self._in_flight_count / self._limit)
         self._measured_at = now
 
     def _judge_interval(self, now: float) -> bool:
         self._measure_use(now)
+        is_idle = self._used_seconds < USED_SHARE_MIN * (now - self._started_at) and not self._has_lost_socket
         has_timeouts = self._timeout_count >= LOSSES_MIN
         self._dialing_limit = 0 if has_timeouts else self._completion_count * DIALING_WORK_SECONDS / INTERVAL_SECONDS
         if not self.is_overloaded:
             self._limit = IN_FLIGHT_INITIAL
             # Without any response, the clients are waiting for a new active node, and not for each other.
-            self._had_losses = self._completion_count > 0 and super()._judge_interval(now)
+            self._had_losses = self._completion_count > 0 and not is_idle and super()._judge_interval(now)
             return self._had_losses
         if not has_timeouts:
             self._limit *= IN_FLIGHT_GROWTH
@@ -177,8 +186,7 @@ class Backlog(OverloadDetector):
             self._limit = max(IN_FLIGHT_INITIAL, self._limit / 2)
         # One quiet interval ends nothing: it lies between a full pool's last closed socket and its first rejection.
         had_losses = self._had_losses
-        is_mostly_unused = self._used_seconds < USED_SHARE_MIN * (now - self._started_at)
-        has_only_batches = self._has_reached_limit and is_mostly_unused and not has_timeouts
+        has_only_batches = self._has_reached_limit and is_idle
         self._had_losses = not has_only_batches and super()._judge_interval(now)
         return self._had_losses or had_losses
 
@@ -186,7 +194,7 @@ class Backlog(OverloadDetector):
         super()._start_interval(now)
         self._completion_count = 0
         self._used_seconds = 0.0  # weighted by the share of the limit that was in flight
-        self._has_reached_limit = False
+        self._has_reached_limit = self._has_lost_socket = False
 
 
 D = TypeVar("D", bound=OverloadDetector)

@@ -47,7 +47,7 @@ class EarlyRejection:
         """Count a wasted socket as a loss of its address's callers, whose requests now fail before they are sent."""
         for backlog in self.backlogs.values():
             if address in backlog.addresses:
-                backlog.record_loss(self._monotonic())
+                backlog.record_lost_socket(self._monotonic())
 
     def reject_or_count(self, request: CountedRequest, *, is_new_connection: bool) -> bool:
         """Return whether a request must be rejected. Otherwise it is in flight until `record_completion`."""

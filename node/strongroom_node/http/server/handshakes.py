@@ -80,7 +80,7 @@ class HandshakeQueue:
         """Create the queue.
 
         `record_rejection` receives its name and the reason, after a socket was closed. `record_lost_socket` receives
-        the address of an impatient client that has wasted one.
+        the address of an impatient client that has wasted one while the queue had a backlog.
         """
         self._start_handshake = start_handshake
         self._record_rejection = record_rejection
@@ -198,8 +198,9 @@ class HandshakeQueue:
             self._report_loss(address, group)
 
     def _report_loss(self, address: str, group: str) -> None:
-        self._detectors[group].has_backlog |= self._monotonic() - self._last_empty_at >= WAIT_LIMIT_SECONDS_MIN
-        self._record_lost_socket(address)
+        if self._monotonic() - self._last_empty_at >= WAIT_LIMIT_SECONDS_MIN:
+            self._detectors[group].has_backlog = True
+            self._record_lost_socket(address)
 
     def _is_overloading(self, source: tuple[str, ...]) -> bool:
         """Return whether an address keeps timing out, and its program has no room for further sockets."""

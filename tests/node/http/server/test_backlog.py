@@ -26,12 +26,13 @@ class Route:
         self.now = 0.0
         self.backlog = Backlog(self.now)
 
-    def run_second(self, *, timeouts=0, rejections=0, served=1, caller="flood", is_ambiguous=False):
+    def run_second(self, *, timeouts=0, rejections=0, served=8, caller="flood", is_ambiguous=False):
         start = self.now
         for _ in range(served):
             self.backlog.record_start(caller)
-            self.backlog.record_completion(caller, self.now)
         self.now = start + 0.75
+        for _ in range(served):
+            self.backlog.record_completion(caller, self.now)
         for _ in range(timeouts):
             self.backlog.record_timeout(caller, self.now, is_ambiguous=is_ambiguous)
         for _ in range(rejections):
@@ -63,15 +64,33 @@ def route():
 
 @pytest.mark.parametrize(
     ("timeouts", "served", "is_limited"),
-    [(LOSSES_MIN, 1, True), (LOSSES_MIN - 1, 1, False), (20, 200, True), (19, 200, False), (100, 0, False)],
+    [(LOSSES_MIN, 8, True), (LOSSES_MIN - 1, 8, False), (20, 200, True), (19, 200, False), (100, 0, False)],
     ids=["enough", "too few", "a tenth", "a smaller share", "no active node"],
 )
 def test_limit_begins_after_a_second_with_enough_timeouts(route, timeouts, served, is_limited):
     assert route.run_second(timeouts=timeouts, served=served) == is_limited
 
 
+@pytest.mark.parametrize(
+    ("batch_seconds", "has_lost_socket", "is_limited"),
+    [(0.1, False, False), (0.2, False, True), (0.1, True, True)],
+    ids=["idle node", "busy route", "backlog of handshakes"],
+)
+def test_cancelled_requests_start_no_limit_on_an_idle_node(route, batch_seconds, has_lost_socket, is_limited):
+    for _ in range(100):
+        route.backlog.record_start("flood")
+    for _ in range(100):
+        route.backlog.record_completion("flood", batch_seconds)
+    for _ in range(30):
+        route.backlog.record_timeout("flood", 0.75, is_ambiguous=False)
+    if has_lost_socket:
+        route.backlog.record_lost_socket(0.75)
+    assert route.backlog.is_limited("flood", 1) == is_limited
+
+
 def test_interrupted_batch_is_no_overload(route):
-    route.backlog.record_start("flood")
+    for _ in range(IN_FLIGHT_INITIAL + 1):
+        route.backlog.record_start("flood")
     route.backlog.record_completion("flood", 0)
     for _ in range(500):
         route.backlog.record_timeout("flood", 0.1, is_ambiguous=False)
@@ -116,11 +135,11 @@ def test_limit_lasts_while_there_is_a_surplus(route, rejections, served, is_limi
 
 
 @pytest.mark.parametrize(
-    ("busy_share", "timeouts", "is_limited"),
-    [(0.1, 0, False), (0.2, 0, True), (0.1, LOSSES_MIN, True)],
-    ids=["idle route", "busy route", "impatient batches"],
+    ("busy_share", "timeouts", "lost_sockets", "is_limited"),
+    [(0.1, 0, 0, False), (0.2, 0, 0, True), (0.1, LOSSES_MIN, 0, False), (0.1, LOSSES_MIN, 1, True)],
+    ids=["idle route", "busy route", "cancelled requests", "backlog of handshakes"],
 )
-def test_rejected_batches_prolong_the_limit_only_on_a_busy_route(route, busy_share, timeouts, is_limited):
+def test_rejected_batches_prolong_the_limit_only_on_a_busy_route(route, busy_share, timeouts, lost_sockets, is_limited):
     route.run_second(timeouts=50)
     for _ in range(2 * 4):
         count = route.fill()
@@ -128,6 +147,8 @@ def test_rejected_batches_prolong_the_limit_only_on_a_busy_route(route, busy_sha
             route.backlog.record_loss(route.now, "flood")
         for _ in range(timeouts):
             route.backlog.record_timeout("flood", route.now, is_ambiguous=False)
+        for _ in range(lost_sockets):
+            route.backlog.record_lost_socket(route.now)
         for _ in range(count):
             route.backlog.record_completion("flood", route.now + busy_share / 4)
         route.now += 1 / 4
@@ -167,7 +188,7 @@ def test_limit_grows_until_requests_time_out_again(route):
         route.run_second(rejections=50)
     limits = [route.measure_limit()]
     for _ in range(4):
-        route.run_second(timeouts=50)
+        route.run_second(timeouts=50, served=64)
         limits.append(route.measure_limit())
     assert limits == [226, 113, 57, IN_FLIGHT_INITIAL, IN_FLIGHT_INITIAL]
 

@@ -354,6 +354,14 @@ async def test_abandoned_request_is_ignored_if_its_address_no_longer_waits(socke
     assert not sockets.lost_sockets
 
 
+@pytest.mark.parametrize(("backlog_seconds", "count"), [(0.24, 0), (0.26, 1)])
+async def test_abandoned_socket_is_reported_as_lost_only_in_a_backlog(sockets, backlog_seconds, count):
+    sockets.add(has_left=True)
+    sockets.now += backlog_seconds
+    await sockets.drain()
+    assert sockets.lost_sockets.total() == count
+
+
 async def start_overload(sockets):
     flood = [sockets.add() for _ in range(30)]
     for _ in range(11):
