@@ -18,8 +18,8 @@ class DatabaseReader:
     async def __call__(self, first: int, last: int, bytes_max: int) -> list[CommittedEntry]:
         """Read consecutive entries. Raises DatabaseUnreachable, DatabaseRejected or LogUnreadable."""
         async with self._lock:
-            self._session = await self._database.reuse_or_open(self._session)
             try:
+                self._session = await self._database.reuse_or_open(self._session)
                 return await _read_entries(self._session, first, last, bytes_max)
             except asyncio.CancelledError:
                 self.close()  # a response may still be in flight

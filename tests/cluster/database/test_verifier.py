@@ -1,5 +1,6 @@
 """When a node compares the log with its copy and its peers, and whose position it trusts. No server runs."""
 
+import asyncio
 import time
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -265,3 +266,22 @@ async def test_idle_session_leaves_a_former_primary_that_keeps_running(node, use
     await store.log._follower.apply_new_entries()
     assert (await use_session()).database is promoted
     assert not first_session.is_open
+
+
+async def test_reader_that_is_cancelled_while_it_checks_its_session_closes_it(node):
+    store = node.create("b")
+    await store.log._follower.apply_new_entries()
+    await store._reader(1, 1, 0)
+    session, is_checking = store._reader._session, asyncio.Event()
+
+    async def read_extent(_index):
+        is_checking.set()
+        await asyncio.Future()
+
+    session.read_extent = read_extent
+    task = asyncio.create_task(store._reader(1, 1, 0))
+    await is_checking.wait()
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    assert not session.is_open
