@@ -75,8 +75,8 @@ def test_empty_node_that_reaches_only_the_former_primary_does_not_serve_and_says
     start_and_unseal(cluster, node)
     wait_for_problem(cluster, node, "no_active_node", "another database server")
     for _ in range(6):  # for a moment, no peer leads
-        response = cluster.leader().request("PUT", "sys/step-down", token=cluster.token)
-        assert response.status in {204, 503}, response  # 503: the only successor has just stepped down too
+        # The only successor may have just stepped down itself.
+        wait_for(lambda: cluster.leader().request("PUT", "sys/step-down", token=cluster.token).status == 204)
         write(cluster, "later")
     assert node.request("GET", SECRET, token=cluster.token).status == 503
 
