@@ -83,6 +83,7 @@ def test_leadership_passes_to_and_from_a_node_that_needs_the_lock(cluster, consu
         old.binary = unpack(tmp_path_factory.mktemp("release"), RELEASE_COMMITS["0.7.0"])
     except ReleaseMissing as error:
         pytest.skip(str(error))
+    cluster.extra += "max_storage_format = 7\n"  # the new node may be the one that creates the tables
     cluster.bootstrap()
     for node in (new, old, new):
         cluster.activate(node)
