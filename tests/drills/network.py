@@ -81,7 +81,9 @@ class Network:
 
     def close(self) -> None:
         """Remove the namespaces and the bridge, if they exist."""
-        for namespace in self._namespaces.values():
+        for number, namespace in enumerate(self._namespaces.values(), 1):
+            # The kernel removes a namespace's links only later, when the next network may already need their names.
+            subprocess.run(["ip", "link", "del", f"{self._tag}o{number}"], check=False, capture_output=True)
             subprocess.run(["ip", "netns", "del", namespace], check=False, capture_output=True)
         subprocess.run(["ip", "link", "del", self._tag], check=False, capture_output=True)
 
