@@ -136,7 +136,11 @@ def test_portable_tests_pass(system):
     run_on(system, sys.executable, "-m", "pytest", "-c", "tests/portable/standalone.ini", "tests/portable")
 
 
-NOT_IMPORTABLE_ON_WINDOWS = ("--ignore=tests/node/cli/importer", "--ignore=tests/node/cli/test_agent.py")
+NOT_IMPORTABLE_ON_WINDOWS = (
+    "--ignore=tests/node/cli/importer",
+    "--ignore=tests/node/cli/test_agent.py",
+    "--ignore=tests/node/cli/launcher/test_broker.py",
+)
 NOT_ON_WINDOWS = """
     test_signal_releases_the_lock[SIGHUP]
     test_vault_import test_run.py test_server_options unix_socket unreachable_socket another_user
