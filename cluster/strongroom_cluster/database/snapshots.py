@@ -9,7 +9,7 @@ import structlog
 
 from strongroom_cluster.database.connector import DatabaseConnector, LogUnreadable
 from strongroom_cluster.database.local_copy import HISTORY_KEY
-from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, StoredSnapshot
+from strongroom_cluster.database.port import DatabaseRejected, DatabaseSession, DatabaseUnreachable, StoredSnapshot
 from strongroom_cluster.snapshots.draft import StoreDraft
 from strongroom_cluster.snapshots.stream import SnapshotInvalid, stream_snapshot
 from strongroom_storage.crypto.entropy import random_bytes
@@ -70,6 +70,7 @@ class DatabaseSnapshots:
         Raises DatabaseUnreachable or DatabaseRejected.
         """
         try:
+            self._require_not_isolated()
             if not await session.commit_snapshot(self._get_term(), snapshot, self._database.applied_index):
                 raise DatabaseRejected("another node is the leader, or parts of the snapshot are missing")
         finally:
@@ -86,6 +87,7 @@ class DatabaseSnapshots:
         async with self._deletion_lock:
             term = self._get_term()
             active_uploads = frozenset(self._active_uploads)
+            self._require_not_isolated()
             # A commit that has timed out may still be running, and its parts look orphaned until it completes. It holds
             # the lock on the leader row, so the renewal waits for it.
             if not await session.renew(term, self._database.applied_index):
@@ -94,6 +96,11 @@ class DatabaseSnapshots:
             while await session.delete_orphaned_parts(term, active_uploads):
                 pass
             self.has_obsolete_parts = active_uploads != self._active_uploads  # an upload may have ended meanwhile
+
+    def _require_not_isolated(self) -> None:
+        """Reject a renewal of the lease during a silence drill, which could then end without a failover."""
+        if not self._database.not_isolated.is_set():
+            raise DatabaseUnreachable("a failover drill isolates this node")
 
     async def load(self, session: DatabaseSession, draft: StoreDraft, after_index: int) -> None:
         """Download the latest snapshot into an empty draft, and sync it.

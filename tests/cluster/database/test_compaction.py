@@ -149,6 +149,37 @@ async def test_compactor_that_is_stopped_while_it_connects_uploads_nothing(harne
     assert await list_uploads(harness) == []
 
 
+async def test_leader_commits_no_snapshot_during_a_silence_drill(harness: DatabaseHarness, monkeypatch):
+    """The commit would renew the lease, so that the silence might end without a failover."""
+    trigger = CompactionTrigger(harness, monkeypatch)
+    old = await harness.start("a")
+    await harness.leader()
+    new = await harness.start("b")
+    uploads = []
+
+    async def isolate_during_upload(_session, put_part):
+        old.set_isolated(is_isolated=True)
+        uploads.append(await put_part())
+
+    await wait_until(trigger.is_idle.is_set)
+    harness.wrap_operation(monkeypatch, "put_part", isolate_during_upload)
+    await trigger.start()
+    await wait_until(lambda: uploads and new.log.is_active)
+    assert not await harness.sql("SELECT id FROM {states}")
+
+
+async def test_leader_does_not_renew_its_lease_for_a_cleanup_during_a_silence_drill(harness: DatabaseHarness):
+    await harness.start("a")
+    leader = await harness.leader()
+    session = await leader._database.open()
+    leader.set_isolated(is_isolated=True)
+    try:
+        with pytest.raises(DatabaseUnreachable, match="failover drill"):
+            await leader._snapshots.delete_obsolete(session)
+    finally:
+        session.terminate()
+
+
 async def test_retained_log_is_measured_in_batches_and_trimmed_to_its_size(harness: DatabaseHarness, monkeypatch):
     monkeypatch.setattr(log_size, "SCAN_ENTRIES_MAX", 4)
     trigger = CompactionTrigger(harness, monkeypatch)
