@@ -155,6 +155,7 @@ VAULT_SECONDARY_TOKEN=$(jq -r .root_token west.json) strongroom replication link
     use_failover_token = Step("""
 root=$VAULT_TOKEN
 VAULT_TOKEN=$(awk '$1 == "token" { print $2 }' transcript.log)
+while [[ $(strongroom read -address=$WEST sys/replication/dr/lost 2>&1) == *"invalid token"* ]]; do sleep 0.2; done
 """)
     (switchover,) = read_steps(page, "Switchover")
     switchover = switchover.expect("... No write was lost.")
