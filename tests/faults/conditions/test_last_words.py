@@ -9,6 +9,8 @@ from support.harness.clusters.database_cluster import running_storage
 from support.harness.polling import wait_for
 from support.harness.problems import MACHINE_CODES
 
+from strongroom_node.ha.peers.exchange import INTERVAL_SECONDS
+
 pytestmark = pytest.mark.slow
 
 IGNORED = MACHINE_CODES | {"no_audit_device", "backup_missing"}
@@ -82,6 +84,7 @@ def test_resolved_problem_is_not_quoted_and_a_paused_node_gets_no_advice_on_the_
     file.write_text(text)
     node.process.send_signal(signal.SIGHUP)
     wait_for(lambda: time.sleep(0.3) or b"reload_failed" not in cluster.root(leader, "GET", "sys/problems").raw)
+    time.sleep(3 * INTERVAL_SECONDS)  # the node's periodic report lags behind `sys/problems`
     cluster.pause(node)
     summary = wait_for_first_line(cluster, leader, "node_unreachable", "")["summary"]
     cluster.resume(node)

@@ -58,12 +58,11 @@ def test_table_is_fitted_to_the_width_only_on_a_terminal() -> None:
     def print_table(write_end: int) -> str:
         with os.fdopen(write_end, "w") as stdout:
             Streams(io.BytesIO(), stdout, io.StringIO()).print_table(("A", "B"), [("x" * 30, "y" * 30)])
-        return os.read(read_end, 1000).decode().replace("\r\n", "\n")
+        with os.fdopen(read_end) as output:  # a terminal may deliver a line in parts
+            return output.readline() + output.readline()
 
     read_end, write_end = pty.openpty()
     termios.tcsetwinsize(write_end, (24, 50))
     assert print_table(write_end) == f"A    {'x' * 30}\nB    {'y' * 30}\n"
-    os.close(read_end)
     read_end, write_end = os.pipe()
     assert print_table(write_end).startswith("A                                 B\n")
-    os.close(read_end)

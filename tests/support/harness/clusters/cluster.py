@@ -154,6 +154,7 @@ class Node:
         sent = {"X-Vault-Request": "true", **({"X-Vault-Token": token} if token else {}), **(headers or {})}
         try:
             is_encoded = body is None or isinstance(body, bytes) or hasattr(body, "read")
+            connection.connect()
             with suppress(BrokenPipeError, ConnectionResetError):  # the node may respond before it has the whole body
                 connection.request(method, f"/v1/{path}", body if is_encoded else json.dumps(body).encode(), sent)
             response = connection.getresponse()
