@@ -18,6 +18,7 @@ from support.harness.clusters.cluster import Cluster, Node
 from support.servers.released import FIRST, PREVIOUS, STORAGE_FORMATS, ReleaseMissing, unpack
 from support.servers.server import BINARY, clean_environment
 
+import build_version
 from strongroom_cluster.formats import LATEST_FORMAT
 from strongroom_node.ha.node_status import ECHO_INTERVAL_SECONDS
 
@@ -166,7 +167,8 @@ async def _replace_version(drill: Drill, cluster: Cluster, binary: Path, *, limi
         assert not (alarms := FALSE_ALARM.findall(node.log)), alarms
     drill.log("all nodes upgraded" if binary == BINARY else "all nodes rolled back")
     if binary == BINARY:
-        assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["rollback_possible"]
+        if limits_format or build_version.VERSION != build_version.RELEASE:  # a release does not list itself
+            assert (await asyncio.to_thread(_read_status, cluster))["storage_format"]["rollback_possible"]
         if limits_format:
             await _require_previous_format(cluster, len(cluster.nodes))
     elif limits_format:
