@@ -1,4 +1,4 @@
-"""Measure the share of the capacity that an overloaded cluster serves, beside the latest release and OpenBao. Needs Go."""
+"""Measure the share of the capacity that an overloaded cluster serves, beside 0.8.0 and OpenBao. Needs Go."""
 
 import argparse
 import statistics
@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import Any
 
 from support.harness.open_loop.generator import SERVER_PREFIX, OpenLoop, build_generator, slow_down_servers
-from support.servers.released import LATEST, RELEASE_COMMITS
+from support.servers.released import RELEASE_COMMITS
 
 from benchmarks import results
 from benchmarks.macro.peers import LABELS, OURS, THEIRS, Peer, running_peer
 from benchmarks.macro.source_tree import export_commit, prepare_source
 from benchmarks.progress import Progress
 
+BASELINE = "0.8.0"  # the last release without early rejection, which the report compares
 NODES = 3
 BASE_LOAD = 0.4
 WARM_SECONDS = 2
@@ -72,8 +73,8 @@ def main(arguments: Sequence[str]) -> int:
     with tempfile.TemporaryDirectory(prefix="strongroom-overload-") as name, Progress(3 * len(LOADS)) as progress:
         directory = Path(name)
         generator = build_generator(directory)
-        release_prefix = prepare_source(export_commit(LATEST, directory / "release"))
-        servers = (LABELS[OURS], OURS, ()), ([*RELEASE_COMMITS][-1], OURS, release_prefix), (LABELS[THEIRS], THEIRS, ())
+        release_prefix = prepare_source(export_commit(RELEASE_COMMITS[BASELINE], directory / "release"))
+        servers = (LABELS[OURS], OURS, ()), (BASELINE, OURS, release_prefix), (LABELS[THEIRS], THEIRS, ())
         for number, load in enumerate(LOADS):
             for label, server, prefix in servers:
                 progress.step(f"{label}: {load.title}")
