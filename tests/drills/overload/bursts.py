@@ -10,7 +10,7 @@ import re
 import resource
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 
 import aiohttp
@@ -19,6 +19,7 @@ from drills.stalls import count_leaderships, list_slow_events
 from drills.tls import add_audited_tls_listeners
 from support.harness.clusters.balancers import HAProxy, running_haproxy
 from support.harness.open_loop.generator import (
+    BUSY_PROGRAMS,
     CLIENT_PREFIX,
     SERVER_PREFIX,
     OpenLoop,
@@ -193,7 +194,9 @@ async def overload_loop(drill: Drill) -> None:
             burst = BURSTS[number % len(BURSTS)]
             request = WRITE if burst.is_write else READ
             load = OpenLoop(program, port, token, *request, addresses=burst.addresses, retries=burst.retries)
-            unserved_count += await run_burst(drill, load, burst)
+            # Retries triple the dials. At the usual capacity, they can keep the generator saturated after the burst.
+            with slow_down_servers(count_server_processes(drill) + BUSY_PROGRAMS) if burst.retries else nullcontext():
+                unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"
         for request, addresses, count in ((READ, 20, 0), (WRITE, 1, 0), (LOGIN, 1, STORM_LOGINS)):
             patient_load = OpenLoop(program, port, token, *request, addresses=addresses, timeout=60)

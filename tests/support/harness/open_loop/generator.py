@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 CAPACITY_SECONDS = 5
+BUSY_PROGRAMS = 2
 PROGRAMS_PER_CPU_MAX = 7
 """With eight, a probe's login takes half of its timeout even before a burst, and its handshake up to a second."""
 
@@ -40,7 +41,7 @@ def slow_down_servers(process_count: int = 1) -> Iterator[None]:
     """
     command = [*SERVER_PREFIX, sys.executable, "-c", f"import os\nwhile os.getppid() == {os.getpid()}: pass"]
     with ExitStack() as stack:
-        for _ in range(min(2, PROGRAMS_PER_CPU_MAX - process_count)):
+        for _ in range(min(BUSY_PROGRAMS, PROGRAMS_PER_CPU_MAX - process_count)):
             stack.callback(stack.enter_context(subprocess.Popen(command, start_new_session=True)).kill)
         yield
 
