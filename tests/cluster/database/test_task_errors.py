@@ -37,7 +37,8 @@ async def test_connection_that_is_closed_between_two_steps_of_a_query_is_unreach
 async def test_unexpected_error_while_releasing_the_leadership_stops_the_node(harness, monkeypatch):
     error = RuntimeError("a bug")
 
-    async def fail(_session, _release):
+    async def fail(session, _release):
+        session.terminate()  # a server exits after this error, but the test's process keeps running
         raise error
 
     store = await harness.start("a")
