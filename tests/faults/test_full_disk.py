@@ -16,13 +16,17 @@ WRITERS = 6
 VALUE = "v" * 40_000
 # One disk size with little free space beyond the reserve, and one with space for the whole load.
 SMALL, LARGE = 130, 700  # mebibytes
+# A node checks its free space once a second. The small disk's reserve is a journal segment and another 10 MiB, so a
+# slow load must use less than that between two checks. This one writes at most 2.4 MB a second.
+SLOW_PAUSE_SECONDS = 0.1
 
 
 class Load:
     """Threads that write numbered secrets through all nodes, and record the results."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, pause_seconds: float = 0.0) -> None:
         self.cluster = cluster
+        self._pause_seconds = pause_seconds
         self.acknowledged: set[str] = set()
         self.rejections: list[str] = []
         self.unexpected: list[tuple[int, bytes]] = []
@@ -47,7 +51,7 @@ class Load:
         nodes = [*self.cluster]
         headers = {"X-Vault-Token": self.cluster.token, "Content-Type": "application/json"}
         number = 0
-        while not self._is_stopping.is_set():
+        while not self._is_stopping.wait(self._pause_seconds):
             number += 1
             name = f"{writer}-{number}"
             node = nodes[number % len(nodes)]
@@ -112,7 +116,7 @@ def test_slowly_filling_disks_reject_writes_and_keep_serving_reads(tmp_path: Pat
     with tiny_disks(*list_data_directories(cluster, "n0", "n1", "n2"), mebibytes=SMALL) as disks:
         try:
             prepare(cluster)
-            with Load(cluster) as load:
+            with Load(cluster, SLOW_PAUSE_SECONDS) as load:
                 cluster.wait(lambda: len(load.rejections) > 50, "the disks are nearly full", 120)
                 assert any("no space left" in reason for reason in load.rejections)
                 cluster.wait(lambda: all(_can_read(cluster, node) for node in cluster), "the standbys are up to date")
