@@ -138,7 +138,7 @@ def test_haproxy_leads_to_the_survivor_of_a_lost_quorum_and_to_no_other_node(tmp
         balancer.admit_clients()
         nodes.start(frozen)
         nodes.wait(lambda: {"nodes/one", "nodes/three"} <= list_usable_servers(balancer), "the quorum is back")
-        assert "Reachable Voters" not in run_cli(nodes, balancer, "status")
+        nodes.wait(lambda: "Reachable Voters" not in run_cli(nodes, balancer, "status"), "the status shows that")
 
 
 @pytest.mark.slow

@@ -19,16 +19,17 @@ def test_wiped_node_rejoins_with_its_node_id(tmp_path: Path) -> None:
         cluster.wipe(emptied)
         cluster.start(emptied)
         cluster.start(third)
-        leader = cluster.leader()
         cluster.wait(lambda: cluster.health(emptied) == 429, "it is let in")
         cluster.wait(lambda: cluster.voters() == {"n0", "n1", "n2"}, "it votes")
         assert cluster.root(emptied, "GET", "m/a").data == {"value": "kept"}
         cluster.kill(third)
         cluster.root(cluster.leader(), "POST", "m/a", {"value": "decided with it"})
-        for node, event in (
-            (leader, "joining node rejected"),
-            (emptied, "join failed; retrying"),
-            (emptied, "invitation is no longer valid"),
+        for nodes, event in (
+            ((leader, third), "joining node rejected"),  # either may lead after the quorum was lost
+            ((emptied,), "join failed; retrying"),
+            ((emptied,), "invitation is no longer valid"),
         ):
-            lines = [line.partition(" ")[2] for line in node.log.splitlines() if event in line]
+            lines = [
+                (node.name, line.partition(" ")[2]) for node in nodes for line in node.log.splitlines() if event in line
+            ]
             assert len(lines) == len(set(lines)) > 0, lines
