@@ -138,7 +138,12 @@ def test_haproxy_leads_to_the_survivor_of_a_lost_quorum_and_to_no_other_node(tmp
         balancer.admit_clients()
         nodes.start(frozen)
         nodes.wait(lambda: {"nodes/one", "nodes/three"} <= list_usable_servers(balancer), "the quorum is back")
-        nodes.wait(lambda: "Reachable Voters" not in run_cli(nodes, balancer, "status"), "the status shows that")
+
+        def shows_quorum():
+            outputs = [run_cli(nodes, balancer, "status") for _ in nodes]
+            return all("Sealed false" in output and "Reachable Voters" not in output for output in outputs)
+
+        nodes.wait(shows_quorum, "the status shows no lost quorum")
 
 
 @pytest.mark.slow

@@ -195,6 +195,7 @@ async def overload_loop(drill: Drill) -> None:
             request = WRITE if burst.is_write else READ
             load = OpenLoop(program, port, token, *request, addresses=burst.addresses, retries=burst.retries)
             # Retries triple the dials. At the usual capacity, they can keep the generator saturated after the burst.
+            # With workers, the CPU already has `PROGRAMS_PER_CPU_MAX` programs, so none is added.
             with slow_down_servers(count_server_processes(drill) + BUSY_PROGRAMS) if burst.retries else nullcontext():
                 unserved_count += await run_burst(drill, load, burst)
         assert unserved_count, "there was no overload, so the drill has shown nothing"

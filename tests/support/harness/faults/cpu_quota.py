@@ -9,8 +9,9 @@ import timeit
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+_RUN_SECONDS_MIN = 0.0003  # a coarse timer may measure 0, which would freeze the node
 _RUN_SECONDS_MAX = 0.003
-_CALIBRATION_ADDITIONS = 170_000  # 1.5 ms on a CPU with which a node keeps up in 3 ms, and so is not slow
+_CALIBRATION_ADDITIONS = 170_000  # these take half of the run time in which a node still keeps up with its load
 
 # A thread would lengthen the run time by its wait for the interpreter lock. The loop ends when its input is closed.
 _THROTTLE = """
@@ -26,7 +27,7 @@ while not select.select([0], [], [], run_seconds)[0]:
 
 def _measure_run_seconds() -> float:
     timings = timeit.repeat(lambda: sum(range(_CALIBRATION_ADDITIONS)), timer=time.thread_time, number=1)
-    return min(*timings, _RUN_SECONDS_MAX)
+    return max(_RUN_SECONDS_MIN, min(*timings, _RUN_SECONDS_MAX))
 
 
 @contextmanager
