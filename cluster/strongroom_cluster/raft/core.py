@@ -528,5 +528,6 @@ class _CallbackDispatcher:
         self._core.elections.on_became_leader()
 
     def on_lost_leadership(self) -> None:
-        """Record that this node lost leadership."""
+        """Record that this node lost leadership, and release its snapshots, which keep the store from reusing pages."""
+        self._core.restore_coordinator.stop_all_transfers()
         self._core.elections.on_lost_leadership()

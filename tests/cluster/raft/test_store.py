@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import shutil
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 from support.harness.faults.full_disk import FullDisk
@@ -151,6 +152,32 @@ async def test_learner_catches_up_by_snapshot_and_becomes_a_voter(cluster, monke
     leader = await change_members(cluster, lambda members: members.without("n9") if "n9" in members else members)
     assert "n9" not in leader.log.members
     assert not cluster.failures
+
+
+async def test_former_leader_releases_the_snapshot_that_it_was_sending(cluster, monkeypatch):
+    """Its read view would keep the store from reusing pages, for as long as the receiver stays connected."""
+    from strongroom_cluster.raft.disk import journal
+
+    monkeypatch.setattr(journal, "TRAILING_BYTES", 1 << 16)
+    leader = await start_cluster(cluster)
+    for start in range(0, 300, 10):
+        await fill(leader, 10, start=start, size=4000)
+    new = await cluster.start("n9", bootstrap=False)
+    monkeypatch.setattr(new.log.core.catchup, "on_chunk", lambda _peer, _chunk: None)
+    await change_members(cluster, lambda members: members.with_learner("n9", cluster.addresses["n9"]))
+
+    def find_sender():
+        cores = (store.log.core for store in cluster.stores.values() if store.log.is_active)
+        return next((core for core in cores if getattr(core.configuration.progress.get("n9"), "snapshot", None)), None)
+
+    await wait_until(find_sender)
+    sender = find_sender()
+    progress = sender.configuration.progress["n9"]
+    reader = progress.snapshot.reader
+    monkeypatch.setattr(reader, "close", Mock(wraps=reader.close))
+    sender.elections.step_down("a test")
+    reader.close.assert_called_once()
+    assert progress.snapshot is None
 
 
 def open_single_node(directory, timings=RaftTimings()):

@@ -243,7 +243,7 @@ class RestoreCoordinator:
             self._drop_incoming()  # the sender also starts over
 
     def stop_all_transfers(self) -> None:
-        """Stop sending both staged states and snapshots, because a staged state is about to replace the store."""
+        """Stop sending both staged states and snapshots, before the store is replaced or after the leadership ends."""
         for peer in list(self._outgoing):
             self._stop_sending(peer)
         for progress in self._configuration.progress.values():
