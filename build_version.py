@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 # `make release VERSION=...` writes these two lines.
-RELEASE = "0.8.0"
-RELEASE_SOURCE_SHA256 = "d98e2abf5b3b62ec436390439f78891f3387e7a018cbc43aa15d4bb5b6e762a5"
+RELEASE = "0.9.0"
+RELEASE_SOURCE_SHA256 = "582920c2378e16e96e665d8abe72a3b3ca57ba1bbd9290008406d5f62336c4fd"
 
 SOURCE_DIRECTORIES = ("client", "cluster", "node", "storage")
 
