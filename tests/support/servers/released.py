@@ -18,6 +18,7 @@ RELEASE_COMMITS = {
     "0.6.0": "a1c4abd",
     "0.7.0": "707d4c0",
     "0.8.0": PREVIOUS,
+    "0.9.0": "5a070e7",
 }
 LATEST = [*RELEASE_COMMITS.values()][-1]
 STORAGE_FORMATS = {
@@ -26,6 +27,7 @@ STORAGE_FORMATS = {
     RELEASE_COMMITS["0.6.0"]: 6,
     RELEASE_COMMITS["0.7.0"]: 7,
     RELEASE_COMMITS["0.8.0"]: 7,
+    RELEASE_COMMITS["0.9.0"]: 8,
 }
 """The storage formats of the releases that tests upgrade from, by commit."""
 LAYERS = ("storage", "cluster", "node", "client")
