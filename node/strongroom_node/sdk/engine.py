@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.deprecation import renamed_fields
 from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
@@ -159,6 +160,8 @@ class EngineType:
     """Whether no credential works again if the records that logins write are lost.
 
     Otherwise, a login that writes during the hold after a takeover makes the next catch-up ask for consent."""
+    record_checks: tuple[RecordCheck[Any], ...] = ()
+    """The validations that stored records may fail, because they were written before the validation existed."""
 
     @property
     def has_external_secrets(self) -> bool:

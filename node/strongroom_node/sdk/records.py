@@ -132,6 +132,10 @@ class Records(Generic[T]):
             names = sorted(map(self._name_of, source.list_page(self.prefix)))  # keys may sort differently from names
         return names[bisect_right(names, after) :][: limit if limit > 0 else None]
 
+    def decode_name(self, key: str) -> str:
+        """Return the name of the record under a key."""
+        return key if self._name_of is None else self._name_of(key)
+
     def all(self, source: StorageView | Transaction) -> dict[str, T]:
         """Return all records by key."""
         records_by_key = {key: self.get(source, key) for key in (*source.list_page(self.prefix), *self._built_in)}
