@@ -17,6 +17,7 @@ from strongroom_node.core.mounts.table import build_no_route_error
 from strongroom_node.core.services import NodeServices
 from strongroom_node.policy.explain import Reason
 from strongroom_node.policy.rules import ListFilter
+from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import (
     BadRequest,
     CredentialsInvalid,
@@ -289,7 +290,7 @@ class Pipeline:
 
     # --- engine --------------------------------------------------------------------------------------
 
-    async def _call_engine(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901 -- hot path
+    async def _call_engine(self, request: Request, route: Route | None) -> Response | None:  # noqa: C901, PLR0912 -- hot path
         route = self._recheck_route(request, route)
         declaration = request.declaration
         if request.operation is _HELP:
@@ -305,7 +306,13 @@ class Pipeline:
             raise UnsupportedOperation(verbs=declaration.verbs)
         if route.needs_hold_check or declaration.allowed_during_takeover_hold is False:
             handler = self._held_requests.guard_handler(request, route, declaration, handler)
+        has_extra_fields = False
         if request.data:
+            has_extra_fields = not (
+                declaration.accepts_any_fields or request.data.keys() <= declaration.effective_fields
+            )
+            if has_extra_fields:
+                reject_misspelled_restrictions(request.data, declaration.fields)
             request.fields = coerce_fields(declaration.fields, request.data, request.fields)
             if request.met_conditions:
                 _postpone_limit_after_list_filter(request)
@@ -319,9 +326,9 @@ class Pipeline:
             response.mount_type = route.mount.type
             if request.operation in LISTS:
                 await self._restrict_listing(request, response)
-        if not request.data or declaration.accepts_any_fields or request.data.keys() <= declaration.effective_fields:
-            return response
-        return response if request.uses_all_data else warn_of_ignored_fields(request, declaration, response)
+        if has_extra_fields and not request.uses_all_data:
+            return warn_of_ignored_fields(request, declaration, response)
+        return response
 
     async def _restrict_listing(self, request: Request, response: Response) -> None:
         if request.met_conditions:

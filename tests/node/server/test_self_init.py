@@ -209,21 +209,30 @@ async def test_self_init_needs_credentials_that_a_client_knows_and_can_send(tmp_
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("stanzas", "password", "message"),
+    ("stanzas", "password", "message", "cause"),
     [
-        (MISSPELLED, PASSWORD, "18:7: {}: unknown parameter token_polices; did you mean token_policies?"),
-        (ADMINISTRATOR, PASSWORD + "\n", "17:7: {}: password ends in a line break"),
+        (
+            MISSPELLED,
+            PASSWORD,
+            "18:7: {}: unknown parameter token_polices; did you mean token_policies?",
+            'unknown parameter "token_polices": did you mean "token_policies"?',
+        ),
+        (ADMINISTRATOR, PASSWORD + "\n", "17:7: {}: password ends in a line break", "ends in a line break"),
     ],
     ids=["unknown parameter", "line break"],
 )
-async def test_mistake_in_a_parameter_stops_self_init_and_diagnose_finds_it(tmp_path, stanzas, password, message):
+async def test_mistake_in_a_parameter_stops_self_init_and_diagnose_finds_it(
+    tmp_path, stanzas, password, message, cause
+):
     path = write_config(tmp_path, stanzas)
     environ = {"FIRST_PASSWORD": password}
     (finding,) = diagnose_stanzas(path, environ)
     assert finding.status == "failure"
     assert "server.hcl:" + message.format('initialize "people", request "admin"') in finding.text
     async with running_node(path, environ) as node:
-        assert node.self_init_failure.startswith(f"{finding.text} (nothing was stored: correct")
+        assert re.search(r'server.hcl:\d+:\d+: initialize "people", request "admin"', node.self_init_failure)
+        assert cause in node.self_init_failure
+        assert "(nothing was stored: correct" in node.self_init_failure
         assert node.core.store.applied_index == 0
 
 
@@ -231,14 +240,14 @@ async def test_mistake_in_a_parameter_stops_self_init_and_diagnose_finds_it(tmp_
 async def test_warnings_are_logged_even_if_the_response_has_no_body(tmp_path):
     stanzas = TOKEN + format_request("sys/auth/ldap", type="ldap")
     stanzas += format_request("auth/ldap/config", url="ldap://127.0.0.1", bindpass=PASSWORD + "\n")
-    stanzas += format_request("auth/ldap/groups/a", polices="a").replace(" data =", " allow_failure = true\n data =")
+    stanzas += format_request("auth/ldap/groups/a", acl="a")
     path = write_config(tmp_path, stanzas)
     assert [finding.status for finding in diagnose_stanzas(path)] == ["warning", "warning"]
     stream = io.StringIO()
     async with running_node(path, stream=stream) as node:
         assert node.self_init_failure is None
     assert "bindpass ends in a line break" in stream.getvalue()
-    assert "Endpoint ignored these unrecognized parameters: [polices]" in stream.getvalue()
+    assert "Endpoint ignored these unrecognized parameters: [acl]" in stream.getvalue()
 
 
 @pytest.mark.integration

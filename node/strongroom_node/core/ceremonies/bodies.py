@@ -4,6 +4,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest
 
 B = TypeVar("B", bound=msgspec.Struct)
@@ -90,12 +91,13 @@ class JoinBody(msgspec.Struct):
 
 
 def parse_body(body_type: type[B], body: object) -> B:
-    """Convert `body` to `body_type`. Unknown fields are ignored, and names are case-insensitive. Raises BadRequest."""
+    """Convert `body` to `body_type`. Names are case-insensitive, and most unknown ones ignored. Raises BadRequest."""
     if body is None:
         body = {}
     if not isinstance(body, dict):
         raise BadRequest("failed to decode JSON input: the body must be an object")
     fields: dict[str, Any] = {str(name).lower(): value for name, value in body.items() if value is not None}
+    reject_misspelled_restrictions(fields, body_type.__struct_fields__)
     try:
         return msgspec.convert(fields, body_type)
     except msgspec.ValidationError as error:

@@ -1,0 +1,102 @@
+"""A request that misspells a restriction is rejected before it has any effect. Other unknown fields are accepted."""
+
+import pytest
+from support.harness.catalog import list_paths, mount_everything
+
+from strongroom_node.core.ceremonies.bodies import GenerateRootBody, InitBody, RekeyBody, parse_body
+from strongroom_node.sdk import _misspelled_fields
+from strongroom_node.sdk._misspelled_fields import UNKNOWN_FIELDS_CHECKED_MAX, iter_misspelled_restrictions
+from strongroom_node.sdk.errors import BadRequest, NotFound
+from strongroom_node.sdk.request import Operation
+
+JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["a"]}
+
+
+@pytest.mark.parametrize("prefix", ["", "team/"])
+@pytest.mark.parametrize(
+    ("mount", "path", "body", "slip", "intended"),
+    [
+        ("auth/jwt", "auth/jwt/role/ci", JWT_ROLE, {"bound_claim": {"repository": "shop"}}, "bound_claims"),
+        ("auth/approle", "auth/approle/role/web", {}, {"secret_id_num_use": 1}, "secret_id_num_uses"),
+        ("mounts/pki", "pki/roles/web", {}, {"allow_ip_san": False}, "allow_ip_sans"),
+        ("mounts/pki", "pki/roles/web", {}, {"Max-TTL": "1h"}, "max_ttl"),
+    ],
+)
+async def test_record_with_a_misspelled_restriction_is_not_stored(node, prefix, mount, path, body, slip, intended):
+    if prefix:
+        await node.request("update", f"sys/namespaces/{prefix.rstrip('/')}")
+    await node.request("update", f"{prefix}sys/{mount}", type=mount.partition("/")[2])
+    ((name, value),) = slip.items()
+    error = await node.expect_error("update", prefix + path, "root", body | slip)
+    assert type(error) is BadRequest
+    assert error.messages == (f'unknown parameter "{name}": did you mean "{intended}"?',)
+    assert type(await node.expect_error("read", prefix + path)) is NotFound
+    await node.request("update", prefix + path, "root", body | {intended: value})
+
+
+async def test_no_token_is_created_with_a_misspelled_limit(node):
+    accessors = (await node.request("list", "auth/token/accessors")).data["keys"]
+    error = await node.expect_error("update", "auth/token/create", num_use=1, tll="1m")
+    assert str(error) == (
+        'unknown parameter "num_use": did you mean "num_uses"? unknown parameter "tll": did you mean "ttl"?'
+    )
+    assert (await node.request("list", "auth/token/accessors")).data["keys"] == accessors
+
+
+@pytest.mark.parametrize(
+    "extra",
+    [
+        {"num_use": None, "polices": [], "tll": "", "entity_alia": "a"},
+        {"num_use": 1, "num_uses": 1},
+        {"url": "a", "display_nam": "b", "a_later_vault_field": True},
+    ],
+    ids=["empty", "also spelled correctly", "no restriction"],
+)
+async def test_unknown_field_that_loses_no_restriction_is_accepted(node, extra):
+    assert (await node.request("update", "auth/token/create", **extra)).auth.client_token
+
+
+async def test_misspelling_that_terraform_sends_is_accepted(node):
+    await node.request("update", "sys/mounts/transit", type="transit")
+    await node.request("update", "transit/keys/a")
+    await node.request("update", "transit/keys/a/config", min_encryption_versoin=0, deletion_allowed=True)
+    assert (await node.request("read", "transit/keys/a")).data["deletion_allowed"]
+
+
+async def test_keys_of_a_secret_are_no_fields(node):
+    await node.request("update", "cubbyhole/a", wrap_tll=1, tll=1)
+    await node.request("update", "secret/data/a", data={"max_version": 1})
+
+
+@pytest.mark.parametrize(
+    ("body_type", "name"),
+    [
+        (InitBody, "pgp_key"),
+        (InitBody, "recovery_pgp_key"),
+        (RekeyBody, "require_verificaton"),
+        (GenerateRootBody, "pgp_keys"),
+    ],
+)
+def test_ceremony_with_a_misspelled_protection_is_rejected(body_type, name):
+    with pytest.raises(BadRequest, match=f'unknown parameter "{name}"'):
+        parse_body(body_type, {name: "a"})
+
+
+@pytest.mark.integration
+async def test_every_path_rejects_a_misspelling_of_its_token_and_ttl_fields(node):
+    await mount_everything(node)
+    checked = set()
+    for url, path in list_paths(node):
+        names = [name for name in path.fields if name.endswith(("_ttl", "_cidrs", "policies")) or "bound_" in name]
+        for name in names if Operation.UPDATE in path.handlers and not path.accepts_any_fields else ():
+            error = await node.expect_error("update", url, "root", {name + "x": 1})
+            assert f'did you mean "{name}"' in str(error), url
+            checked.add(name)
+    assert {"token_bound_cidrs", "max_lease_ttl", "bound_iam_principal_arn", "disallowed_policies"} < checked
+
+
+def test_number_of_compared_names_is_bounded(monkeypatch):
+    compared = []
+    monkeypatch.setattr(_misspelled_fields, "find_intended_name", lambda name, _known: compared.append(name))
+    assert not list(iter_misspelled_restrictions(dict.fromkeys(map(str, range(10_000)), 1), ["ttl"]))
+    assert len(compared) == UNKNOWN_FIELDS_CHECKED_MAX
