@@ -72,8 +72,6 @@ server:
       }
 
       undo_window = "72h"
-      # Rekey and root token generation need a token; docs/operations/key-rotation.md says what to do without any.
-      enable_unauthenticated_access = []
       telemetry {
         disable_hostname = true
         # Metrics need no token here, so omit the names of policies and the number of root tokens.

@@ -145,7 +145,7 @@ def test_sites_are_relinked_switch_over_and_fail_back_after_a_disaster(tmp_path)
 export EAST=https://127.0.0.1:8210 WEST=https://127.0.0.2:8210
 PRIMARY=$EAST SECONDARY=$WEST
 start east 127.0.0.1 "$SEAL"
-start west 127.0.0.2 "$SEAL"
+start west 127.0.0.2 "$SEAL"' enable_unauthenticated_access = ["generate-operation-token"]'
 strongroom operator init -address=$EAST -recovery-shares=1 -recovery-threshold=1 -format=json > east.json
 strongroom operator init -address=$WEST -recovery-shares=1 -recovery-threshold=1 -format=json > west.json
 export VAULT_TOKEN=$(jq -r .root_token east.json)

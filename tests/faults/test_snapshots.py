@@ -297,8 +297,8 @@ def test_snapshot_from_before_a_rekey_needs_force_and_the_old_shares(cluster: KV
     leader = cluster.leader()
     leader.put("rekeyed", value="before")
     archive, share = save(leader), cluster.shares[0]
-    attempt = leader.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}, token="").body
-    result = leader.request("PUT", "sys/rekey/update", {"key": share, "nonce": attempt["nonce"]}, token="").body
+    attempt = leader.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
+    result = leader.request("PUT", "sys/rekey/update", {"key": share, "nonce": attempt["nonce"]}).body
     cluster.shares[0] = result["keys_base64"][0]
     leader.put("rekeyed", value="after")
     assert leader.request("PUT", SNAPSHOT, archive).status == 400

@@ -137,6 +137,10 @@ strongroom write auth/userpass/users/admin password=forgotten
 printf n3w > new-password
 strongroom token revoke -self
 unset VAULT_TOKEN
+! strongroom operator generate-root -status
+echo 'enable_unauthenticated_access = ["generate-root"]' >> server.hcl
+kill -HUP $server
+until strongroom operator generate-root -status > /dev/null 2>&1; do sleep 0.2; done
 """)
     copy = Step("""
 OTP=$(awk '$1 == "OTP" && NF == 2 && !seen++ { print $2 }' transcript.log)

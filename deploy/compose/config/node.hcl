@@ -27,5 +27,3 @@ telemetry {
   prefix_filter = ["-vault.token.count.by_policy"]
 }
 
-# Rekey and root token generation need a token. Without any, add "generate-root" and send SIGHUP.
-enable_unauthenticated_access = []

@@ -113,7 +113,8 @@ class ServerConfig:
     cache_size: int = setting(values.read_integer, 131_072)
     disable_cache: bool = setting(values.read_boolean, default=False)
     disable_mlock: bool = setting(values.read_boolean, default=False)
-    """Do not lock the server's memory; keys may then be swapped to disk. If locking fails, the server only warns."""
+    """Do not lock the server's memory; keys may then be swapped to disk. Without this setting, the server exits if it
+    cannot lock its memory and swap is on."""
     disable_printable_check: bool = setting(values.read_boolean, default=False)
     enable_multiseal: bool = setting(values.read_boolean, default=False)
     """Allow up to five enabled seals, of which any one unseals."""
@@ -134,9 +135,8 @@ class ServerConfig:
     """Add `X-Vault-Hostname` to responses."""
     enable_response_header_raft_node_id: bool = setting(values.read_boolean, default=False)
     """Add `X-Vault-Raft-Node-ID` to responses."""
-    enable_unauthenticated_access: tuple[str, ...] | None = setting(values.read_strings, None)
-    """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. If not set, all three, or after
-    a takeover those of the source."""
+    enable_unauthenticated_access: tuple[str, ...] = setting(values.read_strings, ())
+    """Which of `rekey`, `generate-root` and `generate-operation-token` need no token. SIGHUP reloads it."""
     imprecise_lease_role_tracking: bool = setting(values.read_boolean, default=False)
     remove_irrevocable_lease_after: float = setting(values.read_duration, 0.0)
     detect_deadlocks: str = setting(values.read_string, "")

@@ -30,7 +30,7 @@ from strongroom_node.http.server.listener import Listener
 from strongroom_node.http.server.responder import CoreResponder
 from strongroom_node.http.server.tls import TLSInvalid
 from strongroom_node.http.settings import CONNECTIONS_MAX, ListenerSettings
-from strongroom_node.process import hardening
+from strongroom_node.process import hardening, swap
 from strongroom_node.process.descriptors import DescriptorMonitor
 from strongroom_node.process.exit_deadline import start_exit_deadline
 from strongroom_node.process.memory import MemoryPlan, plan_memory, read_memory_limit
@@ -178,7 +178,7 @@ class ServerNode:
             host=self._build_host(shared_memory),
             create_backend=opened_storage.create_backend,
         )
-        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=options.dev)
+        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access)
         self._certificate_trust = CertificateTrust(config.retry_join)
         self._peer_requests = PeerRequestHandler(self.core)
         self._seal_reloader = SealReloader(self.config.seals, self.core.seal_manager, self.metrics)
@@ -453,7 +453,8 @@ class ServerNode:
         try:
             process_memory.lock_memory()
         except process_memory.MemoryLockFailed as error:
-            _log.warning("memory is not locked, keys may be swapped out", reason=str(error))
+            if swap.can_be_swapped():
+                raise ConfigInvalid(f"cannot lock memory, and swap is on: {error}. {swap.LOCK_REMEDY}") from None
             return
         self.is_memory_locked = True
         if self.directory is not None:
@@ -495,7 +496,7 @@ class ServerNode:
         if "log_level" in reload_plan.changed:
             self._log.configure_level(reload_plan.config.log_level)
         self.core.components.lockout.configure(reload_plan.config.user_lockout)
-        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access, is_dev=self.options.dev)
+        self.core.seal_manager.access.configure(self.config.enable_unauthenticated_access)
         for setting in reload_plan.needs_restart:
             _log.warning("changed setting requires a restart", setting=setting)
         self.core.audit_manager.reload(build_audit_restrictions(self.config, self.options))

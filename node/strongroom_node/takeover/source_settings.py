@@ -47,20 +47,19 @@ class SourceSettings:
     differences: tuple[tuple[str, str], ...] = ()
     access: tuple[tuple[str, tuple[Any, ...]], ...] = ()
 
-    def list_open_ceremonies(self, source: SourceInfo) -> list[str] | None:
-        """Return the ceremonies that needed no token on the source, or None if it required a token for none."""
+    def list_open_ceremonies(self, source: SourceInfo) -> list[str]:
+        """Return the ceremonies that needed no token on the source."""
         access = dict(self.access)
         version = tuple(map(int, re.findall(r"\d{1,9}", source.version)[:3]))
         if source.product != "OpenBao":
             if _ACCESS in access:
                 return list(access[_ACCESS][-1])
-            return [] if version >= (2,) else None
-        families = [
+            return [] if version >= (2,) else list(CeremonyFamily)
+        return [
             family.value
             for family, (name, first_version) in _OPENBAO_DEFAULTS.items()
             if (False in access[name] if name in access else version < first_version)
         ]
-        return families if len(families) < len(_OPENBAO_DEFAULTS) else None
 
 
 def load_source_settings(

@@ -284,12 +284,12 @@ def test_node_local_paths_are_not_forwarded(shared: Cluster) -> None:
 
 def test_root_generation_is_forwarded_from_any_node(shared: Cluster) -> None:
     standby = shared.standbys()[0]
-    started = standby.request("PUT", "sys/generate-root/attempt", {})
+    started = standby.request("PUT", "sys/generate-root/attempt", {}, shared.token)
     assert started.status == 200
     for node in shared:
-        assert node.request("GET", "sys/generate-root/attempt").body["nonce"] == started.body["nonce"]
-    assert standby.request("DELETE", "sys/generate-root/attempt").status == 204
-    assert shared.leader().request("GET", "sys/generate-root/attempt").body["started"] is False
+        assert shared.root(node, "GET", "sys/generate-root/attempt").body["nonce"] == started.body["nonce"]
+    assert shared.root(standby, "DELETE", "sys/generate-root/attempt").status == 204
+    assert shared.root(shared.leader(), "GET", "sys/generate-root/attempt").body["started"] is False
 
 
 def test_cluster_ca_key_and_root_key_are_not_readable_through_sys_raw(tmp_path) -> None:
@@ -471,9 +471,11 @@ def test_shamir_cluster_rekeys_and_admits_a_node_only_with_the_new_shares(tmp_pa
     with running_cluster(tmp_path, 3, SHAMIR) as cluster:
         cluster.root(cluster["n0"], "POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
         write(cluster, cluster["n2"], "a", 1)
-        started = cluster["n1"].request("PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
+        started = cluster.root(cluster["n1"], "PUT", "sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2}).body
         for share in cluster.shares[:2]:
-            result = cluster["n2"].request("PUT", "sys/rekey/update", {"key": share, "nonce": started["nonce"]}).body
+            result = cluster.root(
+                cluster["n2"], "PUT", "sys/rekey/update", {"key": share, "nonce": started["nonce"]}
+            ).body
         assert result["complete"] is True
         old, cluster.shares = cluster.shares, result["keys_base64"]
         cluster.root(cluster["n1"], "PUT", "sys/rotate")

@@ -170,21 +170,19 @@ async def test_reload_applies_log_levels_and_certificates_and_rejects_invalid_fi
         assert node.core.host.get_log_levels()["core"] == "debug"
 
 
-async def test_enable_unauthenticated_access_is_reloaded_and_removing_the_setting_is_logged(tmp_path):
+async def test_enable_unauthenticated_access_is_empty_by_default_and_is_reloaded(tmp_path):
     file = tmp_path / "server.hcl"
     base = 'storage "inmem" {}\nlistener "tcp" {\naddress = "127.0.0.1:0"\ntls_disable = true\n}\nworkers = 0\n'
     base += "disable_mlock = true\n"  # it would lock the test process
-    file.write_text(base + "enable_unauthenticated_access = []")
+    file.write_text(base)
     async with running_server_node(ServerOptions(config_paths=(str(file),))) as node:
         await set_up_development(node.core.seal_manager, node.core.components)
         urls = [f"{node.address}/v1/sys/{path}" for path in ("rekey/init", "generate-root/attempt")]
         assert [(await get(url))[0] for url in urls] == [403, 403]
-        for setting, statuses in (('enable_unauthenticated_access = ["generate-root"]', [403, 200]), ("", [200, 200])):
-            assert "need no token" not in node.stream.getvalue()
+        for setting, statuses in (('enable_unauthenticated_access = ["generate-root"]', [403, 200]), ("", [403, 403])):
             file.write_text(base + setting)
             assert node.reload({})
             assert [(await get(url))[0] for url in urls] == statuses
-        assert "need no token" in node.stream.getvalue()
 
 
 async def test_port_in_use_fails_the_start_without_leaking_resources(dev):

@@ -498,6 +498,7 @@ async def test_dev_server_runs_the_requests_of_initialize_stanzas(tmp_path):
 async def test_rekey_and_root_generation_reject_key_shares_until_recovery_keys_exist(tmp_path, ceremony):
     plan = {"secret_shares": 1, "secret_threshold": 1} if "rekey" in ceremony else {}
     async with running_node(write_config(tmp_path, TOKEN)) as node:
+        node.core.seal_manager.access.configure(["rekey", "generate-root"])
         attempt = await call(node, "update", f"sys/{ceremony}", "", **plan)
         for key in ("00" * 32, "01" * 33):
             with pytest.raises(RequestFailed, match="status 400"):
@@ -509,6 +510,7 @@ async def test_rekey_and_root_generation_reject_key_shares_until_recovery_keys_e
 async def test_first_recovery_keys_need_sudo_and_are_created_once(tmp_path, require_verification):
     plan = {"secret_shares": 1, "secret_threshold": 1, "require_verification": require_verification}
     async with running_node(write_config(tmp_path, TOKEN)) as node:
+        node.core.seal_manager.access.configure(["rekey", "generate-root"])
         await call(node, "update", "sys/policy/plain", policy='path "sys/*" { capabilities = ["update"] }')
         await call(node, "update", "auth/token/create", id="plain", policies=["plain"])
         for token in ("", "plain"):

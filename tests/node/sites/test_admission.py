@@ -133,6 +133,7 @@ async def test_stale_or_fenced_site_accepts_tokens_of_the_primary_only_for_failo
     )
     for operation, path in requests:
         assert "DR operation token" in str(await west.expect_error(operation, path))
+    west.core.seal_manager.access.configure(["rekey"])
     assert (await west.read("sys/rekey/init"))["started"] is False
     west.core.seal_manager.access.configure([])
     assert "DR operation token" in str(await west.expect_error("read", "sys/rekey/init"))

@@ -158,7 +158,8 @@ def test_vaults_cli_generates_an_operation_token_and_promotes_with_it(tmp_path):
 
 
 def run_operation_token_commands(tmp_path, binary):
-    west = Cluster(tmp_path / "west", 1, seal=SHAMIR, plan=(1, 1))
+    access = 'enable_unauthenticated_access = ["generate-operation-token"]\n'
+    west = Cluster(tmp_path / "west", 1, seal=SHAMIR, plan=(1, 1), extra=access)
     with running_sites(Cluster(tmp_path / "east", 1), west) as sites:
         sites.link()
         address = west["n0"].address

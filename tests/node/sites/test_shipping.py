@@ -153,6 +153,8 @@ async def test_replication_position_is_valid_only_if_its_last_write_matches_the_
 async def test_operation_token_from_the_secondarys_key_shares_works_only_on_replication_paths(pair):
     await pair.link()
     west, path = pair.west, "sys/replication/dr/secondary/generate-operation-token/"
+    for site in (pair.east, west):
+        site.core.seal_manager.access.configure(["generate-operation-token"])
     assert "not a DR secondary" in str(await pair.east.expect_error("update", path + "attempt", token=""))
     attempt = (await west.request("update", path + "attempt", token="")).data
     encoded = (await west.request("update", path + "update", token="", key=west.share, nonce=attempt["nonce"])).data

@@ -162,8 +162,8 @@ def test_workers_keep_serving_reads_after_a_rekey_without_restarting(
     nodes: KVCluster, node: KVNode, connect_pair: ConnectPair
 ) -> None:
     pair, before = connect_pair(nodes.token), workers(node)
-    started = node.request("PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
-    completed = node.request("PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": started["nonce"]}).body
+    started = nodes.root(node, "PUT", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1}).body
+    completed = nodes.root(node, "PUT", "sys/rekey/update", {"key": nodes.shares[0], "nonce": started["nonce"]}).body
     nodes.shares[0] = completed["keys_base64"][0]
     node.put("rekeyed", x="1")
     for _ in range(3):

@@ -29,8 +29,8 @@ _RECOVERY_KEYS_WARNING: Final = (
 _NO_RECOVERY_UNSEAL_WARNING: Final = ", but cannot unseal the server if the seal's key is lost."
 _NO_ROOT_TOKEN_WARNING: Final = "The server is initialized, but no root token could be created: {cause}. {advice}"
 _GENERATE_ROOT_ADVICE: Final = (
-    "Keep these keys: they are not shown again. Fix the cause, {unseal} the server, and create a root token with"
-    ' "operator generate-root".'
+    'Keep these keys: they are not shown again. Fix the cause, add "generate-root" to enable_unauthenticated_access and'
+    ' reload, {unseal} the server, and create a root token with "operator generate-root".'
 )
 _REINITIALIZE_ADVICE: Final = (
     "Without a token or recovery keys, no one can log in: fix the cause, empty the storage, and initialize again."

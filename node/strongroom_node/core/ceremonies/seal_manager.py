@@ -24,7 +24,6 @@ from strongroom_node.core.ceremonies.seal_peers import Peer
 from strongroom_node.core.ceremonies.seal_status import SealState, is_fully_wrapped, list_seal_states
 from strongroom_node.core.ceremonies.staged_seal import StagedSeal
 from strongroom_node.core.ceremonies.unseal import InvitedNode, ShareUnsealer
-from strongroom_node.core.settings import ClusterSettings
 from strongroom_node.sdk.errors import BadRequest, Internal
 from strongroom_node.seals.seal_set import NamedSeal, list_members
 from strongroom_storage.barrier.barrier import Barrier
@@ -86,7 +85,7 @@ class SealManager:
         nodes.
         """
         self.key_store = RootKeyStore(barrier, seal, old_seal)
-        self.access = CeremonyAccess(ClusterSettings(barrier))
+        self.access = CeremonyAccess()
         """Which ceremonies are allowed without a token (`enable_unauthenticated_access`)."""
         self._barrier = barrier
         self._create_root_token = create_root_token

@@ -3,9 +3,8 @@
 A *ceremony* is an operation that key holders perform together, here a rekey or the generation of a root token.
 
 The unauthenticated paths are Vault's, and are necessary because an operator who generates a root token may have no
-token. Those paths also accept a token, since clients send theirs anyway. An attempt that was started with an authorized
-token cannot be canceled or replaced without one. If `enable_unauthenticated_access` is set, only the ceremonies in that
-list work without a token.
+token. They need one too, except for the ceremonies in `enable_unauthenticated_access`. An attempt that was started with
+an authorized token cannot be canceled or replaced without one.
 """
 
 from typing import TYPE_CHECKING, Final

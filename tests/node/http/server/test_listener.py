@@ -198,6 +198,7 @@ async def test_disabled_rekey_and_generate_root_return_405():
 async def test_key_shares_in_the_query_string_are_not_accepted(is_disabled):
     """URLs are logged. Also, a trailing slash must not bypass a listener that disables root generation."""
     async with running_node() as real, edge(real.core, generate_root_disabled=is_disabled) as node:
+        real.core.seal_manager.access.configure(["generate-root"])
         client = await node.connect()
         nonce = (await real.request("update", "sys/generate-root/attempt")).data["nonce"]
         query = urlencode({"key": real.share, "nonce": nonce})

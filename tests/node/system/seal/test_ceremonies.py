@@ -25,6 +25,7 @@ KINDS = {
 async def node():
     async with running_node() as running:
         await rekey_node(running, 3, 2)
+        running.core.seal_manager.access.configure(["rekey", "generate-root"])
         yield running
 
 
@@ -38,6 +39,17 @@ async def rekey_node(node, shares, threshold):
 
 def forge_share(number):
     return split_key(bytes([number]) * 32, ShareConfig(3, 2), random_bytes)[0].hex()
+
+
+@pytest.mark.guarantee(label="G57")
+@pytest.mark.parametrize("kind", KINDS)
+async def test_ceremony_needs_a_token_by_default(kind):
+    start_path, update_path, fields = KINDS[kind]
+    async with running_node() as node:
+        assert type(await node.expect_error("update", start_path, NO_TOKEN, **fields)) is errors.PermissionDenied
+        nonce = (await node.request("update", start_path, "root", **fields)).data["nonce"]
+        error = await node.expect_error("update", update_path, NO_TOKEN, key=node.share, nonce=nonce)
+        assert type(error) is errors.PermissionDenied
 
 
 @pytest.mark.guarantee(label="G57")
@@ -123,6 +135,7 @@ async def test_audit_log_records_every_step_and_no_share(tmp_path):
     log = tmp_path / "audit.log"
     async with running_node() as node:
         await rekey_node(node, 2, 2)
+        node.core.seal_manager.access.configure(["rekey", "generate-root"])
         node.core.audit_manager.reload(DeviceRestrictions(AllowedDirectories((tmp_path,))))
         await node.request("update", "sys/audit/file", type="file", options={"file_path": str(log), "log_raw": "true"})
         nonce = (await node.request("update", "sys/generate-root/attempt", NO_TOKEN, otp=OTP)).data["nonce"]

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from strongroom_cluster.autopilot import AutopilotConfig
-from strongroom_node.core.ceremonies.access import ACCESS_SETTING, CeremonyFamily
+from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.ha.autopilot import put_autopilot_config
 from strongroom_node.system.config import CORS_HEADERS, validate_ui_header
 from strongroom_node.takeover.context import SourceNamespace
@@ -15,6 +15,7 @@ from strongroom_node.takeover.records import Outcome
 from strongroom_storage.barrier.keyring import OPERATIONS_MAX_DEFAULT, RotationConfig
 
 _UNAUTHENTICATED_REASON: Final = "needs no token, unlike on the source, because enable_unauthenticated_access lists it"
+_AUTHENTICATED_REASON: Final = "needs a token, unlike on the source, unless enable_unauthenticated_access lists it"
 
 
 def convert_settings(namespace: SourceNamespace) -> None:
@@ -31,22 +32,19 @@ def convert_settings(namespace: SourceNamespace) -> None:
         namespace.report_change("sys/internal/counters/config", "client counting and its settings are not supported")
     for name, problem in namespace.conversion.source_settings.differences:
         namespace.report_change(f"config:{name}", problem)
-    _convert_ceremony_access(namespace)
+    _report_ceremony_access(namespace)
     _convert_rotation(namespace)
     _convert_autopilot(namespace)
 
 
-def _convert_ceremony_access(namespace: SourceNamespace) -> None:
-    """Keep the source's requirement of a token for ceremonies. The new configuration takes precedence."""
+def _report_ceremony_access(namespace: SourceNamespace) -> None:
+    """Report each ceremony that needs a token on only one of the two servers."""
     conversion = namespace.conversion
     source_families = conversion.source_settings.list_open_ceremonies(conversion.source)
-    if source_families is None:
-        return
-    with namespace.item("sys/generate-root") as item:
-        namespace.components.settings.put_in_transaction(item.tx, ACCESS_SETTING, {"families": source_families})
-    for family in conversion.config.enable_unauthenticated_access or ():
-        if family in set(CeremonyFamily) and family not in source_families:
-            namespace.report_change(f"sys/{family}", _UNAUTHENTICATED_REASON)
+    for family in (CeremonyFamily.REKEY, CeremonyFamily.GENERATE_ROOT):
+        is_open = family in conversion.config.enable_unauthenticated_access
+        if is_open != (family in source_families):
+            namespace.report_change(f"sys/{family}", _UNAUTHENTICATED_REASON if is_open else _AUTHENTICATED_REASON)
 
 
 def _read_cluster(fields: JSONFields) -> dict[str, Any]:
