@@ -54,10 +54,11 @@ listener "tcp" {{
   tls_disable     = true   # only on the loopback address
 }}
 {stanzas}
-api_addr     = "http://127.0.0.1:{port}"
-cluster_addr = "https://127.0.0.1:{cluster_port}"
-ui           = true
-workers      = 0              # three nodes share this machine
+api_addr      = "http://127.0.0.1:{port}"
+cluster_addr  = "https://127.0.0.1:{cluster_port}"
+ui            = true
+workers       = 0      # three nodes share this machine
+disable_mlock = true   # an ordinary user may not lock memory
 """
 
 

@@ -97,6 +97,8 @@ def configure_nodes(directory: Path) -> tuple[Node, Node]:
         (node.folder / "data").mkdir(parents=True)
         storage = RAFT.format(name="node-1", folder=node.name, joins="")
         text = CONFIGURATION.format(storage=storage, port=port, cluster_port=cluster_port, stanzas="")
+        if node is old:
+            text = text.partition("disable_mlock")[0]  # OpenBao rejects this last setting
         (directory / f"{node.name}.hcl").write_text(text)
     return old, new
 

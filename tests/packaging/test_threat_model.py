@@ -43,7 +43,6 @@ NOT_GUARANTEES = (
     "nothing; a re-enabled",
     "never recorded",
     "proves nothing about",
-    "warns that it cannot",
     "no debugging privileges",
     "covers only the file",
     "CPython does not guarantee",

@@ -11,7 +11,7 @@ from strongroom_cluster.disks.reserve import RESERVE_BYTES, compute_reserved_dis
 from strongroom_node.audit.devices.file import get_file_path
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
-from strongroom_node.process import hardening
+from strongroom_node.process import hardening, swap
 from strongroom_node.server.diagnosis.finding import Finding, FindingStatus, failure, warning
 from strongroom_node.server.plan import get_storage_directory
 from strongroom_node.storages.raft_settings import check_data_belongs_to_node
@@ -39,16 +39,11 @@ def check_limits(config: ServerConfig) -> Iterator[Finding]:
     except OSError as error:
         text = f"cannot create in-memory files, which clustering and workers require: {error.strerror}"
         yield failure("machine", text, "Mount /proc, and allow memfd_create in the seccomp filter.")
-    if not config.disable_mlock:
+    if not config.disable_mlock and swap.can_be_swapped():
         try:
             process_memory.require_lockable_memory()
         except process_memory.MemoryLockFailed as error:
-            text = f"memory cannot be locked, so keys may be written to swap: {error}"
-            yield warning(
-                "machine",
-                text,
-                "Set LimitMEMLOCK=infinity in the systemd unit, grant IPC_LOCK to the container, or disable swap.",
-            )
+            yield failure("machine", f"cannot lock memory, and swap is on: {error}", swap.LOCK_REMEDY)
     connections_max = hardening.raise_file_limit()
     file_limit = connections_max + hardening.FILES_RESERVED
     if file_limit < OPEN_FILES_MIN:
