@@ -1,6 +1,5 @@
-"""The default local directory of a node whose database storage has no `path`."""
+"""The default local directory of a node whose database storage has no `path`. It holds undelivered audit records."""
 
-import fcntl
 import hashlib
 import os
 import tempfile
@@ -9,18 +8,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import DATABASE_CREDENTIAL_VARIABLES
 from strongroom_storage.conninfo import ConninfoInvalid, parse_parameters
-from strongroom_storage.files import replace_file
 
 _CONTAINER_DIRECTORY: Final = Path("/vault/data")
-_OWNER_FILE: Final = "owner"
-_LOCK_FILE: Final = "postgresql/lock"
 
 
 def apply_default_storage_path(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
-    """Return the configuration with a database storage's default `path` filled in. No directory is created."""
+    """Return the configuration with a database storage's default `path`, which is not created. Raises ConfigInvalid."""
     storage = config.storage
     if storage is None or storage.type not in DATABASE_CREDENTIAL_VARIABLES or "path" in storage.settings:
         return config
@@ -28,33 +25,20 @@ def apply_default_storage_path(config: ServerConfig, environ: Mapping[str, str])
     return replace(config, storage=replace(storage, settings=settings))
 
 
-def claim_legacy_directory(directory: Path, config: ServerConfig) -> None:
-    """Claim the legacy directory for this node, so that no other node picks it while this one is stopped."""
-    if directory == _locate_legacy_directory():
-        replace_file(directory / _OWNER_FILE, _compute_node_fingerprint(config).encode())
-
-
 def _choose_directory(config: ServerConfig, environ: Mapping[str, str]) -> Path:
     if state_directory := environ.get("STATE_DIRECTORY", "").partition(":")[0]:
         return Path(state_directory)
     if os.access(_CONTAINER_DIRECTORY, os.W_OK | os.X_OK):
         return _CONTAINER_DIRECTORY
-    legacy_directory = _locate_legacy_directory()
     fingerprint = _compute_node_fingerprint(config)
-    node_directory = legacy_directory.with_name(f"{legacy_directory.name}-{fingerprint}")
-    if config.storage is None or config.storage.type != "postgresql":
-        return node_directory
-    # The legacy directory may hold undelivered audit records, so the first node that finds it unused claims it.
-    return (
-        legacy_directory
-        if not node_directory.exists() and _is_available(legacy_directory, fingerprint)
-        else node_directory
-    )
-
-
-def _locate_legacy_directory() -> Path:
-    """Return the former default directory, whose name is the same for all nodes of one operating system user."""
-    return Path(tempfile.gettempdir()) / f"strongroom-{os.getuid()}"
+    # Up to 0.9.0, this was the default. It stays in use while it exists, because its records must still be delivered.
+    if (temporary := Path(tempfile.gettempdir(), f"strongroom-{os.getuid()}-{fingerprint}")).is_dir():
+        return temporary
+    home = environ.get("HOME") or os.path.expanduser("~")  # noqa: PTH111 -- Path.home raises for an unknown user
+    state_home = Path(environ.get("XDG_STATE_HOME") or f"{home}/.local/state")
+    if not state_home.is_absolute():
+        raise ConfigInvalid("the storage needs a path for its local copy, because this user has no home directory")
+    return state_home / "strongroom" / fingerprint
 
 
 def _compute_node_fingerprint(config: ServerConfig) -> str:
@@ -68,16 +52,3 @@ def _compute_node_fingerprint(config: ServerConfig) -> str:
     database += [settings[name] for name in ("address", "database") if name in settings]
     listener = next((candidate.address for candidate in config.listeners if candidate.type == "tcp"), "")
     return hashlib.sha256(repr([*database, settings.get("table", ""), listener]).encode()).hexdigest()[:12]
-
-
-def _is_available(directory: Path, fingerprint: str) -> bool:
-    """Return whether a directory exists and is claimed with `fingerprint`, or is unclaimed and not in use."""
-    try:
-        if (directory / _OWNER_FILE).exists():
-            return (directory / _OWNER_FILE).read_bytes() == fingerprint.encode()
-        if (directory / _LOCK_FILE).exists():
-            with (directory / _LOCK_FILE).open("rb") as lock:
-                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        return directory.is_dir()
-    except OSError:
-        return False

@@ -14,7 +14,6 @@ from strongroom_cluster.database.store import DatabaseSettings, DatabaseStore, o
 from strongroom_cluster.errors import ClusterError
 from strongroom_cluster.network.join import validate_address, validate_node_id
 from strongroom_node.config.addresses import split_address
-from strongroom_node.config.default_directory import claim_legacy_directory
 from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.ha.forwarder import ForwarderHooks
@@ -53,8 +52,7 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
     stanza = f'storage "{dialect.name}"'
     if directory is None:
         raise ConfigInvalid(f"{stanza} needs a path for its local copy")
-    is_temporary = directory.parent == Path(gettempdir())
-    if is_temporary:
+    if directory.parent == Path(gettempdir()):
         create_private_directory(directory)
         _log.warning(
             "the audit spool is in a temporary directory, where undelivered records can be deleted: set `path` in "
@@ -74,9 +72,6 @@ def open_database_storage(context: StorageContext) -> OpenedStorage:
         raise StoreLocked(f"{error}: give each node its own `path` in {stanza}") from error
     except ClusterError as error:
         raise ConfigInvalid(f"{stanza}: {error}") from error
-    if is_temporary:
-        # All nodes of one OS user shared the former default directory. If this is that directory, record its owner.
-        claim_legacy_directory(directory, context.config)
     return OpenedStorage(store, partial(_create_database_member, store, _create_consul_lock(context.config)))
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from strongroom_cluster.recovery import StoreDirectory
 from strongroom_node.config import default_directory
-from strongroom_node.config.default_directory import apply_default_storage_path, claim_legacy_directory
+from strongroom_node.config.default_directory import apply_default_storage_path
 from strongroom_node.config.listener import ListenerConfig
+from strongroom_node.config.report import ConfigInvalid
 from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.storage import StorageConfig
 
@@ -26,13 +26,14 @@ def configure(port=8200, url="postgres://u:pw@db/vault", **settings):
 
 
 def choose(config, **environ):
-    return Path(apply_default_storage_path(config, environ).storage.path)
+    return Path(apply_default_storage_path(config, {"HOME": "/home/a", **environ}).storage.path)
 
 
-def test_default_directory_depends_on_database_and_listener_but_not_on_the_password(tmp_path):
+def test_default_directory_depends_on_database_and_listener_but_not_on_the_password():
     configs = [configure(), configure(8300), configure(url="postgres://u:pw@db/other"), configure(table="other")]
     assert len({choose(config) for config in configs}) == len(configs)
-    assert choose(configure()).parent == tmp_path
+    assert choose(configure()).parent == Path("/home/a/.local/state/strongroom")
+    assert choose(configure(), XDG_STATE_HOME="/state").parent == Path("/state/strongroom")
     assert choose(configure(url="postgres://u:rotated@db/vault")) == choose(configure())
 
 
@@ -41,15 +42,15 @@ def test_explicit_path_overrides_the_state_directory_which_overrides_the_default
     assert choose(configure(path="/data"), STATE_DIRECTORY="/var/lib/a") == Path("/data")
 
 
-def test_directory_of_an_earlier_release_is_claimed_by_only_one_node(tmp_path):
-    legacy = tmp_path / f"strongroom-{os.getuid()}"
-    first, second = configure(), configure(8300)
-    running = StoreDirectory(legacy / "postgresql")
-    assert choose(second) != legacy
-    running.unlock()
-    assert choose(first) == legacy
-    claim_legacy_directory(legacy, first)
-    assert choose(second) != legacy
-    running = StoreDirectory(legacy / "postgresql")
-    assert choose(first) == legacy, "a reload finds the same folder"
-    running.unlock()
+def test_temporary_directory_of_an_earlier_release_is_used_while_it_exists(tmp_path):
+    default = choose(configure())
+    temporary = tmp_path / f"strongroom-{os.getuid()}-{default.name}"
+    temporary.mkdir()
+    assert (choose(configure()), choose(configure(8300)).parent) == (temporary, default.parent)
+    temporary.rmdir()
+    assert choose(configure()) == default
+
+
+def test_user_without_a_home_directory_needs_a_path():
+    with pytest.raises(ConfigInvalid, match="needs a path"):
+        choose(configure(), HOME="~")

@@ -101,14 +101,13 @@ def test_a_raft_snapshot_can_be_restored_on_a_cluster_with_database_storage(tmp_
 
 
 @pytest.mark.skipif(os.access("/vault/data", os.W_OK), reason="the nodes would use the folder of a container")
-def test_two_nodes_without_a_storage_path_get_separate_temporary_directories_on_one_machine(tmp_path, postgres):
+def test_two_nodes_without_a_storage_path_get_separate_state_directories_on_one_machine(tmp_path, postgres):
     cluster = DatabaseCluster(tmp_path, postgres.url, 2, table="two")
     try:
         for node in cluster:
-            node.environment |= {"STATE_DIRECTORY": "", "TMPDIR": str(tmp_path)}
+            node.environment |= {"STATE_DIRECTORY": "", "XDG_STATE_HOME": str(tmp_path)}
             cluster.start(node)
-            assert "the audit spool is in a temporary directory" in node.log
-        assert len(list(tmp_path.glob("strongroom-*/postgresql"))) == 2
+        assert len(list(tmp_path.glob("strongroom/*/postgresql"))) == 2
     finally:
         cluster.close()
 
