@@ -1,6 +1,9 @@
 """Addresses to bind and to advertise, and the templates in them."""
 
+from contextlib import suppress
+from ipaddress import ip_address
 from typing import Final
+from urllib.parse import urlsplit
 
 from strongroom_cluster.network.tcp_ports import parse_port
 from strongroom_node.config.address_templates import InterfaceLister, list_local_addresses, render_address
@@ -38,3 +41,15 @@ def expand_template(address: str, list_interfaces: InterfaceLister = list_local_
             f"an address template cannot list the network interfaces: {error.strerror};"
             " under systemd, RestrictAddressFamilies must include AF_NETLINK"
         ) from error
+
+
+def is_remote_http_url(address: str) -> bool:
+    """Return whether a URL uses plain HTTP to a host other than loopback. Its user rejects a malformed URL."""
+    try:
+        url = urlsplit(address)
+    except ValueError:
+        return False
+    with suppress(ValueError):
+        if url.hostname in {None, "localhost"} or ip_address(url.hostname or "").is_loopback:
+            return False
+    return url.scheme == "http"

@@ -78,8 +78,8 @@ def decode_block(
 ) -> dict[str, Any]:
     """Decode the settings of a block into field values. The caller decodes `nested_blocks`.
 
-    Names are case-insensitive, as in Vault. An unknown name produces a notice, and a value of the wrong type raises
-    HCLError. If a name is repeated, the last value wins. A null is skipped.
+    Names are case-insensitive, as in Vault. A misspelled name or a value of the wrong type raises HCLError, and any
+    other unknown name produces a notice. If a name is repeated, the last value wins. A null is skipped.
     """
     settings: dict[str, Any] = {}
     for item in block.items:
@@ -87,7 +87,7 @@ def decode_block(
             continue
         reader = readers.get(item.name) or readers.get(item.name.lower())
         if reader is None:
-            collector.warn_unknown_key(item, {*readers, *nested_blocks})
+            collector.report_unknown_key(item, {*readers, *nested_blocks})
             continue
         if len(item.keys) > 1:
             raise HCLError(item.keys[1].position, f"{item.name} does not accept a label")

@@ -293,9 +293,6 @@ def decode_listener(block: Block, collector: NoticeCollector) -> ListenerConfig:
     listener = replace(listener, has_only_acme_source=_has_only_acme_source(listener))
     _check_listener(listener, block.position)
     _warn_of_default_rejections(listener, block, collector)
-    for key in listener.custom_response_headers:
-        if key != "default" and key.startswith("default"):  # no error, because earlier releases accept such a key
-            collector.warn(f'custom_response_headers: "{key}" has no effect; did you mean "default"?', block.position)
     try:
         return _apply_defaults(listener)
     except AddressInvalid as error:
@@ -361,6 +358,14 @@ def _check_listener(listener: ListenerConfig, position: Position) -> None:
                 for name in names
             ),
             "custom_response_headers: X-Vault headers cannot be set",
+        ),
+        (
+            all(key == "default" or not key.startswith("default") for key in listener.custom_response_headers),
+            'custom_response_headers: the headers of all responses must be under "default"',
+        ),
+        (
+            not (listener.tls_require_and_verify_client_cert and listener.tls_disable),
+            "tls_require_and_verify_client_cert cannot apply with tls_disable; remove one of them",
         ),
         (listener.x_forwarded_for_hop_skips >= 0, "x_forwarded_for_hop_skips cannot be negative"),
         (

@@ -3,11 +3,10 @@
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
-from ipaddress import ip_address
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 from strongroom_node.config import availability
+from strongroom_node.config.addresses import is_remote_http_url
 from strongroom_node.config.availability import find_replacement
 from strongroom_node.config.cipher_suites import TLS_13_SUITES
 from strongroom_node.config.listener import ListenerConfig, iter_certificate_header_warnings
@@ -201,7 +200,7 @@ def report_storage_settings(storage: StorageConfig | None) -> Iterator[ConfigNot
 
 
 def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
-    if _is_remote_http_url(str(seal.settings.get("address", ""))):
+    if is_remote_http_url(str(seal.settings.get("address", ""))):
         yield ConfigNotice('seal "transit" connects without TLS: its token is sent in plaintext', seal.location)
     if str(seal.settings.get("tls_skip_verify", "")).lower() in ("true", "1", "t", "yes", "on"):
         yield ConfigNotice(
@@ -209,24 +208,8 @@ def _report_transit_risks(seal: SealConfig) -> Iterator[ConfigNotice]:
         )
 
 
-def _is_remote_http_url(address: str) -> bool:
-    """Return whether a URL uses plain HTTP to a host other than loopback. The seal itself rejects a malformed URL."""
-    try:
-        url = urlsplit(address)
-    except ValueError:
-        return False
-    return url.scheme == "http" and url.hostname is not None and not _is_loopback(url.hostname)
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return host == "localhost" or ip_address(host).is_loopback
-    except ValueError:
-        return False
-
-
 def _report_static_key_paths(seal: SealConfig) -> Iterator[ConfigNotice]:
-    """Warn about a 32-byte key that looks like a path. It is not rejected, because it may already protect a store."""
+    """Warn about a 32-byte key that looks like a path. The seal rejects it if such a file exists."""
     for name in ("current_key", "previous_key"):
         value = str(seal.settings.get(name, ""))
         if len(value.encode()) == KEY_BYTES and value.startswith(("/", "./", "../", "~/")):

@@ -1,9 +1,10 @@
 """Configuration diagnostics: notices to log, and the error that aborts startup."""
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from strongroom_node.hcl import HCLError, Item, Position
+from strongroom_node.spelling import find_intended_name
 
 
 class ConfigInvalid(ValueError):
@@ -55,23 +56,21 @@ class NoticeCollector:
         """Add a notice."""
         self.notices.append(ConfigNotice(text, SourceLocation(self.source, position), hint))
 
-    def warn_unknown_key(self, item: Item, valid_keys: Iterable[str]) -> None:
-        """Add a notice about an unknown key, in Vault's wording."""
-        text = f"unknown or unsupported field {item.name} found in configuration"
-        self.notices.append(ConfigNotice(text, self.locate(item.position), suggest_name(item, valid_keys)))
+    def report_unknown_key(self, item: Item, valid_keys: Collection[str]) -> None:
+        """Raise HCLError if an unknown key hides a known setting, which would be lost. Otherwise add a notice."""
+        if hint := suggest_name(item, valid_keys):
+            raise HCLError(item.position, f"unknown field {item.name}", hint)
+        self.warn(f"unknown or unsupported field {item.name} found in configuration", item.position)  # as in Vault
 
     def build_error(self, error: HCLError) -> ConfigInvalid:
         """Convert an HCL error to the error that aborts startup, prefixed with its location."""
         return ConfigInvalid(f"{self.locate(error.position)}: {error.reason}{error.hint}")
 
 
-def suggest_name(item: Item, valid_keys: Iterable[str]) -> str:
-    """Return a hint about the likely cause of an unknown key, or an empty string."""
-    names = sorted(valid_keys)
+def suggest_name(item: Item, valid_keys: Collection[str]) -> str:
+    """Return a hint about the setting that an unknown key misspells or has swallowed, or an empty string."""
     for key in item.keys[1:]:
-        if key.text.lower() in names and key.position.line > item.position.line:
+        if key.text.lower() in valid_keys and key.position.line > item.position.line:
             return f"{key.text} on line {key.position.line} was parsed as part of this field; comments start with #"
-    from difflib import get_close_matches  # noqa: PLC0415 -- a valid configuration does not need it
-
-    close_matches = get_close_matches(item.name.lower(), names, 1, 0.75)
-    return f"did you mean {close_matches[0]}?" if close_matches else ""
+    intended_name = find_intended_name(item.name, valid_keys)
+    return "" if intended_name is None else f"did you mean {intended_name}?"

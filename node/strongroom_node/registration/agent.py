@@ -82,18 +82,24 @@ class ConsulAgent:
             ) from error
 
 
+def resolve_consul_address(settings: Mapping[str, Any], environ: Mapping[str, str]) -> str:
+    """Return the address with its scheme, from a stanza and the variables that override it."""
+    address: str = environ.get("CONSUL_HTTP_ADDR") or settings.get("address") or "127.0.0.1:8500"
+    has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
+    scheme = "https" if has_tls else settings.get("scheme") or "http"
+    return address if "://" in address else f"{scheme}://{address}"
+
+
 def create_consul_agent(settings: Mapping[str, Any], environ: Mapping[str, str]) -> ConsulAgent:
     """Create the client from a stanza, which `CONSUL_HTTP_ADDR` and `CONSUL_HTTP_TOKEN` override. Raises ValueError."""
-    address = environ.get("CONSUL_HTTP_ADDR") or settings.get("address") or "127.0.0.1:8500"
+    address = resolve_consul_address(settings, environ)
     token = environ.get("CONSUL_HTTP_TOKEN") or settings.get("token") or ""
     token_file = environ.get("CONSUL_HTTP_TOKEN_FILE", "")
     if address.startswith("unix://"):
         if address == "unix://":
             raise ValueError("address unix:// is missing the socket path")
         return ConsulAgent("http://localhost", token, None, token_file, address.removeprefix("unix://"))
-    has_tls = environ.get("CONSUL_HTTP_SSL", "").lower() in {"1", "true"}
-    scheme = "https" if has_tls else settings.get("scheme") or "http"
-    base_url = web.parse_base_url(address if "://" in address else f"{scheme}://{address}")
+    base_url = web.parse_base_url(address)
     return ConsulAgent(
         base_url, token, _build_tls_context(settings, environ) if is_https(base_url) else None, token_file
     )

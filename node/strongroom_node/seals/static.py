@@ -73,6 +73,11 @@ def read_key(setting: str, value: str, environment: Mapping[str, str] = os.envir
         raise SealConfigInvalid(f'seal "static": {setting}: {error}') from None
     if key is None and value.startswith("string://"):
         key = _decode_key(value.encode())  # a raw key that starts with this text may already protect a store
+    if key == value.encode() and os.path.isfile(value):  # noqa: PTH113 -- Path.is_file raises for a long name
+        raise SealConfigInvalid(
+            f'seal "static": {setting} is the name of a file, and that name would be the key: write file://PATH. If a'
+            " store was initialized with it, write string://PATH, and then rotate the key"
+        )
     if key is None:
         raise SealConfigInvalid(
             f'seal "static": {setting} must be a 32-byte key: raw, in hexadecimal or in base64{_suggest_fix(value)}'

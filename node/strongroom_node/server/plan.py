@@ -20,6 +20,7 @@ from strongroom_node.config.schema import SCALARS, ServerConfig, build_dev_confi
 from strongroom_node.core.config import CoreConfig
 from strongroom_node.ha.autopilot import UPDATE_INTERVAL_SECONDS
 from strongroom_node.plugin_host.binary import HostSettings, PluginBinary
+from strongroom_node.server.tls_usage import check_tls_is_used
 from strongroom_node.storages import registry as storages
 from strongroom_node.storages.raft_settings import build_join_targets, extract_dial_address
 from strongroom_node.telemetry.log import LogSettings
@@ -67,6 +68,7 @@ def load_server_plan(options: ServerOptions, environ: Mapping[str, str], *, is_r
         if value
     }
     config = replace(loaded_config.config, **changes)
+    check_tls_is_used(config, environ)
     return ServerPlan(_fill_advertised_addresses(_assign_certificate_files(config)), loaded_config)
 
 

@@ -1,7 +1,7 @@
 """The old server's configuration: only its seal and its storage."""
 
 from asyncio import Runner
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from strongroom_node.config.decode import iter_stanzas
 from strongroom_node.config.environment import apply_environment
@@ -10,9 +10,14 @@ from strongroom_node.config.schema import ServerConfig
 from strongroom_node.config.seal import SealConfig, decode_seal
 from strongroom_node.config.sources import read_sources
 from strongroom_node.config.storage import decode_storage, describe_missing_credentials
-from strongroom_node.hcl import HCLError
+from strongroom_node.hcl import HCLError, Item
 from strongroom_node.takeover.errors import TakeoverFailed
 from strongroom_node.takeover.sources.storages import READERS, RecordStream
+
+
+class _SourceNotices(NoticeCollector):
+    def report_unknown_key(self, item: Item, valid_keys: Collection[str]) -> None:
+        """Ignore even a misspelled key, as the old server did."""
 
 
 def load_source_config(paths: Sequence[str], environ: Mapping[str, str], *, needs_storage: bool) -> ServerConfig:
@@ -20,7 +25,7 @@ def load_source_config(paths: Sequence[str], environ: Mapping[str, str], *, need
     seals: list[SealConfig] = []
     storage = None
     for source in read_sources(paths, {}):
-        notices = NoticeCollector(source.name)
+        notices = _SourceNotices(source.name)
         try:
             seals += [decode_seal(block, notices) for block in iter_stanzas(source.tree, "seal")]
             for name in ("backend", "storage") if needs_storage else ():

@@ -203,8 +203,8 @@ def test_audit_stanza_that_vault_ignores_is_rejected_with_an_example_that_loads(
 
 
 def test_unknown_audit_stanza_option_causes_a_warning(load):
-    notices = load(format_stanza("stdout", options="log_rav = true")).notices
-    assert any("log_rav" in str(notice) for notice in notices)
+    notices = load(format_stanza("stdout", options="exclude = true")).notices
+    assert any("exclude" in str(notice) for notice in notices)
 
 
 def test_json_stanza_is_decoded(tmp_path):

@@ -32,7 +32,7 @@ def parse_listener(body, kind="tcp"):
             "X-Vault headers cannot be set",
         ),
         (
-            "tls_disable = 1 tls_require_and_verify_client_cert = 1 tls_disable_client_certs = 1",
+            "tls_require_and_verify_client_cert = 1 tls_disable_client_certs = 1",
             "are mutually exclusive",
         ),
         ('tls_pki_path = "pki/sign/n" tls_cert_file = "c"', "tls_pki_path and tls_cert_file are mutually exclusive"),
@@ -44,15 +44,6 @@ def parse_listener(body, kind="tcp"):
 def test_invalid_listener_is_rejected(body, reason):
     with pytest.raises(HCLError, match=reason.replace("[", r"\[")):
         parse_listener(body)
-
-
-@pytest.mark.parametrize(("key", "warning_count"), [("default", 0), ("2xx", 0), ("defaults", 1)])
-def test_misspelled_default_key_of_response_headers_causes_a_warning(key, warning_count):
-    text = f'listener "tcp" {{ tls_disable = 1 custom_response_headers {{ "{key}" = {{ "X-A" = "b" }} }} }}'
-    (block,) = blocks(parse(text), "listener")
-    report = NoticeCollector("f")
-    decode_listener(block, report)
-    assert [f'"{key}" has no effect' in notice.text for notice in report.notices] == [True] * warning_count
 
 
 GOOD = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"

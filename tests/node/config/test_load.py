@@ -361,6 +361,25 @@ def test_unknown_keys_are_reported_with_their_file_line_and_column():
     assert "unknown or unsupported field baz found in configuration at f0.hcl:6:1" in messages
 
 
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('listner "tcp" {}', "f0.hcl:4:1: unknown field listner; did you mean listener?"),
+        ('listener "tcp" { tls_require_and_verify_client_certs = true }', "did you mean tls_require_and_verify_client_cert?"),
+        ('listener "tcp" { tls_disable = true telemetry { metric_only = true } }', "did you mean metrics_only?"),
+        ('seal "awskms" { kms-key-id = "a" }', "did you mean kms_key_id?"),
+        ('service_registration "consul" { tokn = 1 }', "did you mean token?"),
+        ('user_lockout "all" { lockout_treshold = 3 }', "did you mean lockout_threshold?"),
+        ('audit "file" "a" { options { file_path = "stdout" max_file = "3" } }', "did you mean max_files?"),
+        ('Our seal\nseal "awskms" {}', "4:1: unknown field Our; seal on line 5 was parsed as part of this"),
+        ('listener "tcp" { tls_disable = true tls_require_and_verify_client_cert = true }', "cannot apply with tls_disable"),
+        ('listener "tcp" { tls_disable = true custom_response_headers { "defaults" = { A = ["b"] } } }', 'under "default"'),
+    ],
+)  # fmt: skip
+def test_setting_that_would_be_lost_is_an_error(text, message):
+    assert message in expect_error(BASE + text)
+
+
 def test_keys_are_case_insensitive():
     text = 'Storage "Raft" { Path = "/data" Retry_Join { leader_api_addr = "https://a:8200" } }\nLISTENER "TCP" { TLS_Disable = true }\nUI = true'
     config = parse_config(text)
@@ -371,12 +390,8 @@ def test_keys_are_case_insensitive():
 @pytest.mark.parametrize(
     ("text", "detail"),
     [
-        ('storage "inmem" {}\nlistner "tcp" {}',
-         "warning: unknown or unsupported field listner found in configuration at f0.hcl:2:1: did you mean listener?"),
-        ('storage "inmem" {}\nlistener "tcp" { tls_disabel = true }',
-         "warning: unknown or unsupported field tls_disabel found in configuration at f0.hcl:2:18: did you mean tls_disable?"),
-        ('Our server\nstorage "inmem" {}',
-         "warning: unknown or unsupported field Our found in configuration at f0.hcl:1:1: storage on line 2 was parsed as part of this field; comments start with #"),
+        ('storage "inmem" {}\nserver "tcp" {}',
+         "warning: unknown or unsupported field server found in configuration at f0.hcl:2:1"),
         ("# nothing", "read: f0.hcl (empty)"),
     ],
 )  # fmt: skip
@@ -394,13 +409,13 @@ def test_directory_without_configuration_files_is_reported(tmp_path):
 
 
 def test_every_service_registration_is_loaded():
-    text = 'service_registration "kubernetes" {}\nservice_registration "consul" { service_tags = "a,b" check_timeout = "3s" tokn = 1 }'
+    text = 'service_registration "kubernetes" {}\nservice_registration "consul" { service_tags = "a,b" check_timeout = "3s" secret = 1 }'
     loaded = merge_texts(BASE + text)
     assert loaded.config.service_registration == {
         "kubernetes": {}, "consul": {"service_tags": ("a", "b"), "check_timeout": 3.0},
     }  # fmt: skip
     assert [str(notice) for notice in loaded.notices] == [
-        "unknown or unsupported field tokn found in configuration at f0.hcl:5:75: did you mean token?"
+        "unknown or unsupported field secret found in configuration at f0.hcl:5:75"
     ]
     assert list_notices(BASE + 'service_registration "etcd" {}') == [
         'service_registration "etcd" is not available in this version at f0.hcl:4:1'

@@ -109,3 +109,13 @@ def test_literal_key_that_looks_like_a_file_path_gets_a_warning():
     seal = SealConfig("static", settings={"current_key": "/etc/strongroom/keys/my-seal.key"})
     (notice,) = collect_notices(ServerConfig(seals=(seal,)), {})
     assert "current_key looks like a path, but is used as a literal key" in str(notice)
+
+
+def test_name_of_a_file_is_not_taken_for_a_key_of_its_length(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    name = "./" + "k" * 30
+    assert read_key("current_key", name).reveal() == name.encode()
+    (tmp_path / name).write_bytes(KEY)
+    with pytest.raises(SealConfigInvalid, match="is the name of a file"):
+        read_key("current_key", name)
+    assert read_key("current_key", f"string://{name}").reveal() == name.encode()

@@ -1,10 +1,11 @@
 """The old server's configuration and its defaults."""
 
 import pytest
-from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
+from support.takeover.storage import SourceStorage, list_reasons, plan
 
-from strongroom_node.sdk.errors import PermissionDenied
+from strongroom_node.core.ceremonies.access import CeremonyFamily
 from strongroom_node.takeover.report import SourceInfo
+from strongroom_node.takeover.source_config import load_source_config
 from strongroom_node.takeover.source_settings import SourceSettings
 
 pytestmark = pytest.mark.integration
@@ -26,11 +27,11 @@ def build_vault_2():
 @pytest.mark.parametrize(
     ("product", "version", "access", "families"),
     [
-        ("Vault", "", {}, None),
-        ("Vault", "1.21.4", {}, None),
+        ("Vault", "", {}, list(CeremonyFamily)),
+        ("Vault", "1.21.4", {}, list(CeremonyFamily)),
         ("Vault", "2.0.1", {}, []),
         ("Vault", "2.0.1", {"enable_unauthenticated_access": (("rekey",),)}, ["rekey"]),
-        ("OpenBao", "2.4.4", {}, None),
+        ("OpenBao", "2.4.4", {}, ["rekey", "generate-root"]),
         ("OpenBao", "2.4.4", {REKEY: (True,)}, ["generate-root"]),
         ("OpenBao", "2.5.2", {}, ["generate-root"]),
         ("OpenBao", "2.7.2", {}, []),
@@ -42,15 +43,16 @@ def test_open_ceremonies_follow_the_version_and_the_configuration_of_the_source(
     assert settings.list_open_ceremonies(SourceInfo(product, version, "", 0)) == families
 
 
-async def test_ceremony_needs_a_token_as_on_the_source_until_the_new_configuration_opens_it(tmp_path):
+def test_plan_names_a_ceremony_that_needs_a_token_only_here(tmp_path):
     paths = write_old_config(tmp_path, 'enable_unauthenticated_access = ["rekey"]')
-    async with taken_over(build_vault_2(), tmp_path, access="", source_config_paths=paths) as node:
-        for operation in ("read", "update", "delete"):
-            assert isinstance(await node.expect_error(operation, "sys/generate-root/attempt", ""), PermissionDenied)
-        await node.request("read", "sys/generate-root/attempt")
-        await node.request("read", "sys/rekey/init", "")
-        node.core.seal_manager.access.configure(["generate-root"])
-        await node.request("read", "sys/generate-root/attempt", "")
+    reasons = list_reasons(plan(build_vault_2(), tmp_path, access="", source_config_paths=paths), "changed")
+    assert reasons["sys/rekey"].startswith("needs a token, unlike on the source")
+    assert "sys/generate-root" not in reasons
+
+
+def test_misspelled_key_of_the_old_server_is_ignored_as_it_was(tmp_path):
+    paths = write_old_config(tmp_path, 'storage "file" { path = "old" pth = "a" }\nseal "awskms" { regoin = "a" }')
+    assert load_source_config(paths, {}, needs_storage=True).storage.path == "old"
 
 
 def test_plan_names_a_ceremony_that_the_new_configuration_opens(tmp_path):
@@ -87,7 +89,7 @@ def test_plan_names_each_setting_that_is_missing_different_or_without_effect_but
         "user_lockout.ldap.lockout_threshold": "another value",
     }
     reasons = list_reasons(report, "changed")
-    assert list(reasons) == [f"config:{name}" for name in expected]
+    assert list(reasons) == [*(f"config:{name}" for name in expected), "sys/generate-root", "sys/rekey"]
     assert all(text in reasons[f"config:{name}"] for name, text in expected.items())
     assert "hunter2" not in str(report)
 

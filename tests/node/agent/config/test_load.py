@@ -117,10 +117,11 @@ def test_exec_block_has_defaults(load):
     assert config.env_templates[0].variable == "A"
 
 
-def test_an_unknown_key_warns(load):
-    loaded = load(AUTH + 'pid_flie = "a"')
+def test_an_unknown_key_warns_and_a_misspelled_one_is_an_error(load):
+    loaded = load(AUTH + 'process_file = "a"')
     assert not loaded.errors
-    assert "pid_file" in str(*loaded.notices)
+    assert "process_file" in str(*loaded.notices)
+    assert "did you mean pid_file?" in str(*load(AUTH + 'pid_flie = "a"').errors)
 
 
 def test_proxy_warns_about_templates_and_reads_its_own_environment_variables(load):

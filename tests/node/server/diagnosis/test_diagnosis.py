@@ -125,7 +125,7 @@ def break_seal(installation):
 @pytest.mark.parametrize(
     ("inject_fault", "status", "about", "text", "repair"),
     [
-        (misspell_setting, "warning", "configuration", "did you mean tls_min_version?", ""),
+        (misspell_setting, "failure", "configuration", "did you mean tls_min_version?", "Correct"),
         (break_syntax, "failure", "configuration", "server.hcl:1", "Correct"),
         (expire_certificate, "failure", "listener", "the certificate expired on", "SIGHUP"),
         (expire_certificate_soon, "warning", "listener", "the certificate expires on", "SIGHUP"),
