@@ -25,26 +25,28 @@ _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _API_SECTION = """\
 ## The API
 
-`GET sys/problems` returns `problems`, a list with these fields. `GET sys/problems/public` needs no token, and lists \
+`GET sys/problems` returns `problems` and `notes`, two lists with these fields. A note raises no alert, and is not in \
+the metric. `GET sys/problems/public` needs no token, and lists \
 what `sys/health` and `sys/leader` of that node reveal. A standby adds the conditions that make the active node fail \
 writes, with `(active)` as their `node`.
 
 | Field | Meaning |
 |---|---|
 | `code` | The type of problem, which never changes |
-| `severity` | `critical`, `warning` or `unknown` |
+| `severity` | `critical`, `warning` or `unknown`; or `note` |
 | `node`, `mount` | What it concerns. A mount includes its namespace. Both are empty for the whole cluster |
 | `subject` | The device, issuer, schedule or other object, if any |
 | `since` | When it began, or else when the reporting node first saw it. `null` in the public list |
 | `summary`, `remedy` | Text for an operator |
-| `runbook` | The page's path in the manual |
+| `runbook` | The page's path in the manual. `null` for a note |
 
 ### Permissions
 
 The full list needs `read` on `sys/problems` in the root namespace, as in the [on-call \
-policy](../../deploy/runbooks/README.md#on-call-policy). It reveals the names of mounts, issuers, schedules and \
-callers in all namespaces, the nodes' directories, and the errors of external systems. A `deny` on `sys/ha-status` \
-also denies it.
+policy](../../deploy/runbooks/README.md#on-call-policy). It reveals the names of mounts, issuers, schedules, \
+callers and rejected records in all namespaces, the nodes' directories, and the errors of \
+external systems. A `deny` on \
+`sys/ha-status` also denies it.
 
 ### Limits
 
@@ -52,6 +54,7 @@ also denies it.
 occur briefly in normal operation are listed only after up to a minute.
 - Issuers, irrevocable leases, secret sync and SCIM clients are scanned after writes, for at most 1 % of the time. \
 With thousands of mounts, a change can therefore take minutes to appear.
+- A stored record that a write would reject is looked for when a node becomes active, and every hour.
 - A forecast, such as that of a filling disk, needs 30 minutes of samples since the node's start.
 - At most 50 problems of one code are listed. The last one says how many were omitted.
 - An external system, such as a database, counts as down if the current active node's latest call to it failed. The \
@@ -72,7 +75,7 @@ def build_problems_page() -> Iterator[str]:
             f"`{each.code}`",
             each.severity,
             escape_text(re.sub(r"\{(\w+)\}", lambda field: field[1].upper(), each.summary)),
-            f"[{each.alert.name}](../../deploy/runbooks/{each.alert.name}.md)",
+            f"[{each.alert.name}](../../deploy/runbooks/{each.alert.name}.md)" if each.alert else "None",
         )
         for each in TYPES_BY_CODE.values()
     ]
@@ -82,20 +85,20 @@ def build_problems_page() -> Iterator[str]:
 
 def build_alert_rules() -> str:
     """Return `rules.yml`. An alert has the severity and the threshold of the first problem that declares it."""
-    types_by_alert: dict[str, list[ProblemType]] = {}
+    alerts: dict[str, tuple[Alert, list[ProblemType]]] = {}
     for each in TYPES_BY_CODE.values():
-        types_by_alert.setdefault(each.alert.name, []).append(each)
-    rules = (rule for types in types_by_alert.values() for rule in _format_rules(types))
+        if each.alert is not None:
+            alerts.setdefault(each.alert.name, (each.alert, []))[1].append(each)
+    rules = (rule for alert, types in alerts.values() for rule in _format_rules(alert, types))
     return _RULES_HEAD + indent("".join(rules), " " * 6)
 
 
-def _format_rules(types: list[ProblemType]) -> Iterator[str]:
+def _format_rules(alert: Alert, types: list[ProblemType]) -> Iterator[str]:
     """Yield an alert's own rule, and one for the listed problems that its expression misses.
 
     The second rule waits a minute longer, so that a problem that both detect causes one notification.
     """
     first = types[0]
-    alert = first.alert
     labels = f"severity: {'critical' if first.severity == 'critical' else 'warning'}"
     codes = "|".join(each.code for each in types)
     listed = f'vault_problems{{code=~"{codes}"}} > 0'

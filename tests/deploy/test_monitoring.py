@@ -29,6 +29,7 @@ from strongroom_node.telemetry.exposition import to_prometheus_name
 PROJECT = Path(__file__).resolve().parents[2]
 DEPLOY = PROJECT / "deploy"
 RUNBOOKS = DEPLOY / "runbooks"
+ALERTING = {code: each for code, each in TYPES_BY_CODE.items() if each.alert}
 CODE = re.compile(r"```hcl\n(.*?)```", re.DOTALL)
 METRIC = re.compile(r"\b(?:vault|strongroom|process)_\w+")
 ELSEWHERE = {"strongroom_backup_success_time", "process_cpu_seconds_total", "process_resident_memory_bytes"}
@@ -166,7 +167,7 @@ def expect_firing(selector, time, count):
 @pytest.mark.slow
 def test_each_listed_problem_raises_its_alert_without_other_metrics(tmp_path):
     checks = [
-        expect_firing(f'alertname="{each.alert.name}", code="{code}"', "25h", 1) for code, each in TYPES_BY_CODE.items()
+        expect_firing(f'alertname="{each.alert.name}", code="{code}"', "25h", 1) for code, each in ALERTING.items()
     ]
     checks.append(expect_firing('alertname="StrongroomSealAway"', "1h", 0))
     series = list(map(build_problem_series, TYPES_BY_CODE))
@@ -181,7 +182,7 @@ def test_problem_that_both_rules_detect_raises_one_alert(tmp_path):
         check = case["alert_rule_test"][0]
         if not check["exp_alerts"] or "vault_problems" in first_rules[check["alertname"]]["expr"]:
             continue
-        code = next(code for code, each in TYPES_BY_CODE.items() if each.alert.name == check["alertname"])
+        code = next(code for code, each in ALERTING.items() if each.alert.name == check["alertname"])
         instance = check["exp_alerts"][0]["exp_labels"].get("instance", "one:8200")
         reporter = "active:8200" if code in {"node_unreachable", "node_sealed", "store_corrupt"} else instance
         series = [*case["input_series"], build_problem_series(code, reporter)]

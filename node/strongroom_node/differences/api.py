@@ -50,6 +50,14 @@ UNPRINTABLE_ADMINISTRATION: Final = Difference(
         Action.REPORT, "it still applies, but {product} rejects paths with its name, which has an unprintable character"
     ),
 )
+MISSPELLED_RESTRICTION: Final = Difference(
+    request="A request that misspells a restriction by one or two letters, such as `bound_claim` or `num_use`",
+    strongroom="Rejected, with [the intended name](reference/api-errors.md#unknown-fields)",
+    vault="Accepted, without the restriction",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 INVALID_WRITE: Final = Difference(
     request="An invalid write to a configuration or role",
     strongroom="400. Some empty values that Vault rejects are accepted",

@@ -61,15 +61,6 @@ REKEY_BATCH_TOKENS: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
-CEREMONY_TOKEN: Final = Difference(
-    request="Rekey or generate a root token without a token",
-    strongroom="Accepted, unless `enable_unauthenticated_access` is set",
-    vault="Rejected by default since 2.0",
-    openbao="Rejected by default",
-    takeover=Effect(Action.CORRECT),
-    handback=NO_EFFECT,
-    is_tested=False,
-)
 PGP_ALGORITHMS: Final = Difference(
     request="A PGP key with ElGamal, Brainpool, secp256k1, RSA or DSA below 2048 bits, or SHA-1 self-signatures",
     strongroom="Rejected, with the cause and a remedy",
@@ -98,9 +89,28 @@ SEAL_UNAVAILABLE: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+MISSPELLED_SETTING: Final = Difference(
+    request="Start a server, agent or proxy with an unknown key that is within two letters of a known one",
+    strongroom="Exits, and names the intended key",
+    vault="Starts without the setting",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+UNUSED_TLS_SETTING: Final = Difference(
+    request="Start with `tls_require_and_verify_client_cert` and `tls_disable`, or with a CA file but a remote `http`"
+    " address for a transit seal or Consul",
+    strongroom="Exits",
+    vault="Starts without TLS",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
 MLOCK: Final = Difference(
     request="Start with `disable_mlock = false` if memory cannot be locked",
-    strongroom="Logs a warning",
+    strongroom="Exits if swap is on",
     vault="Exits",
     openbao=NOT_COMPARED,
     takeover=NO_EFFECT,

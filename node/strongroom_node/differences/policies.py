@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from strongroom_node.differences.row import NO_EFFECT, SAME, Action, Difference, Effect
+from strongroom_node.differences.row import NO_EFFECT, NOT_COMPARED, SAME, Action, Difference, Effect
 
 POLICY_SYNTAX: Final = Difference(
     request="A policy with a byte order mark, a duration such as `1d2h`, or `\\/` in JSON",
@@ -11,6 +11,34 @@ POLICY_SYNTAX: Final = Difference(
     openbao="Rejected",
     takeover=NO_EFFECT,
     handback=Effect(Action.CORRECT, "its text is rewritten for the target"),
+)
+
+LITERAL_STAR: Final = Difference(
+    request="Write a policy with a `deny` or a constraint on a path such as `kv/*/db` or `kv/**`",
+    strongroom="Rejected. A stored policy keeps working",
+    vault="Accepted, and the rule matches nothing",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+
+INVALID_CONDITION: Final = Difference(
+    request="Write a policy with an invalid `control_group`, `mfa_methods` or `subscribe_event_types`",
+    strongroom="Rejected. In a stored policy, the rule fails closed",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+    is_tested=False,
+)
+
+PASSWORD_POLICY_KEY: Final = Difference(
+    request="Write a password policy with an unknown key, such as `min_chars`",
+    strongroom="Rejected. A stored policy keeps working",
+    vault="Accepted, and the key is ignored",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
 )
 
 WITHHELD_LISTING: Final = Difference(

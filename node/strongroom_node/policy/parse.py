@@ -3,6 +3,7 @@
 import base64
 import binascii
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -39,6 +40,8 @@ _PATH_KEYS: Final = frozenset(
         *_CONDITION_KEYS,
     }
 )
+_LITERAL_STAR: Final = re.compile(r"\*(?=/|\*$)")
+"""A `*` that is meant as a wildcard. One before other text may be a real name, as in `certs/*.example.com`."""
 
 
 class PolicyInvalid(ValueError):
@@ -66,13 +69,39 @@ def parse_policy(name: str, text: str) -> Policy:
         tree = hcl.parse(text)
         _check_keys(tree, _TOP_KEYS)
         _parse_string(tree.find("name"), "name")
-        warnings: list[str] = []
-        rules = tuple(_parse_rule(path, body, line, warnings) for path, body, line in _iter_path_blocks(tree))
-        return _enforce_limits(Policy(name, rules, text, tuple(warnings)))
+        invalid_conditions: list[str] = []
+        rules = tuple(_parse_rule(path, body, line, invalid_conditions) for path, body, line in _iter_path_blocks(tree))
+        return _enforce_limits(Policy(name, rules, text, tuple(invalid_conditions)))
     except hcl.HCLError as error:
         raise PolicyInvalid(f"{error}{error.hint}") from None
     except _ParseError as error:
         raise PolicyInvalid(str(error)) from None
+
+
+def list_policy_mistakes(policy: Policy) -> list[str]:
+    """Describe each invalid condition, and each restriction whose path has a `*` that is no wildcard.
+
+    A write rejects these. The parser does not, because a stored policy must keep working.
+    """
+    ineffective_rules = (rule for rule in policy.rules if _LITERAL_STAR.search(rule.path) and _is_restricting(rule))
+    return [*policy.invalid_conditions, *map(_describe_literal_star, ineffective_rules)]
+
+
+def _is_restricting(rule: PathRule) -> bool:
+    """Return whether a caller could do more without the rule. Any other rule that matches nothing only denies."""
+    limits = (rule.min_wrapping_ttl, rule.max_wrapping_ttl, rule.page_limit, rule.list_filter)
+    constraints = (rule.allowed_parameters, rule.denied_parameters, rule.required_parameters)
+    return rule.is_restriction or any(limits) or any(constraints)
+
+
+def _describe_literal_star(rule: PathRule) -> str:
+    intended_path = re.sub(r"(?<![^/])[^/*]*+\*[^/]*+(?=/)", "+", rule.path)
+    if intended_path.endswith("*"):
+        intended_path = intended_path.rstrip("*") + "*"
+    return (
+        f"path {_quote_string(rule.path)} restricts nothing, because * is a wildcard only at the end;"
+        f" + matches one whole segment, as in {_quote_string(intended_path)}"
+    )
 
 
 def _enforce_limits(policy: Policy) -> Policy:
@@ -124,7 +153,7 @@ def _iter_path_blocks(tree: hcl.ObjectValue) -> Iterator[tuple[str, hcl.ObjectVa
         yield block.labels[0] if block.labels else "path", block.body, block.position.line
 
 
-def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[str]) -> PathRule:
+def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, invalid_conditions: list[str]) -> PathRule:
     names = {item.name for item in body.items}
     try:
         check_template(raw_path)
@@ -158,33 +187,33 @@ def _parse_rule(raw_path: str, body: hcl.ObjectValue, line: int, warnings: list[
         raise _ParseError(f"path {_quote_string(raw_path)}: {error}") from None
     if 0 < rule.max_wrapping_ttl < rule.min_wrapping_ttl:
         raise _ParseError("max_wrapping_ttl cannot be less than min_wrapping_ttl")
-    return rule if names.isdisjoint(_CONDITION_KEYS) else _add_conditions(rule, body, warnings)
+    return rule if names.isdisjoint(_CONDITION_KEYS) else _add_conditions(rule, body, invalid_conditions)
 
 
-def _add_conditions(rule: PathRule, body: hcl.ObjectValue, warnings: list[str]) -> PathRule:
-    """Return the rule with its conditions. An invalid condition fails closed and adds a warning."""
+def _add_conditions(rule: PathRule, body: hcl.ObjectValue, invalid_conditions: list[str]) -> PathRule:
+    """Return the rule with its conditions. An invalid condition fails closed, and is listed."""
     try:
         patterns = map(normalize_event_pattern, parse_names(body, "subscribe_event_types"))
         rule = replace(rule, subscribe_event_types=tuple(patterns))
     except ConditionInvalid as error:
-        warnings.append(f"path {_quote_string(rule.path)}: {error}, so this rule permits no events")
+        invalid_conditions.append(f"path {_quote_string(rule.path)}: {error}, so this rule permits no events")
     try:
         rule = replace(rule, mfa_methods=parse_names(body, "mfa_methods"))
     except ConditionInvalid as error:
-        return _convert_to_deny_rule(rule, str(error), warnings)
+        return _convert_to_deny_rule(rule, str(error), invalid_conditions)
     try:
         rule = replace(rule, control_group=parse_control_group(body))
     except ConditionInvalid as error:
-        return _convert_to_deny_rule(rule, f"control_group is invalid ({error})", warnings)
+        return _convert_to_deny_rule(rule, f"control_group is invalid ({error})", invalid_conditions)
     return rule
 
 
-def _convert_to_deny_rule(rule: PathRule, reason: str, warnings: list[str]) -> PathRule:
+def _convert_to_deny_rule(rule: PathRule, reason: str, invalid_conditions: list[str]) -> PathRule:
     """Turn a rule whose condition cannot be enforced into a deny rule.
 
     If the rule were merely dropped, another policy or a broader pattern would grant the access without the condition.
     """
-    warnings.append(f"path {_quote_string(rule.path)}: {reason}, so this rule denies all access")
+    invalid_conditions.append(f"path {_quote_string(rule.path)}: {reason}, so this rule denies all access")
     return PathRule(rule.path, capability.DENY, expires_at=rule.expires_at, line=rule.line, unenforced_reason=reason)
 
 

@@ -35,6 +35,14 @@ class PasswordPolicy:
 
     length: int
     rules: tuple[CharsetRule, ...]
+    unknown_keys: tuple[str, ...] = ()
+
+    def describe_unknown_keys(self) -> str:
+        """Return the error for a policy that has unknown keys."""
+        return (
+            f"invalid password policy: unknown key {', '.join(self.unknown_keys)}; a policy has length and rule"
+            " blocks, and a rule has charset and min-chars"
+        )
 
     @property
     def charset(self) -> str:
@@ -53,7 +61,9 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     """Parse a password policy in HCL or JSON, optionally base64-encoded. Raises PasswordPolicyInvalid."""
     try:
         tree = hcl.parse(decode_policy_text(text))
-        policy = PasswordPolicy(_parse_integer(tree, "length"), tuple(_parse_rules(tree)))
+        policy = PasswordPolicy(
+            _parse_integer(tree, "length"), tuple(_parse_rules(tree)), tuple(_iter_unknown_keys(tree))
+        )
     except hcl.HCLError as error:
         raise PasswordPolicyInvalid(f"invalid password policy: {error}{error.hint}") from None
     reasons = list(_find_errors(policy))
@@ -91,6 +101,12 @@ def _parse_rules(tree: hcl.ObjectValue) -> Iterator[CharsetRule]:
         if charset is not None and not (isinstance(charset, hcl.Literal) and isinstance(charset.value, str)):
             raise hcl.HCLError(charset.position, "'charset' must be a string")
         yield CharsetRule("" if charset is None else charset.text, max(0, _parse_integer(block.body, "min-chars")))
+
+
+def _iter_unknown_keys(tree: hcl.ObjectValue) -> Iterator[str]:
+    yield from (item.name for item in tree.items if item.name not in {"length", "rule"})
+    for block in hcl.blocks(tree, "rule"):
+        yield from (item.name for item in block.body.items if item.name not in {"charset", "min-chars"})
 
 
 def _parse_integer(tree: hcl.ObjectValue, name: str) -> int:

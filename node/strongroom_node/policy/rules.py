@@ -123,8 +123,8 @@ class Policy:
     name: str
     rules: tuple[PathRule, ...]
     text: str = field(default="", repr=False)
-    warnings: tuple[str, ...] = ()
-    """Warnings for the policy's author about rules that behave differently than in Vault."""
+    invalid_conditions: tuple[str, ...] = ()
+    """Describes each invalid condition, whose rule fails closed."""
     limit_violation: str = ""
     """The limit on conditions or event types that the text exceeds. If set, the rules with them fail closed."""
 

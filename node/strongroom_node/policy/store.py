@@ -18,7 +18,7 @@ from strongroom_node.policy.acl_cache import (
     StoredPolicy,
 )
 from strongroom_node.policy.builtin import BUILTIN_POLICY_TEXTS, DEFAULT_TEXT, IMMUTABLE_POLICIES, INTERNAL_POLICIES
-from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, parse_policy
+from strongroom_node.policy.parse import PolicyInvalid, decode_policy_text, list_policy_mistakes, parse_policy
 from strongroom_node.policy.password import (
     DEFAULT_POLICY,
     PasswordGenerator,
@@ -37,6 +37,9 @@ from strongroom_storage.transaction import Transaction
 from strongroom_storage.view import StorageView
 
 __all__ = ["INLINE_CHARACTERS_MAX", "PolicyNotCompiled", "PolicyStore", "StoredPolicy"]
+
+ACL_PREFIX: Final = "sys/policy/acl/"
+PASSWORD_PREFIX: Final = "sys/policy/password/"
 
 PASSWORD_TEXT_CHARACTERS_MAX: Final = 64 << 10
 """The maximum length of a password policy: 1,000 times the typical length.
@@ -57,6 +60,8 @@ Older nodes ignore an expiry, reset the version, and cannot parse a filter.
 """
 
 _CAS_CREATE_ONLY: Final = -1
+
+_MISTAKES_REPORTED_MAX: Final = 20
 
 _EXPIRY_CHECKS_MAX: Final = 64
 """Expiring policies that one write checks. The next write continues after them."""
@@ -87,11 +92,11 @@ class PolicyStore:
         """
         self._has_root = has_root
         self._now = now
-        self._acl_policies = scope.view("sys/policy/acl/")
+        self._acl_policies = scope.view(ACL_PREFIX)
         self._expiry_cursor = ""
         self._expiries = scope.view("sys/policy/ttl/")
         """The expiry of each policy that has one, so that a listing need not read the policies."""
-        self._password_policies = scope.view("sys/policy/password/")
+        self._password_policies = scope.view(PASSWORD_PREFIX)
         self._generator = PasswordGenerator(random_bytes)
         self.offload = offload
         get_generation = partial(scope.generation, "policy")
@@ -142,7 +147,7 @@ class PolicyStore:
         text = decode_policy_text(text)
         try:
             is_small = len(text) <= INLINE_CHARACTERS_MAX
-            parse = partial(_parse_within_limits, name, text, self.bytes_max)
+            parse = partial(_parse_new_policy, name, text, self.bytes_max)
             policy = parse() if is_small else await self.offload(parse)
         except PolicyInvalid as error:
             raise BadRequest(str(error)) from None
@@ -248,11 +253,15 @@ class PolicyStore:
     async def write_password_policy(self, name: str, text: str, entropy_source: str = "") -> None:
         """Create or replace a password policy. Raises BadRequest."""
         with self._password_policies.transaction() as tx:
-            self.put_password_policy_in_transaction(tx, name, text, entropy_source)
+            policy = self.put_password_policy_in_transaction(tx, name, text, entropy_source)
+            if policy.unknown_keys:  # a takeover stores such a policy, because Vault ignores them
+                raise BadRequest(format_multierror(policy.describe_unknown_keys()))
         await tx.commit()
 
-    def put_password_policy_in_transaction(self, tx: Transaction, name: str, text: str, entropy_source: str) -> None:
-        """Validate a password policy, and store it in the caller's transaction. Raises BadRequest."""
+    def put_password_policy_in_transaction(
+        self, tx: Transaction, name: str, text: str, entropy_source: str
+    ) -> PasswordPolicy:
+        """Parse a password policy, and store it in the caller's transaction. Raises BadRequest."""
         if not name:
             raise BadRequest(format_multierror("missing policy name"))
         if not text:
@@ -262,10 +271,11 @@ class PolicyStore:
             raise BadRequest(format_multierror(reason))
         text = decode_policy_text(text)
         try:
-            parse_password_policy(text)
+            policy = parse_password_policy(text)
         except PasswordPolicyInvalid as error:
             raise BadRequest(format_multierror(str(error))) from None
         tx.for_view(self._password_policies).put(name, pack({"text": text, "entropy_source": entropy_source}))
+        return policy
 
     async def delete_password_policy(self, name: str) -> None:
         """Delete a password policy if it exists."""
@@ -295,11 +305,13 @@ def _check_cas(cas: int | None, version: int, *, is_required: bool) -> None:
         raise BadRequest(f"check-and-set parameter {cas} did not match the current version {version}")
 
 
-def _parse_within_limits(name: str, text: str, bytes_max: int) -> Policy:
-    """Parse a new policy. Raises PolicyInvalid, or BadRequest if the policy exceeds a limit."""
+def _parse_new_policy(name: str, text: str, bytes_max: int) -> Policy:
+    """Parse a new policy. Raises PolicyInvalid, or BadRequest if the policy exceeds a limit or has a mistake."""
     policy = parse_policy(name, text)
     if reason := policy.limit_violation or PolicySet((policy,), bytes_max).limit_violation:
         raise BadRequest(f"the policy is too large: {reason}")
+    if mistakes := list_policy_mistakes(policy):
+        raise BadRequest(format_multierror(*mistakes[:_MISTAKES_REPORTED_MAX]))
     return policy
 
 

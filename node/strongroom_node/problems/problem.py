@@ -6,9 +6,9 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta, Struct
 
-ProblemSeverity = Literal["critical", "warning", "unknown"]
-SEVERITIES: Final[tuple[ProblemSeverity, ...]] = ("critical", "warning", "unknown")
-"""The most urgent first. `unknown` marks something that could not be checked."""
+ProblemSeverity = Literal["critical", "warning", "unknown", "note"]
+SEVERITIES: Final[tuple[ProblemSeverity, ...]] = ("critical", "warning", "unknown", "note")
+"""The most urgent first. `unknown` marks something that could not be checked. A `note` is no verdict on health."""
 
 VALUE_CHARACTERS_MAX: Final = 300
 """The limit of a name or an error in a summary. Tenants and external systems choose those."""
@@ -24,7 +24,7 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     severity: ProblemSeverity
     summary: _Text
     remedy: _Text
-    alert: Annotated[str, Meta(pattern=r"\A[A-Za-z]{1,60}\Z")]
+    alert: Annotated[str, Meta(pattern=r"\A[A-Za-z]{0,60}\Z")]
     node: _Text = ""
     mount: _Text = ""
     subject: _Text = ""
@@ -45,7 +45,7 @@ class Problem(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "since": f"{datetime.fromtimestamp(self.since, UTC):%Y-%m-%dT%H:%M:%SZ}" if self.since else None,
             "summary": self.summary,
             "remedy": self.remedy,
-            "runbook": f"deploy/runbooks/{self.alert}.md",
+            "runbook": f"deploy/runbooks/{self.alert}.md" if self.alert else None,
         }
 
 
@@ -79,7 +79,8 @@ class ProblemType:
     severity: ProblemSeverity
     summary: str
     remedy: str
-    alert: Alert
+    alert: Alert | None
+    """None for a note, which also has no runbook and no metric."""
     threshold: int = 0
     delay_seconds: float = 0.0
     causes: tuple[str, ...] = ()
@@ -108,7 +109,7 @@ class ProblemType:
             severity="warning" if is_tenant and self.severity == "critical" else self.severity,
             summary=f"{summary}: {_clean_text(detail)}" if detail else summary,
             remedy=self.remedy,
-            alert=self.alert.name,
+            alert=self.alert.name if self.alert else "",
             node=_clean_text(node),
             mount=_clean_text(mount),
             subject=fields["subject"],

@@ -119,7 +119,7 @@ async def write_policy(engine: "SystemEngine", request: Request) -> Response | N
     cas = None if request.data.get("cas") in ("", None) else request.get("cas")  # both would be converted to 0
     with engine.components.metrics.measure_duration("policy.set_policy"):
         policy = await engine.components.policies.write(name, text, settings, cas)
-    response.warnings += [*policy.warnings, *_list_unknown_name_warnings(engine.components.identity, policy)]
+    response.warnings += _list_unknown_name_warnings(engine.components.identity, policy)
     if name != name.lower():
         response.warn(f"policy name was converted to {name.lower()}")
     return response if response.warnings else None

@@ -47,6 +47,20 @@ def test_table_has_the_cause_on_the_first_line_and_no_control_characters(vault, 
     ]
 
 
+def test_note_follows_the_verdict_and_does_not_change_the_exit_code(vault, strongroom):
+    note = security.RECORD_REJECTED.report("no TLS", mount="db/", subject="db/config/a").describe()
+    respond(vault, PUBLIC)
+    vault.add_response("GET", DETAILS, {"data": {"problems": [], "notes": [note]}})
+    outcome = strongroom("operator", "health")
+    assert outcome.code == 0
+    assert outcome.out.splitlines() == [
+        "OK  No problems",
+        "NOTE      record_rejected  db/  db/config/a still works as it was stored, but a write would reject it: no TLS",
+        f"          {security.RECORD_REJECTED.remedy}",
+    ]
+    assert json.loads(strongroom("operator", "health", "-format=json").out) == {"problems": [], "notes": [note]}
+
+
 def test_no_token_is_sent_to_a_node_without_a_quorum(vault, strongroom):
     respond(vault, PUBLIC, nodes.QUORUM_LOST.report(reachable=1, voters=3, quorum=2).describe())
     outcome = strongroom("operator", "health")

@@ -8,6 +8,7 @@ from collections import Counter
 
 import pytest
 from support.harness.namespaces import create_namespaces
+from support.harness.node import store_policy
 
 import strongroom_node
 from strongroom_node.auth import registry as auth_registry
@@ -119,7 +120,7 @@ async def test_authorizer_agrees_with_a_real_request_and_a_deny_never_allows_mor
     assert len(routes) > 70
 
     async def decide(policy, operation, path, data, wrap_ttl):
-        await node.request("update", f"{home}sys/policies/acl/p", policy=policy)
+        await store_policy(components if home else node.core.components, "p", policy)
         request = Request(operation, namespace + path, dict(data), "r", token, "127.0.0.1", wrap_ttl=wrap_ttl)
         outcome = await send_to_pipeline(node, request)
         _, authorizer = components.authorizers.open_stream(token, "127.0.0.1")

@@ -21,7 +21,7 @@ def parse_block(extra):
 @pytest.mark.parametrize("stanza", [f"control_group = {{ {FACTOR} }}", f"control_group {{ {FACTOR} }}"])
 def test_control_group_is_parsed_from_hcl(stanza):
     policy = parse_block(stanza)
-    assert (policy.rules[0].control_group, policy.warnings) == (ControlGroup((OPS,)), ())
+    assert (policy.rules[0].control_group, policy.invalid_conditions) == (ControlGroup((OPS,)), ())
 
 
 @pytest.mark.parametrize(
@@ -68,10 +68,10 @@ def test_all_control_group_stanzas_of_a_rule_apply_with_their_own_options(key):
         ('mfa_methods = [""]', "mfa_methods must be a list of names"),
     ],
 )
-def test_invalid_condition_is_accepted_as_a_deny_rule_with_a_warning(extra, reason):
+def test_invalid_condition_is_parsed_as_a_deny_rule_and_listed(extra, reason):
     policy = parse_block(extra)
     assert policy.rules[0].capabilities == capability.DENY
-    assert reason in policy.warnings[0]
+    assert reason in policy.invalid_conditions[0]
 
 
 def test_repeated_mfa_methods_lists_are_merged():
@@ -82,6 +82,6 @@ def test_repeated_mfa_methods_lists_are_merged():
 def test_invalid_event_types_permit_no_events_and_keep_the_capabilities():
     policy = parse_block('subscribe_event_types = "*"')
     assert (policy.rules[0].capabilities, policy.rules[0].subscribe_event_types) == (capability.READ, ())
-    assert policy.warnings == (
+    assert policy.invalid_conditions == (
         'path "x": subscribe_event_types must be a list of names, so this rule permits no events',
     )

@@ -118,9 +118,11 @@ def test_json_rule_with_only_nested_objects_is_parsed():
     assert rule.allowed_parameters == {"a": ()}
 
 
-def test_invalid_mfa_methods_value_is_parsed_with_a_warning():
+def test_invalid_mfa_methods_value_is_parsed_and_listed():
     policy = parse_policy("p", 'path "x" { capabilities = ["read"] mfa_methods = "a" }')
-    assert policy.warnings == ('path "x": mfa_methods must be a list of names, so this rule denies all access',)
+    assert policy.invalid_conditions == (
+        'path "x": mfa_methods must be a list of names, so this rule denies all access',
+    )
 
 
 def test_policy_text_is_decoded_only_if_it_is_base64():

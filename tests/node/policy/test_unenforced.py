@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.harness.node import running_node
+from support.harness.node import running_node, store_policy
 
 from strongroom_node.policy.acl import compile_policies
 from strongroom_node.policy.parse import parse_policy
@@ -52,19 +52,20 @@ def test_rule_with_an_unenforced_restriction_stops_denying_when_it_expires():
 def test_unenforced_restriction_in_a_json_policy_denies_only_if_it_is_not_empty(restriction, expected):
     policy = parse_policy("p", json.dumps({"path": {"kv/x": {"capabilities": ["read"], **restriction}}}))
     assert compile_policies([policy]).capabilities("kv/x") == [expected]
-    assert bool(policy.warnings) == (expected == "deny")
+    assert bool(policy.invalid_conditions) == (expected == "deny")
 
 
-async def test_policy_write_warns_of_an_unenforced_restriction_and_sys_explain_gives_it_as_the_denial_reason():
+async def test_write_rejects_an_unenforced_restriction_and_sys_explain_gives_a_stored_one_as_the_reason():
     async with running_node() as node:
         text = build_rule("secret/data/x", RESTRICTIONS[0]) + build_rule("secret/*")
-        written = await node.request("update", "sys/policies/acl/gated", policy=text)
+        error = await node.expect_error("update", "sys/policies/acl/gated", policy=text)
+        await store_policy(node.core.components, "gated", text)
         await node.request("update", "secret/data/x", data={"k": "v"})
         denial = await node.expect_error("read", "secret/data/x", await node.token("gated"))
         query = {"path": "secret/data/x", "operation": "read", "policies": ["gated"]}
         explanation = (await node.request("update", "sys/explain", "root", query)).data
     reason = "control_group is invalid (approvals must be a positive integer)"
-    assert written.warnings == [f'path "secret/data/x": {reason}, so this rule denies all access']
+    assert f'path "secret/data/x": {reason}, so this rule denies all access' in str(error)
     assert isinstance(denial, PermissionDenied)
     assert explanation["summary"] == (f'Denied by policy "gated", line 1: {reason}, so the rule denies all access.')
     assert not explanation["suggested_rule"]

@@ -50,7 +50,7 @@ def test_only_its_own_cause_precedes_a_critical_problem():
     pairs = [("not_checked", "a"), ("audit_device_failing", "b"), ("audit_device_failing", "a"), ("audit_failing", "b")]
     ordered = order_problems(report(*pair) for pair in pairs)
     assert [(each.code, each.node) for each in ordered] == [pairs[1], pairs[3], pairs[2], pairs[0]]
-    assert [each.severity for each in ordered[1:]] == list(SEVERITIES)
+    assert [each.severity for each in ordered[1:]] == list(SEVERITIES[:3])
 
 
 def test_many_problems_of_one_code_are_truncated_with_their_count():

@@ -213,6 +213,9 @@ OTHER_SITES = {
         "system/mounts/plugin_pins:engine.components.plugins.external system/mounts/plugins:plugins.external "
         "backup/log_archive/drill:results_tx"
     ),
+    "a background scan of the active node paces itself over the names": (
+        "runtime/problems/rejected_records:view sdk/_record_check:prefix"
+    ),
     "an external plugin lists its own keys": (
         "plugin_host/backend/callbacks:prefix plugin_host/backend/storage:_LONG_PREFIX "
         "plugin_host/backend/storage:directory"

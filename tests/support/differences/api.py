@@ -99,3 +99,8 @@ def prepare_ambiguous_head(_source, name):
 @probe(api.PARENT_SEGMENT)
 def prepare_parent_segment(_source):
     return lambda server: send_head(server, b"GET /v1/sys/a/../health HTTP/1.1\r\nHost: localhost\r\n\r\n")
+
+
+@probe(api.MISSPELLED_RESTRICTION)
+def prepare_misspelled_restriction(_source):
+    return observe_post("auth/token/roles/misspelled", token_bound_cidr="10.0.0.0/8")

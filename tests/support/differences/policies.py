@@ -1,6 +1,6 @@
 """Probes of the differences in policies."""
 
-from support.differences.probe import describe_status, probe
+from support.differences.probe import describe_status, observe_post, probe
 from support.handback.policies import FOREIGN_TEXTS, TEAM, create_client, rule
 from support.takeover.servers import retry
 
@@ -25,6 +25,17 @@ def probe_kv(source, name, text, method, path, **options):
 @probe(policies.POLICY_SYNTAX, PREFIX + "acl-syntax", is_ours_only=True)
 def prepare_acl_syntax(source):
     return write_policy(source, "acl-syntax", FOREIGN_TEXTS["byte-order-mark"], "GET", "sys/mounts")
+
+
+@probe(policies.LITERAL_STAR)
+def prepare_acl_literal_star(_source):
+    return observe_post(PREFIX + "acl-star", policy=rule("kv/*", "read") + rule("kv/*/db", "deny"))
+
+
+@probe(policies.PASSWORD_POLICY_KEY)
+def prepare_password_policy_key(_source):
+    text = 'length = 8\nrule "charset" {\n charset = "abc1"\n min_chars = 4\n}'
+    return observe_post("sys/policies/password/unknown-key", policy=text)
 
 
 @probe(policies.WITHHELD_LISTING, PREFIX + "acl-withheld")

@@ -33,7 +33,6 @@ FOREIGN_TEXTS = {
     "fraction": _GRANT + rule("a", "read", 'min_wrapping_ttl = "1.5"'),
     "octal": _GRANT + rule("a", "read", "min_wrapping_ttl = 010"),
     "date": _GRANT + rule("a", "read", 'expiration = "2099-01-01"'),
-    "event-type-text": _GRANT + rule("a", "read", 'subscribe_event_types = "a"'),
     "filter-without-list": _GRANT + rule("a", "read", 'list_scan_response_keys_filter_path = "{{ .key }}"'),
     "filter-in-denial": _GRANT + rule("a", "deny", 'list_scan_response_keys_filter_path = "{{ .key }}"'),
     "invalid-value-in-denial": _GRANT + rule("a", "deny", "allowed_parameters = 1"),

@@ -84,3 +84,10 @@ async def running_node(**config):
         yield node
     finally:
         await node.core.stop()
+
+
+async def store_policy(components, name, text):
+    """Store an ACL policy without the checks of a write, as a takeover or an earlier release does."""
+    with components.policies._acl_policies.transaction() as tx:
+        components.policies.put_in_transaction(tx, name, text)
+    await tx.commit()

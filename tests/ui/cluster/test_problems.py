@@ -59,6 +59,16 @@ def test_home_lists_problems_first_as_text_with_their_age_remedy_and_links(open_
     tab.expect_title("Audit log")
 
 
+def test_note_is_listed_below_the_verdict_and_leaves_the_cluster_healthy(open_tab, api):
+    note = security.RECORD_REJECTED.report("no TLS", mount="db/", subject="db/config/a").describe()
+    tab = open_tab()
+    serve(tab, PROBLEMS, {"problems": [], "notes": [note]})
+    tab.log_in(api.token)
+    expect(tab.page.locator(".problems li")).to_contain_text([re.compile("db/config/a still works.*no TLS.*Note")])
+    expect(tab.page.locator("main")).to_contain_text("No problems")
+    expect(tab.page.locator(".topbar .health")).to_have_text("Healthy")
+
+
 @pytest.mark.parametrize(
     ("status", "reason"), [(404, "an earlier version"), (403, 'needs "read"'), (500, "it broke"), (0, "no response")]
 )

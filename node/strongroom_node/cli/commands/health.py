@@ -50,7 +50,7 @@ Entry = dict[str, Any]
 
 
 def fetch_problems(client: SyncClient) -> list[Entry]:
-    """Return the cluster's problems, or else the public ones of the node that responds, and why there are no more."""
+    """Return the cluster's problems and notes, or else the responding node's public ones, and why there are no more."""
     public: list[Entry] = []
     remedy = nodes.NO_RESPONSE.remedy
     try:
@@ -59,9 +59,9 @@ def fetch_problems(client: SyncClient) -> list[Entry]:
         remedy = _LATE_RESPONSE_REMEDY
         reason = "this node cannot check a token"
         if _NO_TOKEN_CHECK.isdisjoint(entry["code"] for entry in public):
-            details = client.call("GET", "sys/problems").data().get("problems")
-            if isinstance(details, list):
-                return details
+            details = client.call("GET", "sys/problems").data()
+            if isinstance(details.get("problems"), list):
+                return [*details["problems"], *details.get("notes", ())]
             reason = "the response has no list"
     except DryRun:
         raise
@@ -87,32 +87,36 @@ def _format_age(since: str | None) -> str:
 
 def format_problems(entries: list[Entry], width: int) -> str:
     """Format each problem as one line that starts with its severity, and then its remedy. Width 0 wraps nothing."""
-    if not entries:
-        return "OK  No problems"
+    lines = [] if _list_verdicts(entries) else ["OK  No problems"]
     rows = [
         (entry["code"], " ".join(filter(None, (entry["node"], entry["mount"]))), _format_age(entry["since"]))
         for entry in entries
     ]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     wrapper = textwrap.TextWrapper(width - len(_INDENT), break_long_words=False, break_on_hyphens=False)  # for paths
-    lines = []
     for entry, row in zip(entries, rows, strict=True):
         cells = "".join(f"{cell:<{size}}  " for cell, size in zip(row, widths, strict=True) if size)
         lines.append(f"{entry['severity'].upper():<{len(_INDENT)}}{cells}{entry['summary']}")
         remedy = wrapper.wrap(entry["remedy"]) if width else [entry["remedy"]]
-        lines += [_INDENT + line for line in (*remedy, f"Runbook: {find_manual_root() / entry['runbook']}")]
+        runbook = [f"Runbook: {find_manual_root() / entry['runbook']}"] if entry["runbook"] else []
+        lines += [_INDENT + line for line in (*remedy, *runbook)]
     return "\n".join(map(make_printable, lines))
+
+
+def _list_verdicts(entries: list[Entry]) -> list[Entry]:
+    return [entry for entry in entries if entry["severity"] != "note"]
 
 
 def _select_exit_code(entries: list[Entry]) -> int:
     if any(entry["severity"] == "critical" for entry in entries):
         return EXIT_CRITICAL
-    return EXIT_WARNING if entries else OK
+    return EXIT_WARNING if _list_verdicts(entries) else OK
 
 
 def _print_problems(context: Context, entries: list[Entry]) -> None:
     if context.format != "table":
-        print_value(context, {"problems": entries})
+        notes = [entry for entry in entries if entry["severity"] == "note"]
+        print_value(context, {"problems": _list_verdicts(entries)} | ({"notes": notes} if notes else {}))
         return
     width = max(shutil.get_terminal_size().columns, 40) if context.streams.stdout.isatty() else 0
     context.streams.print_line(format_problems(entries, width))
@@ -161,7 +165,7 @@ without a quorum, only the public state of the node that responds is shown.
 
 The exit code reflects the most severe problem:
 
-  - 0 - none
+  - 0 - none, or only notes
   - 3 - a warning, or something that could not be checked
   - 4 - critical, or no response""",
     _run_health,

@@ -1,4 +1,4 @@
-"""The problems of audit devices, certificates and seals."""
+"""The problems of audit devices, certificates, seals and stored settings."""
 
 from typing import Final
 
@@ -226,4 +226,12 @@ AUDIT_DEVICE_MISSING: Final = ProblemType(
     f"Add it to the configuration of the active node on the primary site, and run {commands.RELOAD} there.",
     NO_AUDIT_DEVICE.alert,
     delay_seconds=10,
+)
+
+RECORD_REJECTED: Final = ProblemType(
+    "record_rejected",
+    "note",
+    "{subject} still works as it was stored, but a write would reject it",
+    'Read it with "strongroom read PATH" (needs read on PATH), correct it as the error says, and write it again.',
+    None,
 )

@@ -1,6 +1,7 @@
 """Scan all namespaces for expiring issuers and certificates, irrevocable leases, and failures of secret sync and SCIM.
 
-The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client.
+The scan runs on the active node, only after a write, and opens no namespace that has no SCIM client. No write adds a
+record that a write would reject, so only the hourly scan looks for those in a namespace that had none.
 """
 
 import asyncio
@@ -25,6 +26,7 @@ from strongroom_node.problems.problem import Problem, format_period
 from strongroom_node.problems.trends import HOUR_SECONDS, compute_warning_seconds
 from strongroom_node.runtime.core import Core
 from strongroom_node.runtime.problems import public_certificates
+from strongroom_node.runtime.problems.rejected_records import list_rejected_records
 from strongroom_node.sdk.concurrency.loading import import_in_thread
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
 from strongroom_node.sdk.mount import Mount
@@ -55,6 +57,8 @@ class _NamespaceResult:
     issuers: list[tuple[str, "IssuerExpiry"]] = field(default_factory=list)
     renewals: list[public_certificates.ExpectedRenewal] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
+    has_rejected_records: bool = True
+    """False once a scan has found none."""
 
 
 class NamespaceScan:
@@ -125,20 +129,22 @@ class NamespaceScan:
         tree = self._core.namespaces
         previous = {} if is_full else self._results or {}
         self._scanned_index = self._core.store.applied_index
-        results = {ROOT_ID: await self._scan_namespace(ROOT_ID, "", 0)}
+        results = {ROOT_ID: await self._scan_namespace(ROOT_ID, "", 0, previous.get(ROOT_ID))}
         async for page in iter_key_pages(tree.store.records_view, "", 0):
             async for namespace_id in iter_time_sliced(page):
                 write_count = tree.ledger.get(namespace_id).writes
                 if (result := previous.get(namespace_id)) is not None and result.write_count == write_count:
                     results[namespace_id] = result
                 elif (record := tree.store.get(namespace_id)) is not None and not record.tainted:
-                    results[namespace_id] = await self._scan_namespace(namespace_id, record.path, write_count)
+                    results[namespace_id] = await self._scan_namespace(namespace_id, record.path, write_count, result)
         self._results = results
         self._nonempty_results = [each for each in results.values() if each.issuers or each.renewals or each.problems]
         if is_full:
             self._full_scan_at = time.monotonic() + HOUR_SECONDS
 
-    async def _scan_namespace(self, namespace_id: str, path: str, write_count: int) -> _NamespaceResult:
+    async def _scan_namespace(
+        self, namespace_id: str, path: str, write_count: int, previous: _NamespaceResult | None
+    ) -> _NamespaceResult:
         result = _NamespaceResult(write_count, is_tenant=bool(path))
         try:
             scope = self._core.namespaces.store.create_scope(namespace_id)
@@ -153,6 +159,11 @@ class NamespaceScan:
                     result.problems.append(external.LEASES_IRREVOCABLE.report(f"{count} in all", mount=path))
                 result.problems += [problem async for problem in _check_sync(scope, path)]
                 result.problems += [problem async for problem in self._check_scim(scope, namespace_id, path)]
+            notes = []
+            if previous is None or previous.has_rejected_records:
+                notes = await list_rejected_records(scope, table, path, self._core.components.policies.offload)
+            result.problems += notes
+            result.has_rejected_records = bool(notes)
         except Exception as error:  # noqa: BLE001 -- a supervisor: one namespace must not hide the others
             result.write_count = None
             result.problems.append(nodes.NOT_CHECKED.report(type(error).__name__, mount=path, subject="the mounts"))

@@ -90,6 +90,8 @@ def _collect_readings(core: Core) -> Iterator[MetricReading]:
     """
     counts: Counter[Labels] = Counter()
     for problem in (*core.node_problems.problems, *(core.cluster_problems.problems if core.is_active else ())):
+        if problem.severity == "note":
+            continue
         labels = {
             "code": problem.code,
             "mount": TENANT_MOUNT_LABEL if problem.is_tenant else problem.mount,

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 async def read_problems(engine: "SystemEngine", _request: Request) -> Response:
     """List the problems of all nodes and mounts."""
-    return Response(data={"problems": [problem.describe() for problem in await list_problems(engine.core)]})
+    entries = [problem.describe() for problem in await list_problems(engine.core)]
+    problems = [entry for entry in entries if entry["severity"] != "note"]
+    return Response(data={"problems": problems, "notes": [entry for entry in entries if entry["severity"] == "note"]})
 
 
 async def read_public_problems(engine: "SystemEngine", _request: Request) -> Response:
@@ -38,7 +40,10 @@ PATHS = (
         read=read_problems,
         where=Where.ACTIVE,
         on_secondary=OnSecondary.LOCAL,
-        response_fields=_RESPONSE_FIELDS,
+        response_fields={
+            **_RESPONSE_FIELDS,
+            "notes": AnyValue("Entries with the severity note, which raise no alert."),
+        },
         reaches=(Equivalent(Operation.READ, "ha-status"),),
         help="List the current and imminent problems of the cluster.",
     ),

@@ -9,7 +9,7 @@ import { Icon } from "./basics.js";
 
 /**
  * An entry of `sys/problems`.
- * @typedef {{code: string, severity: string, node?: string, mount?: string, subject?: string, since?: string, summary: string, remedy: string, runbook: string}} Problem
+ * @typedef {{code: string, severity: string, node?: string, mount?: string, subject?: string, since?: string, summary: string, remedy: string, runbook: string | null}} Problem
  */
 
 /** The problems of a node that sends no status to the active node. */
@@ -21,6 +21,7 @@ const EXPANDED_MAX = 5;
 const SEVERITIES = {
 	critical: { label: "Critical", tone: "danger", icon: "danger" },
 	warning: { label: "Warning", tone: "warning", icon: "warning" },
+	note: { label: "Note", tone: "", icon: "info" },
 };
 const UNKNOWN = { label: "Unknown", tone: "", icon: "help" };
 

@@ -13,7 +13,7 @@ import { PROBLEMS_PATH } from "../registry.js";
 
 /**
  * Unless `isComplete`, the last problem says why the others are unknown. `isTransient` means that a retry may succeed.
- * @typedef {{problems: Problem[], isComplete: boolean, isTransient?: boolean, isDenied?: boolean}} Health
+ * @typedef {{problems: Problem[], notes?: Problem[], isComplete: boolean, isTransient?: boolean, isDenied?: boolean}} Health
  */
 
 const RETRY_INTERVAL_MS = 3000;
@@ -85,7 +85,8 @@ async function loadHealth(mayRead) {
 			isPreview: true,
 			timeoutMs: TIMEOUT_MS,
 		});
-		if (Array.isArray(body?.data?.problems)) return { problems: body.data.problems, isComplete: true };
+		const { problems, notes } = body?.data ?? {};
+		if (Array.isArray(problems)) return { problems, notes, isComplete: true };
 		return reportUnknown(publicProblems, "the active node runs an earlier version");
 	} catch (error) {
 		if (error.status === 403 || error instanceof ApprovalError) return reportDenial();

@@ -15,7 +15,10 @@ const POLL_INTERVAL_MS = 30_000; // every poll is an entry in the audit log
 export function Health() {
 	const health = getHealth();
 	if (!health) return h("p", { class: "notice problems-pending muted", "aria-busy": true }, "Checking for problems…");
-	return ProblemList(health.problems, PageLink) ?? Notice("ok", h("strong", null, "No problems"));
+	return [
+		ProblemList(health.problems, PageLink) ?? Notice("ok", h("strong", null, "No problems")),
+		ProblemList(health.notes ?? [], PageLink),
+	];
 }
 
 function summarize(problems) {

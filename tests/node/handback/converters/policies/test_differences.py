@@ -6,6 +6,7 @@ from itertools import product
 import pytest
 from support.handback.policies import FOREIGN_TEXTS, MFA, PORTABLE_TEXTS, TEAM, rule
 from support.handback.result import hand_back_node
+from support.harness.node import store_policy
 
 from strongroom_node.handback.converters.policies import store
 from strongroom_node.handback.converters.policies.listing import iter_listing_denials
@@ -33,10 +34,12 @@ def select_policies(entries):
 async def test_only_a_notation_that_the_target_may_misread_is_rewritten(node, tmp_path, target):
     texts = FOREIGN_TEXTS | PORTABLE_TEXTS
     await write_policies(node, texts)
+    texts["event-type-text"] = rule("sys/mounts", "read") + rule("a", "read", 'subscribe_event_types = "a"')
+    await store_policy(node.core.components, "event-type-text", texts["event-type-text"])
     returned = await hand_back_node(node, tmp_path, target)
     written = {name: returned.read_json(f"sys/policy/{name}")["Raw"] for name in texts}
     assert {name for name in texts if written[name] == texts[name]} == PORTABLE_TEXTS.keys()
-    for name in FOREIGN_TEXTS:
+    for name in texts.keys() - PORTABLE_TEXTS.keys():
         assert compile_policies([parse_policy(name, written[name])]).check(Operation.READ, "sys/mounts").allowed, name
         assert not any(text in written[name] for text in ("\ue123", "filter_path", "time.now")), name
 

@@ -2,6 +2,7 @@
 
 import pytest
 from support.fakes.passkey import SoftwarePasskey
+from support.harness.node import store_policy
 from support.harness.usage import rule
 from support.samples.passkeys import ORIGIN, RelyingParty
 
@@ -104,7 +105,7 @@ class Approval:
     async def write_policy(self, require_passkey="true"):
         factor = 'factor "ops" { identity { group_names = ["ops"] approvals = 1 } }'
         controlled = rule(PATH, "read", extra=f"control_group {{ require_passkey = {require_passkey} {factor} }}")
-        await self.node.policy("people", controlled + rule("sys/control-group/*", "update"))
+        await store_policy(self.node.core.components, "people", controlled + rule("sys/control-group/*", "update"))
 
     async def defer(self):
         return (await self.node.request("read", PATH, self.bob.token)).wrap_info

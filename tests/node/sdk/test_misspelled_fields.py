@@ -2,6 +2,7 @@
 
 import pytest
 from support.harness.catalog import list_paths, mount_everything
+from support.harness.node import running_node
 
 from strongroom_node.core.ceremonies.bodies import GenerateRootBody, InitBody, RekeyBody, parse_body
 from strongroom_node.sdk import _misspelled_fields
@@ -10,6 +11,12 @@ from strongroom_node.sdk.errors import BadRequest, NotFound
 from strongroom_node.sdk.request import Operation
 
 JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["a"]}
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        yield running
 
 
 @pytest.mark.parametrize("prefix", ["", "team/"])

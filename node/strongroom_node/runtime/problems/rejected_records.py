@@ -1,0 +1,73 @@
+"""Find the stored policies, roles and configurations of a namespace that a write would reject."""
+
+import re
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Final
+
+from strongroom_node.auth import registry as auth_registry
+from strongroom_node.core.mounts.table import MountTable
+from strongroom_node.engines import registry as engine_registry
+from strongroom_node.policy.acl_cache import Offload
+from strongroom_node.policy.parse import PolicyInvalid, list_policy_mistakes, parse_policy
+from strongroom_node.policy.password import parse_password_policy
+from strongroom_node.policy.store import ACL_PREFIX, PASSWORD_PREFIX
+from strongroom_node.problems.declared import security
+from strongroom_node.problems.listing import PROBLEMS_PER_CODE_MAX
+from strongroom_node.problems.problem import Problem
+from strongroom_node.sdk.concurrency.loading import import_in_thread
+from strongroom_node.sdk.concurrency.pacing import iter_time_sliced
+from strongroom_storage.codec import unpack
+from strongroom_storage.scope import Scope
+
+_SUSPECT_TEXT: Final = re.compile(r"\*[/*\\]|control_group|mfa_methods|subscribe_event_types")
+"""Any mistake in a policy has one of these. Most policies have none, and need not be parsed."""
+
+
+async def list_rejected_records(scope: Scope, table: MountTable, path: str, offload: Offload) -> list[Problem]:
+    """Return a note for each such record, and at most one more than a list shows. `path` is the namespace's."""
+    notes = []
+    async for mount_path, record_path, error in _iter_rejections(scope, table, offload):
+        note = security.RECORD_REJECTED.report(error, mount=path + mount_path, subject=path + mount_path + record_path)
+        notes.append(note)
+        if len(notes) > PROBLEMS_PER_CODE_MAX:
+            break
+    return notes
+
+
+async def _iter_rejections(scope: Scope, table: MountTable, offload: Offload) -> AsyncIterator[tuple[str, str, str]]:
+    async for record_path, error in _iter_policy_mistakes(scope, offload):
+        yield "sys/", record_path, error
+    async for mount in iter_time_sliced(list(table.all().values())):
+        module = (auth_registry if mount.is_auth else engine_registry).BUILTIN.get(mount.type)
+        if module is None or mount.is_external or mount.tainted:
+            continue
+        await import_in_thread(module)
+        load_type = auth_registry.load_auth_method if mount.is_auth else engine_registry.load_engine_type
+        for check in load_type(mount.type).record_checks:
+            async for record_path, error in check.iter_rejections(scope.view(mount.storage_prefix), mount):
+                yield mount.path, record_path, error
+
+
+async def _iter_policy_mistakes(scope: Scope, offload: Offload) -> AsyncIterator[tuple[str, str]]:
+    """Yield the path below `sys/` and the first mistake of each such policy."""
+    async for name, text in _iter_texts(scope, ACL_PREFIX):
+        if _SUSPECT_TEXT.search(text) and (mistakes := await offload(partial(_list_mistakes, name, text))):
+            yield f"policies/acl/{name}", mistakes[0]
+    async for name, text in _iter_texts(scope, PASSWORD_PREFIX):
+        if (policy := await offload(partial(parse_password_policy, text))).unknown_keys:
+            yield f"policies/password/{name}", policy.describe_unknown_keys()
+
+
+async def _iter_texts(scope: Scope, prefix: str) -> AsyncIterator[tuple[str, str]]:
+    view = scope.view(prefix)
+    async for name in iter_time_sliced(view.walk()):
+        if (record := view.get(name)) is not None:
+            yield name, unpack(record)["text"]
+
+
+def _list_mistakes(name: str, text: str) -> list[str]:
+    try:
+        return list_policy_mistakes(parse_policy(name, text))
+    except PolicyInvalid as error:
+        return [str(error)]

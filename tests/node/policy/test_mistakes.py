@@ -1,0 +1,126 @@
+"""A write rejects a policy that cannot do what its author means. A stored one keeps working, and is listed."""
+
+import pytest
+from support.harness.namespaces import create_namespaces
+from support.harness.node import running_node
+from support.harness.problems import read_problems
+
+from strongroom_node.policy.parse import list_policy_mistakes, parse_policy
+from strongroom_node.sdk.errors import BadRequest
+
+DENY = 'capabilities = ["deny"]'
+READ = 'capabilities = ["read"]'
+LITERAL_STAR = f'path "secret/data/*" {{ {READ} }}\npath "secret/data/shop/*/db" {{ {DENY} }}'
+UNKNOWN_KEY = 'length = 8\nrule "charset" {\n charset = "ab1"\n min_chars = 4\n}'
+
+
+@pytest.fixture
+async def node():
+    async with running_node() as running:
+        yield running
+
+
+def list_mistakes(path, body):
+    return list_policy_mistakes(parse_policy("p", f'path "{path}" {{\n{body}\n}}'))
+
+
+@pytest.mark.parametrize(
+    ("path", "intended"),
+    [
+        ("kv/*/db", "kv/+/db"),
+        ("*/db", "+/db"),
+        ("kv/*/*/db*", "kv/+/+/db*"),
+        ("kv/shop-*/*", "kv/+/*"),
+        ("kv/**", "kv/*"),
+        ("kv/**/db", "kv/+/db"),
+        ("kv/*/", "kv/+/"),
+    ],
+)
+def test_denial_with_a_literal_star_is_a_mistake_whose_suggestion_is_none(path, intended):
+    (mistake,) = list_mistakes(path, DENY)
+    assert mistake.startswith(f'path "{path}" restricts nothing')
+    assert mistake.endswith(f'as in "{intended}"')
+    assert not list_mistakes(intended, DENY)
+
+
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        "denied_parameters = { ttl = [] }",
+        "allowed_parameters = { ttl = [] }",
+        'required_parameters = ["ttl"]',
+        'min_wrapping_ttl = "1s"',
+        'max_wrapping_ttl = "1h"',
+        "pagination_limit = 5",
+        'mfa_methods = ["totp"]',
+        'list_scan_response_keys_filter_path = "kv/{{ .key }}"',
+    ],
+)
+def test_any_restriction_with_a_literal_star_is_a_mistake(restriction):
+    assert list_mistakes("kv/*/db", f"{READ}\n{restriction}")
+    assert not list_mistakes("kv/+/db", f"{READ}\n{restriction}")
+
+
+@pytest.mark.parametrize(("path", "body"), [("kv/*/db", READ), ("kv/certs/*.example.com", DENY), ("*", DENY)])
+def test_grant_or_name_with_a_star_is_no_mistake(path, body):
+    assert not list_mistakes(path, body)
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "message"),
+    [
+        ("sys/policies/acl/p", LITERAL_STAR, 'as in "secret/data/shop/+/db"'),
+        ("sys/policy/p", LITERAL_STAR, "restricts nothing"),
+        (
+            "sys/policies/acl/p",
+            f'path "a" {{\n{READ}\ncontrol_group = {{ ttl = "1h" }}\n}}',
+            "control_group is invalid",
+        ),
+        ("sys/policies/password/p", UNKNOWN_KEY, "unknown key min_chars; a policy has length and rule blocks"),
+        ("sys/policies/password/p", 'lenght = 9\nlength = 8\nrule "charset" { charset = "a" }', "unknown key lenght"),
+    ],
+)
+async def test_policy_with_a_mistake_is_not_stored(node, path, text, message):
+    error = await node.expect_error("update", path, policy=text)
+    assert type(error) is BadRequest
+    assert message in str(error)
+    await node.expect_error("read", path)
+
+
+async def store_mistakes(components):
+    """Store both policies as a takeover does."""
+    policies = components.policies
+    with policies._acl_policies.transaction() as tx:
+        policies.put_in_transaction(tx, "shop", LITERAL_STAR)
+        policies.put_password_policy_in_transaction(tx, "digits", UNKNOWN_KEY, "")
+    await tx.commit()
+
+
+async def test_stored_mistake_keeps_working_and_is_a_note_until_it_is_corrected(node):
+    await store_mistakes(node.core.components)
+    await node.request("update", "secret/data/shop/eu/db", data={"a": "1"})
+    assert await node.request("read", "secret/data/shop/eu/db", await node.token("shop"))
+    assert len((await node.request("read", "sys/policies/password/digits/generate")).data["password"]) == 8
+    notes = await read_problems(node.core, "record_rejected")
+    assert [(note["subject"], note["severity"], note["runbook"]) for note in notes] == [
+        ("sys/policies/acl/shop", "note", None),
+        ("sys/policies/password/digits", "note", None),
+    ]
+    assert 'a write would reject it: path "secret/data/shop/*/db" restricts nothing' in notes[0]["summary"]
+    response = await node.request("read", "sys/problems")
+    assert response.data["notes"] == notes
+    assert "record_rejected" not in str(response.data["problems"])
+    assert "record_rejected" not in str([list(collect()) for collect in node.core.host.metrics.collectors])
+    await node.policy("shop", LITERAL_STAR.replace("/*/", "/+/"))
+    await node.request("delete", "sys/policies/password/digits")
+    assert not await read_problems(node.core, "record_rejected")
+
+
+async def test_stored_mistake_of_a_namespace_is_a_note(node):
+    await create_namespaces(node, "team")
+    tree = node.core.namespaces
+    (namespace_id,) = tree.store.records_view.walk()
+    with tree.keep_open(namespace_id) as runtime:
+        await store_mistakes(runtime.components)
+    subjects = [note["subject"] for note in await read_problems(node.core, "record_rejected")]
+    assert subjects == ["team/sys/policies/acl/shop", "team/sys/policies/password/digits"]
