@@ -379,13 +379,20 @@ class Pipeline:
         if not alias:
             return await handler(route.engine, request)
         lockout = self._components.lockout
-        lockout.check(route.mount, alias, request.remote_address)
+        address = request.remote_address
+        is_exempt = route.type.is_exempt_from_lockout
+        if is_exempt and lockout.is_locked(route.mount, alias, address) and is_exempt(route.engine, request):
+            return await handler(route.engine, request)  # the lockout stays in effect for other credentials
+        lockout.check(route.mount, alias, address)
         try:
             response = await handler(route.engine, request)
         except CredentialsInvalid:
-            lockout.record_failure(route.mount, alias, request.remote_address)
+            lockout.record_failure(route.mount, alias, address)
             raise
-        lockout.record_success(route.mount, alias, request.remote_address)
+        if is_exempt is None:
+            lockout.record_success(route.mount, alias, address)
+        else:
+            lockout.reset_counters(route.mount, alias, address)
         return response
 
     # --- token and wrap ------------------------------------------------------------------------------

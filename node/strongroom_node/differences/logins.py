@@ -27,6 +27,14 @@ APPROLE_TOKEN_CIDRS: Final = Difference(
     takeover=Effect(Action.REPORT, "its token_bound_cidrs now restrict the login too, not only the token"),
     handback=Effect(Action.REPORT, "its token_bound_cidrs restrict only the token, and no longer the login"),
 )
+APPROLE_LOCKOUT: Final = Difference(
+    request="An `approle` login with a valid, generated secret ID while its role ID is locked out",
+    strongroom="Accepted",
+    vault="Rejected",
+    openbao="Rejected",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 LONG_PASSWORD: Final = Difference(
     request="A `userpass` login that adds characters to a password of 72 bytes",
     strongroom="Rejected",

@@ -5,7 +5,8 @@ the oldest entries of the flooded mount into `EvictedUsers`, from which a user's
 not exist are counted and evicted like the others, because any difference would reveal which users exist.
 
 Many hosts share an AppRole's role ID, so its failures are counted twice: for each client address, and with a higher
-threshold for all addresses together. One host with an expired secret ID therefore locks out only itself.
+threshold for all addresses together. One host with an expired secret ID therefore locks out only itself, and a
+generated secret ID passes either lockout (`EngineType.is_exempt_from_lockout`).
 """
 
 from collections import OrderedDict
@@ -237,22 +238,25 @@ class UserLockout:
 
     def check(self, mount: Mount, alias: str, address: str = "") -> None:
         """Raise PermissionDenied if the user is locked out. Call this before attempting the login."""
-        for user in _list_user_keys(mount, alias, address):
-            self._require_unlocked(mount, user)
-
-    def _require_unlocked(self, mount: Mount, user: UserKey) -> None:
-        self._tables.restore_user(self._namespace_id, user)
-        expires_at = self._locked.get_users(self._namespace_id).get(user)
-        if expires_at is None:
-            return
-        if expires_at <= self._now():
-            self._locked.pop(self._namespace_id, user)
-        elif not self.get_settings(mount).disabled:
+        if self.is_locked(mount, alias, address):
             note_failure(
                 "The user is locked out after too many failed logins.",
                 f"Wait for the lockout to expire, or write to sys/locked-users/{mount.accessor}/unlock/NAME.",
             )
             raise PermissionDenied
+
+    def is_locked(self, mount: Mount, alias: str, address: str = "") -> bool:
+        """Return whether the user is locked out at this address."""
+        for user in _list_user_keys(mount, alias, address):
+            self._tables.restore_user(self._namespace_id, user)
+            expires_at = self._locked.get_users(self._namespace_id).get(user)
+            if expires_at is None:
+                continue
+            if expires_at <= self._now():
+                self._locked.pop(self._namespace_id, user)
+            elif not self.get_settings(mount).disabled:
+                return True
+        return False
 
     def record_failure(self, mount: Mount, alias: str, address: str = "") -> None:
         """Record a failed login.
@@ -289,6 +293,10 @@ class UserLockout:
     def record_success(self, mount: Mount, alias: str, address: str = "") -> None:
         """Reset the user's failure counter. Raise PermissionDenied if the user was locked out in the meantime."""
         self.check(mount, alias, address)
+        self.reset_counters(mount, alias, address)
+
+    def reset_counters(self, mount: Mount, alias: str, address: str = "") -> None:
+        """Reset the user's failure counters. A lockout stays in effect."""
         for user in _list_user_keys(mount, alias, address):
             self._failures.pop(self._namespace_id, user)
 

@@ -162,6 +162,12 @@ class EngineType:
     Otherwise, a login that writes during the hold after a takeover makes the next catch-up ask for consent."""
     record_checks: tuple[RecordCheck[Any], ...] = ()
     """The validations that stored records may fail, because they were written before the validation existed."""
+    is_exempt_from_lockout: Callable[[Any, Request], bool] | None = None
+    """Returns whether a locked-out login proceeds, because its credential is valid and cannot have been guessed.
+
+    A method that sets this must verify a credential before its first await. A lockout that starts later does not
+    reject the login, which may already have consumed its credential.
+    """
 
     @property
     def has_external_secrets(self) -> bool:

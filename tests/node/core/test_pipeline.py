@@ -653,7 +653,7 @@ async def test_login_of_a_locked_out_user_does_not_reach_the_auth_method(node):
     await node.request("update", "sys/auth/approle/tune", user_lockout_config={"lockout_threshold": "1"})
     await node.request("update", role, secret_id_num_uses=2)
     role_id = (await node.request("read", f"{role}/role-id")).data["role_id"]
-    secret_id = (await node.request("update", f"{role}/secret-id")).data["secret_id"]
+    secret_id = (await node.request("update", f"{role}/custom-secret-id", secret_id="custom")).data["secret_id"]
     await node.expect_error("update", "auth/approle/login", "", role_id=role_id, secret_id="wrong")
     error = await node.expect_error("update", "auth/approle/login", "", role_id=role_id, secret_id=secret_id)
     assert isinstance(error, errors.PermissionDenied)

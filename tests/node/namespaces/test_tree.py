@@ -45,7 +45,9 @@ async def test_a_locked_out_user_stays_locked_out_after_an_eviction(node):
     await node.request("update", "a/c/sys/auth/approle/tune", user_lockout_config={"lockout_threshold": "1"})
     await node.request("update", "a/c/auth/approle/role/r")
     role_id = (await node.request("read", "a/c/auth/approle/role/r/role-id")).data["role_id"]
-    secret_id = (await node.request("update", "a/c/auth/approle/role/r/secret-id")).data["secret_id"]
+    secret_id = (await node.request("update", "a/c/auth/approle/role/r/custom-secret-id", secret_id="custom")).data[
+        "secret_id"
+    ]
     await node.expect_error("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id="wrong")
     node.core.namespaces.evict(node.ids["a/c"])
     error = await node.expect_error("update", "a/c/auth/approle/login", "", role_id=role_id, secret_id=secret_id)

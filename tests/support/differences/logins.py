@@ -36,6 +36,21 @@ def prepare_approle_token_cidrs(source):
     return observe_post("auth/bound/login", role_id="a")
 
 
+@probe(logins.APPROLE_LOCKOUT)
+def prepare_approle_lockout(source):
+    source.post("sys/auth/locked-out", type="approle")
+
+    def observe(server):
+        name = uuid.uuid4().hex
+        server.post(f"auth/locked-out/role/{name}", role_id=name)
+        secret_id = server.post(f"auth/locked-out/role/{name}/secret-id")["data"]["secret_id"]
+        statuses = [server.status("POST", "auth/locked-out/login", role_id=name, secret_id="wrong") for _ in range(6)]
+        assert statuses[-1] == 403
+        return observe_post("auth/locked-out/login", role_id=name, secret_id=secret_id)(server)
+
+    return observe
+
+
 @probe(logins.LONG_PASSWORD)
 def prepare_long_password(source):
     source.post("sys/auth/long", type="userpass")

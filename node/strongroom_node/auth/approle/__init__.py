@@ -12,6 +12,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login",
     get_login_alias=login.resolve_login_alias,
+    is_exempt_from_lockout=login.is_exempt_from_lockout,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     periodic=tidy.run_periodic_work,

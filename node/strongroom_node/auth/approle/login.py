@@ -1,5 +1,6 @@
 """Log in with a role ID and a secret ID, and renew the resulting tokens."""
 
+import re
 from typing import Final
 
 import msgspec
@@ -22,6 +23,7 @@ from strongroom_node.sdk.response import Response
 INVALID_CREDENTIALS_MESSAGE: Final = "invalid role or secret ID"
 _PLACEHOLDER_ROLE: Final = Role(role_id="", secret_id_prefix="none", hash_key=bytes(32))
 """Placeholder for an unknown role, so that the secret ID lookup still runs."""
+_GENERATED_FORM: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 async def login(engine: AppRoleEngine, request: Request) -> Response | None:
@@ -39,17 +41,35 @@ async def login(engine: AppRoleEngine, request: Request) -> Response | None:
         return _build_login_response(name, role, None, request)
     if not secret_id:
         raise BadRequest("missing secret_id")
-    key = build_secret_id_storage_key(role, secret_id)
-    secret_id_entry = find_secret_id(engine, key)
-    if secret_id_entry is None and secret_id != secret_id.strip():  # such as the newline of a file, which Vault ignores
-        key = build_secret_id_storage_key(role, secret_id.strip())
-        secret_id_entry = find_secret_id(engine, key)
+    key, secret_id_entry = _find_entry(engine, role, secret_id)
     if secret_id_entry is None:
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     response = _build_login_response(name, role, secret_id_entry, request)
     if secret_id_entry.uses_left and not await consume_use(engine, key):
         raise CredentialsInvalid(INVALID_CREDENTIALS_MESSAGE)
     return response
+
+
+def _find_entry(engine: AppRoleEngine, role: Role, secret_id: str) -> tuple[str, SecretID | None]:
+    """Return a secret ID's storage key, and its record if it is valid."""
+    key = build_secret_id_storage_key(role, secret_id)
+    secret_id_entry = find_secret_id(engine, key)
+    if secret_id_entry is None and secret_id != secret_id.strip():  # such as the newline of a file, which Vault ignores
+        return _find_entry(engine, role, secret_id.strip())
+    return key, secret_id_entry
+
+
+def is_exempt_from_lockout(engine: AppRoleEngine, request: Request) -> bool:
+    """Return whether a login has a valid secret ID that the server generated, or a role that needs no secret ID."""
+    _, role = engine.find_role_by_id(str(request.get("role_id", ""))) or ("", _PLACEHOLDER_ROLE)
+    if not role.bind_secret_id:
+        return True
+    secret_id = str(request.get("secret_id", ""))
+    # A locked-out caller's guesses are unlimited, so the duration of a lookup could reveal a custom secret ID.
+    if not _GENERATED_FORM.fullmatch(secret_id.strip()):
+        return False
+    _, secret_id_entry = _find_entry(engine, role, secret_id)
+    return secret_id_entry is not None and secret_id_entry.is_generated
 
 
 def _build_login_response(name: str, role: Role, secret_id_entry: SecretID | None, request: Request) -> Response:

@@ -34,6 +34,8 @@ class SecretID(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     metadata: dict[str, str] = {}
     bound_cidrs: tuple[str, ...] = ()
     token_bound_cidrs: tuple[str, ...] = ()
+    is_generated: bool = False
+    """Whether the server is known to have generated the secret ID. Vault and releases up to 0.9.0 do not record it."""
 
     def is_unexpired(self, now: float) -> bool:
         """Return whether the secret ID is unexpired. Remaining uses are not checked."""

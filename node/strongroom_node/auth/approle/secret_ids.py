@@ -32,7 +32,7 @@ _GO_ZERO_TIME: Final = "0001-01-01T00:00:00Z"
 
 async def generate(engine: AppRoleEngine, request: Request) -> Response | None:
     """Issue a random secret ID."""
-    return await _create_secret_id(engine, request, random_uuid())
+    return await _create_secret_id(engine, request, random_uuid(), is_generated=True)
 
 
 async def register_custom(engine: AppRoleEngine, request: Request) -> Response | None:
@@ -42,16 +42,16 @@ async def register_custom(engine: AppRoleEngine, request: Request) -> Response |
         raise BadRequest("missing secret_id")
     if len(secret_id) > SECRET_ID_CHARACTERS_MAX:
         raise BadRequest(f"secret_id must have at most {SECRET_ID_CHARACTERS_MAX} characters")
-    return await _create_secret_id(engine, request, secret_id)
+    return await _create_secret_id(engine, request, secret_id, is_generated=False)
 
 
-async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: str) -> Response:
+async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: str, *, is_generated: bool) -> Response:
     name, now = ROLES.key(request), engine.system.now()
     with engine.view.transaction() as tx:
         role = ROLES.get(tx, name)
         if role is None:
             raise NotFound(f'role "{name}" does not exist')
-        secret = _build_record(role, request, now, engine.system.max_lease_ttl())
+        secret = _build_record(role, request, now, engine.system.max_lease_ttl(), is_generated=is_generated)
         key = build_secret_id_storage_key(role, secret_id)
         if find_in_transaction(tx, key, now) is not None:
             raise BadRequest("failed to store secret_id: SecretID is already registered")
@@ -73,7 +73,7 @@ async def _create_secret_id(engine: AppRoleEngine, request: Request, secret_id: 
     return response
 
 
-def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> SecretID:
+def _build_record(role: Role, request: Request, now: float, ttl_max: float, *, is_generated: bool) -> SecretID:
     """Build the secret ID record from the request. Raise BadRequest if it exceeds the role's limits."""
     if not role.bind_secret_id:
         raise BadRequest("bind_secret_id is not set on the role")
@@ -98,6 +98,7 @@ def _build_record(role: Role, request: Request, now: float, ttl_max: float) -> S
         metadata=metadata,
         bound_cidrs=_parse_cidr_subset(request, "cidr_list", role.secret_id_bound_cidrs),
         token_bound_cidrs=_parse_cidr_subset(request, "token_bound_cidrs", role.token.bound_cidrs),
+        is_generated=is_generated,
     )
 
 

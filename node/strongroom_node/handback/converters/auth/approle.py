@@ -29,6 +29,7 @@ _SECRET_ID: Final = Layout(
     durations="ttl=secret_id_ttl",
     times="created=creation_time updated=last_updated_time expires=expiration_time",
     custom="token_bound_cidrs",
+    ignored="is_generated",
 )
 
 
