@@ -43,6 +43,14 @@ LONG_PASSWORD: Final = Difference(
     takeover=Effect(Action.CORRECT),
     handback=NO_EFFECT,
 )
+PASSWORD_LINE_BREAK: Final = Difference(
+    request="Set a `userpass` password that ends in a line break",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 MAPPED_CLAIM: Final = Difference(
     request="A JWT whose claim in `claim_mappings` is not a string",
     strongroom="Accepted, as JSON",

@@ -58,6 +58,12 @@ def prepare_long_password(source):
     return observe_post("auth/long/login/ann", password="x" * 73)
 
 
+@probe(logins.PASSWORD_LINE_BREAK)
+def prepare_password_line_break(source):
+    source.post("sys/auth/line-break", type="userpass")
+    return observe_post("auth/line-break/users/ann", password="secret\n")
+
+
 def prepare_jwt(source, mount, accepted, probed, **role):
     """Log in with the `accepted` claims as a control, and return the observer of a login with the `probed` ones."""
     key = jwk.ECKey.generate_key()

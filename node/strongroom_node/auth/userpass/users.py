@@ -58,6 +58,11 @@ async def _resolve_password_hash(engine: UserpassEngine, request: Request) -> by
     password, provided_hash = str(request.get("password", "")), str(request.get("password_hash", ""))
     if password and provided_hash:
         raise BadRequest("only one of password and password_hash may be given")
+    if password.endswith(("\n", "\r")):  # not in `validate_password`, which a takeover applies to existing passwords
+        raise BadRequest(
+            "password ends in a line break, which its user could not type: write it without one, as with printf %s, "
+            "or set password_hash if the line break is intended"
+        )
     try:
         if provided_hash:
             return validate_hash(provided_hash)
