@@ -278,6 +278,11 @@ class LoginProcessor:
         components.usage.requests.count_login(entry)
         response.auth = responses.build_auth(entry, token, identity_policies)
         response.warnings.extend(draft.warnings)
+        if login.token.num_uses and mount.is_external and mount.config.token_type == "batch":
+            # A login is the first sight of an external plugin's role, whose write could not be rejected.
+            response.warn(
+                "token_num_uses has no effect: the mount issues only batch tokens, whose uses are not counted"
+            )
         return entry
 
 

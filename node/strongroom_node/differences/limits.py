@@ -15,6 +15,22 @@ BATCH_TOKEN_LIMITS: Final = Difference(
         "its token_type becomes service, because {product} would issue batch tokens without its {limits}",
     ),
 )
+BATCH_MOUNT_USES: Final = Difference(
+    request="Write `token_num_uses` on a mount with `token_type=batch`, or tune a mount with that limit to this type",
+    strongroom="Rejected",
+    vault="Accepted, without the limit",
+    openbao="Accepted, without the limit",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+BATCH_TOKEN_ID: Final = Difference(
+    request="Request a batch token with a custom `id`",
+    strongroom="Rejected",
+    vault="Accepted, with another ID",
+    openbao="Accepted, with another ID",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 ROLE_DEFAULT_POLICY: Final = Difference(
     request="The `default` policy, from a token role with `token_no_default_policy` and no list of policies",
     strongroom="Omitted",

@@ -12,7 +12,9 @@ from strongroom_node.sdk.deprecation import keep_released_names, renamed_members
 from strongroom_node.sdk.diagnosis._notes import note_failure
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, KeyValue, StringList, Text
+from strongroom_node.sdk.parsing._token_limits import require_enforceable_uses
 from strongroom_node.sdk.parsing.cidr import is_address_allowed, parse_cidrs
+from strongroom_node.sdk.request import Request
 
 _TYPES: Final = {"": "default", "default": "default", "service": "service", "batch": "batch"}
 _DEFAULT_TYPES: Final = frozenset({"default-service", "default-batch"})
@@ -143,7 +145,15 @@ def parse_token_params(request: ProvidedFields, before: TokenParams | None = Non
         changes["alias_custom_metadata"] = changes.pop("alias_metadata") or None
     if "type" in changes:
         changes["type"] = _parse_token_type(changes["type"])
-    return _validate_params(msgspec.structs.replace(before, replaced=tuple(sorted(deprecated_names_used)), **changes))
+    params = _validate_params(msgspec.structs.replace(before, replaced=tuple(sorted(deprecated_names_used)), **changes))
+    # A takeover has no mount. A path without the field, such as an AppRole's `role-id`, could not correct it.
+    if isinstance(request, Request) and request.mount and _accepts_num_uses(request):
+        require_enforceable_uses(params.num_uses, request.mount)
+    return params
+
+
+def _accepts_num_uses(request: Request) -> bool:
+    return request.declaration is not None and "token_num_uses" in request.declaration.fields
 
 
 def _validate_params(params: TokenParams) -> TokenParams:

@@ -36,7 +36,6 @@ def draft_login_token(
     )
     granted_ttl = compute_ttl(requested_ttl, context.limits, now, now)
     token_type = _resolve_token_type(params, context.token_type)
-    warnings = list(granted_ttl.warnings)
     entry = TokenEntry(
         key="",
         policies=policies,
@@ -62,9 +61,7 @@ def draft_login_token(
             period=params.period,
             internal=login.internal,
         )
-    elif params.num_uses:
-        warnings.append("token_num_uses has no effect: the mount issues only batch tokens, whose uses are not counted")
-    return TokenDraft(entry, warnings)
+    return TokenDraft(entry, list(granted_ttl.warnings))
 
 
 def _resolve_token_type(params: TokenParams, mount_token_type: str) -> str:

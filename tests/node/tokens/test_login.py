@@ -81,8 +81,7 @@ async def test_login_with_num_uses_gets_a_service_token_if_the_token_type_is_def
     auth, warnings = await log_in(harness, once, kind="default-batch")
     assert (auth.token_type, auth.num_uses, warnings) == ("service", 1, [])
     auth, warnings = await log_in(harness, once, kind="batch")
-    assert auth.token_type == "batch"
-    assert "token_num_uses has no effect" in warnings[0]
+    assert (auth.token_type, warnings) == ("batch", [])
 
 
 async def test_a_batch_login_stores_nothing(harness):

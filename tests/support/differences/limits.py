@@ -1,6 +1,6 @@
 """Probes of token roles and rate limit quotas."""
 
-from support.differences.probe import probe
+from support.differences.probe import observe_post, probe
 from support.takeover.servers import RequestFailed
 
 from strongroom_node.differences import limits
@@ -22,6 +22,27 @@ def prepare_batch_token_limits(source, field):
         return "Accepted" if (auth["token_type"], auth["lease_duration"]) == ("batch", 3600) else "Rejected"
 
     return observe
+
+
+@probe(limits.BATCH_MOUNT_USES, cases=("role", "tune"))
+def prepare_batch_mount_uses(source, last_write):
+    mount = f"auth/batch-{last_write}"
+    source.post(f"sys/{mount}", type="approle")
+    if last_write == "role":
+        source.post(f"sys/{mount}/tune", token_type="batch")
+        return observe_post(f"{mount}/role/a", token_num_uses=1)
+    source.post(f"{mount}/role/a", token_num_uses=1)
+
+    def observe(server):
+        server.post(f"sys/{mount}/tune", token_type="default-service")
+        return observe_post(f"sys/{mount}/tune", token_type="batch")(server)
+
+    return observe
+
+
+@probe(limits.BATCH_TOKEN_ID)
+def prepare_batch_token_id(_source):
+    return observe_post("auth/token/create", type="batch", id="custom", policies=["a"])
 
 
 @probe(limits.ROLE_DEFAULT_POLICY, "auth/token/roles/no-default")

@@ -1,8 +1,10 @@
 """The AppRole auth method: applications log in with a role ID and a secret ID limited by TTL, uses and CIDR."""
 
 from strongroom_node.auth.approle import login, role_fields, roles, secret_ids, tidy
-from strongroom_node.auth.approle.engine import AppRoleEngine
+from strongroom_node.auth.approle.engine import ROLES, AppRoleEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="approle",
@@ -16,5 +18,6 @@ ENGINE = EngineType(
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
     periodic=tidy.run_periodic_work,
+    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
     help="The role ID identifies the role, and the secret ID is its credential. They can be delivered separately.",
 )

@@ -1,9 +1,11 @@
 """The AWS auth method: IAM principals and EC2 instances log in with a proof of identity that AWS signs or verifies."""
 
 from strongroom_node.auth.aws import config, documents, lists, login, roles, tags
-from strongroom_node.auth.aws.engine import AWSAuthEngine
+from strongroom_node.auth.aws.engine import ROLES, AWSAuthEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.cloud.aws import rotation as aws_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -24,6 +26,7 @@ ENGINE = EngineType(
     renew_login=login.renew,
     tasks=(root_rotation.TASK,),
     periodic=lists.run_periodic_tidy,
+    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
     help="The caller signs a GetCallerIdentity request, which this method sends to AWS STS to verify the "
     "caller's identity.",
 )

@@ -1,9 +1,11 @@
 """The Azure auth method: managed identities and applications log in with an Entra ID access token."""
 
 from strongroom_node.auth.azure import config, login, roles
-from strongroom_node.auth.azure.engine import AzureAuthEngine
+from strongroom_node.auth.azure.engine import ROLES, AzureAuthEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.cloud.azure import rotation as azure_rotation
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 from strongroom_node.sdk.rotation import root as root_rotation
 
 ENGINE = EngineType(
@@ -17,5 +19,6 @@ ENGINE = EngineType(
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
+    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
     help="A caller presents an access token of the configured tenant. Roles bind its principal, groups and resource.",
 )

@@ -2,7 +2,10 @@
 
 from strongroom_node.auth.cert import config, login, revocation, roles
 from strongroom_node.auth.cert.engine import CertEngine
+from strongroom_node.auth.cert.records import ROLES
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="cert",
@@ -15,5 +18,6 @@ ENGINE = EngineType(
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
     periodic_during_takeover_hold=revocation.refresh_crls,
+    record_checks=(RecordCheck("certs/", ROLES, validate_token_uses),),
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

@@ -1,8 +1,10 @@
 """The GitHub auth method: members of an organization log in with a personal access token."""
 
 from strongroom_node.auth.github import config, login, maps
-from strongroom_node.auth.github.engine import GitHubEngine
+from strongroom_node.auth.github.engine import CONFIG, GitHubEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="github",
@@ -13,5 +15,6 @@ ENGINE = EngineType(
     login_path="login",
     is_case_insensitive=True,
     renew_login=login.renew,
+    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
     help="Policies are mapped from the member's teams and username.",
 )

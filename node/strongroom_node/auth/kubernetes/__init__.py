@@ -1,8 +1,10 @@
 """The Kubernetes auth method: pods log in with their service account token."""
 
 from strongroom_node.auth.kubernetes import config, login, roles
-from strongroom_node.auth.kubernetes.engine import KubernetesEngine
+from strongroom_node.auth.kubernetes.engine import ROLES, KubernetesEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="kubernetes",
@@ -14,5 +16,6 @@ ENGINE = EngineType(
     has_stateless_login=True,
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
+    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
     help="The Kubernetes TokenReview API validates the token. Roles map service accounts to policies.",
 )

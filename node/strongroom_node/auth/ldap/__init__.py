@@ -1,8 +1,10 @@
 """The LDAP auth method: users log in with their directory username and password."""
 
 from strongroom_node.auth.ldap import config, login, mappings, rotation
-from strongroom_node.auth.ldap.engine import LDAPEngine
+from strongroom_node.auth.ldap.engine import CONFIG, LDAPEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="ldap",
@@ -13,5 +15,6 @@ ENGINE = EngineType(
     login_path="login/{username}",
     get_login_alias=login.resolve_login_alias,
     renew_login=login.renew,
+    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
     help="The directory verifies passwords and provides groups. Policies are mapped to groups and users in this mount.",
 )

@@ -1,8 +1,10 @@
 """The Okta auth method: users log in with a password, and a second factor, that Okta verifies."""
 
 from strongroom_node.auth.okta import config, login, mappings
-from strongroom_node.auth.okta.engine import OktaEngine
+from strongroom_node.auth.okta.engine import CONFIG, OktaEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.api import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="okta",
@@ -12,6 +14,7 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
+    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
     help="Okta verifies the password and a push or TOTP factor. Policies are assigned in this mount, to users and to "
     "groups. With an API token, a user's groups also come from Okta.",
 )

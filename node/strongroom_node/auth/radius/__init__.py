@@ -1,8 +1,10 @@
 """The RADIUS auth method: users log in with a username and password that a RADIUS server verifies."""
 
 from strongroom_node.auth.radius import config, login, users
-from strongroom_node.auth.radius.engine import RADIUSEngine
+from strongroom_node.auth.radius.engine import CONFIG, RADIUSEngine
+from strongroom_node.sdk._record_check import RecordCheck
 from strongroom_node.sdk.engine import EngineType
+from strongroom_node.sdk.parsing._token_limits import validate_token_uses
 
 ENGINE = EngineType(
     name="radius",
@@ -12,5 +14,6 @@ ENGINE = EngineType(
     is_auth=True,
     login_path="login/{username}",
     renew_login=login.renew,
+    record_checks=(RecordCheck("config", CONFIG, validate_token_uses),),
     help="The server verifies passwords. Policies are assigned in this mount, per user or to all unregistered users.",
 )

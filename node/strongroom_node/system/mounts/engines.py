@@ -22,6 +22,7 @@ from strongroom_node.system.mounts.entries import (
     describe_mount,
     describe_tune,
 )
+from strongroom_node.system.mounts.use_limits import require_enforceable_use_limits
 from strongroom_storage.crypto.entropy import random_uuid
 
 if TYPE_CHECKING:
@@ -95,6 +96,8 @@ async def write_tune(prefix: str, engine: "SystemEngine", request: Request) -> R
     """Change the settings that the request contains. Nothing is written if they are unchanged."""
     mount = await _find_tunable_mount(prefix, engine, request)
     tuned = build_tuned_entry(engine.components, mount, request.fields)
+    if tuned.config.token_type == "batch" and mount.config.token_type != "batch":
+        await require_enforceable_use_limits(engine.components, tuned)
     if tuned != mount:
         await engine.mount_manager.tune(mount, tuned)
     return build_ignored_settings_response(engine.components, tuned, request.fields)
