@@ -413,3 +413,19 @@ DISABLED_ENTITY_MERGE: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
 )
+SECOND_GROUP_ALIAS: Final = Difference(
+    request="Give a group a second alias",
+    strongroom="Rejected",
+    vault="Accepted: it replaces the first",
+    openbao="Accepted: it replaces the first",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+ENTITY_ALIAS_IN_USE: Final = Difference(
+    request="Create an entity alias with the name of an entity that is disabled, or has a policy or group",
+    strongroom="Rejected",
+    vault="Accepted: that entity loses its alias",
+    openbao="Accepted: that entity loses its alias",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)

@@ -147,3 +147,32 @@ def prepare_disabled_entity_merge(_source):
         return observe_post("identity/entity/merge", from_entity_ids=[disabled], to_entity_id=enabled)(server)
 
     return observe
+
+
+@probe(logins.SECOND_GROUP_ALIAS)
+def prepare_second_group_alias(source):
+    source.post("sys/auth/second-alias", type="userpass")
+    accessor = source.get("sys/auth")["second-alias/"]["accessor"]
+
+    def observe(server):
+        group_id = server.post("identity/group", type="external")["data"]["id"]
+        fields = {"mount_accessor": accessor, "canonical_id": group_id}
+        server.post("identity/group-alias", name=uuid.uuid4().hex, **fields)
+        return observe_post("identity/group-alias", name=uuid.uuid4().hex, **fields)(server)
+
+    return observe
+
+
+@probe(logins.ENTITY_ALIAS_IN_USE, cases=("disabled", "policies"))
+def prepare_entity_alias_in_use(source, field):
+    source.post(f"sys/auth/in-use-{field}", type="userpass")
+    accessor = source.get("sys/auth")[f"in-use-{field}/"]["accessor"]
+
+    def observe(server):
+        settings = {field: {"disabled": True, "policies": ["a"]}[field]}
+        owner_id, other_id = (server.post("identity/entity", **each)["data"]["id"] for each in (settings, {}))
+        fields = {"name": uuid.uuid4().hex, "mount_accessor": accessor}
+        server.post("identity/entity-alias", canonical_id=owner_id, **fields)
+        return observe_post("identity/entity-alias", canonical_id=other_id, **fields)(server)
+
+    return observe

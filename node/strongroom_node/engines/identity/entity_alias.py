@@ -11,7 +11,7 @@ from strongroom_node.engines.identity.engine import (
     validate_metadata,
     validate_name,
 )
-from strongroom_node.identity import entities, keys, scim
+from strongroom_node.identity import entities, groups, keys, scim
 from strongroom_node.identity.records import Alias, Entity
 from strongroom_node.sdk.concurrency.pacing import iter_time_sliced, pre_encode_if_many_records
 from strongroom_node.sdk.errors import BadRequest
@@ -66,12 +66,27 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             changes["custom_metadata"] = validate_metadata(request.fields["custom_metadata"]) or {}
         warnings = []
         if current_owner is not None and current_owner.id != target.id:
+            if not alias_id:
+                _require_unconfigured_owner(tx, current_owner, alias)
             warnings += _remove_alias(tx, current_owner, alias.id, now)
         updated_target = entities.put_alias(tx, target, msgspec.structs.replace(alias, **changes), now)
         scim.check_entity_change(tx, target, updated_target)
         warnings += access_warnings.describe_entity_change(target, updated_target)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
+
+
+def _require_unconfigured_owner(tx: Transaction, owner: Entity, alias: Alias) -> None:
+    """Raise BadRequest if taking the alias would end its owner's access, or let a disabled owner log in again.
+
+    The error omits the alias's name, which may be a role ID.
+    """
+    if owner.disabled or owner.policies or groups.list_direct_groups(tx, owner.id):
+        reason = "is disabled" if owner.disabled else "has policies or groups"
+        raise BadRequest(
+            f'combination of mount and alias name is already in use by the entity "{owner.name}", which {reason}: '
+            f"use that entity, or move the alias by writing canonical_id to identity/entity-alias/id/{alias.id}"
+        )
 
 
 def _remove_alias(tx: Transaction, entity: Entity, alias_id: str, now: int) -> list[str]:

@@ -49,6 +49,7 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             if mount is None:
                 raise BadRequest("invalid group alias ID")
             alias = entities.build_alias(target.id, accessor, mount.type, name, now)
+        _require_no_other_alias(target, alias.id)
         changes: dict[str, Any] = {"owner": target.id, "updated": now}
         if name:
             changes["name"] = name
@@ -62,6 +63,15 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
         warnings += access_warnings.describe_group_change(tx, target, after)
     await tx.commit()
     return Response(data={"canonical_id": target.id, "id": alias.id}, warnings=warnings)
+
+
+def _require_no_other_alias(group: Group, alias_id: str) -> None:
+    if group.alias is not None and group.alias.id != alias_id:
+        raise BadRequest(
+            f'the group "{group.name}" already has the alias "{group.alias.name}", and replacing it would end the '
+            "access of its members: create another external group, or change or delete that alias at "
+            f"identity/group-alias/id/{group.alias.id}"
+        )
 
 
 def _remove_alias(tx: Transaction, group: Group, now: int) -> list[str]:

@@ -1,10 +1,11 @@
-"""A write that takes access from an entity, or from the members of a group, returns a warning."""
+"""A write that takes access from an entity, or from the members of a group, returns a warning or is rejected."""
 
 from types import SimpleNamespace
 
 import pytest
 from support.harness.node import running_node
 
+from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.response import WARNING_HEADER
 
 LOST_GROUP_ALIAS = 'the group "admins" no longer has the alias "/admins"'
@@ -51,15 +52,12 @@ async def send(node, ids, command):
 @pytest.mark.parametrize(
     ("command", "warning"),
     [
-        ("update identity/group-alias name=/new mount_accessor={first} canonical_id={admins}", LOST_GROUP_ALIAS),
-        ("update identity/group-alias name=/admins mount_accessor={second} canonical_id={admins}", LOST_GROUP_ALIAS),
         ("update identity/group-alias/id/{admins_alias} canonical_id={unused}", LOST_GROUP_ALIAS),
-        ("update identity/group-alias/id/{team_alias} canonical_id={admins}", LOST_GROUP_ALIAS),
         ("update identity/group-alias id={admins_alias} name=/new", LOST_GROUP_ALIAS),
         ("update identity/group-alias/id/{admins_alias} mount_accessor={second}", LOST_GROUP_ALIAS),
         ("delete identity/group-alias/id/{admins_alias}", LOST_GROUP_ALIAS),
         ("update sys/import/group/{admins} name=admins type=external policies=admin", LOST_GROUP_ALIAS),
-        ("update identity/entity-alias name=role-id mount_accessor={first} canonical_id={carl}", LOST_ENTITY_ALIAS),
+        ("update identity/entity-alias id={ann_alias} canonical_id={carl}", LOST_ENTITY_ALIAS),
         ("update identity/alias/id/{ann_alias} canonical_id={carl}", LOST_ENTITY_ALIAS),
         ("update identity/entity-alias/id/{ann_alias} name=new", LOST_ENTITY_ALIAS),
         ("update identity/entity-alias/id/{ann_alias} mount_accessor={second}", LOST_ENTITY_ALIAS),
@@ -120,7 +118,6 @@ async def test_replacing_metadata_that_templates_can_read_returns_a_warning(node
     ("command", "is_kept"),
     [
         ("update identity/group-alias/id/{admins_alias} mount_accessor={second}", True),
-        ("update identity/group-alias name=/new mount_accessor={second} canonical_id={admins}", True),
         ("update identity/group-alias/id/{admins_alias} name=/new", False),
         ("delete identity/group-alias/id/{admins_alias}", False),
     ],
@@ -145,3 +142,46 @@ async def test_warning_header_also_names_the_fields_that_had_no_effect(node, ids
 async def test_warning_header_is_bounded(node, ids):
     await node.request("update", "identity/group/name/staff", policies=[f"policy-{index}" for index in range(500)])
     assert len(await send(node, ids, "update identity/group name=staff policies=b")) < 400
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "update identity/group-alias name=/new mount_accessor={first} canonical_id={admins}",
+        "update identity/group-alias name=/admins mount_accessor={second} canonical_id={admins}",
+        "update identity/group-alias/id/{team_alias} canonical_id={admins}",
+    ],
+)
+async def test_second_alias_of_a_group_is_rejected(node, ids, command):
+    with pytest.raises(BadRequest, match=f"already has the alias .* identity/group-alias/id/{ids['admins_alias']}"):
+        await send(node, ids, command)
+    for name in ("admins", "team"):
+        assert (await node.request("read", f"identity/group/name/{name}")).data["alias"]["name"] == f"/{name}"
+
+
+@pytest.mark.parametrize(
+    "setup",
+    [
+        "update identity/entity/id/{bob} disabled=true",
+        "update identity/entity/id/{bob} policies=a",
+        "update identity/group name=other member_entity_ids={bob}",
+    ],
+)
+@pytest.mark.parametrize(
+    "creation", ["entity-alias name=role-id canonical_id={carl}", "alias name=ROLE-ID entity_id={carl}"]
+)
+async def test_new_alias_does_not_take_the_name_of_a_disabled_or_privileged_entity(node, ids, setup, creation):
+    await send(node, ids, "update identity/entity-alias/id/{bob_alias} name=role-id mount_accessor={second}")
+    await send(node, ids, setup)
+    with pytest.raises(BadRequest, match=f'entity "bob".* identity/entity-alias/id/{ids["bob_alias"]}') as raised:
+        await send(node, ids, f"update identity/{creation} mount_accessor={{second}}")
+    assert "role-id" not in str(raised.value).lower()
+    await send(node, ids, "update identity/entity-alias name=role-id mount_accessor={second} canonical_id={bob}")
+    await send(node, ids, "update identity/entity-alias/id/{bob_alias} canonical_id={carl}")
+
+
+async def test_new_alias_takes_the_name_of_an_enabled_entity_without_policies_or_groups(node, ids):
+    await send(node, ids, "update identity/entity-alias name=bob mount_accessor={first} canonical_id={carl}")
+    assert (await node.request("read", f"identity/entity-alias/id/{ids['bob_alias']}")).data["canonical_id"] == ids[
+        "carl"
+    ]
