@@ -170,6 +170,14 @@ GOOGLE_CREDENTIALS: Final = Difference(
     handback=NO_EFFECT,
     is_tested=False,
 )
+PROVIDER_CONFIG_KEY: Final = Difference(
+    request="Write a `provider_config` with a misspelled key",
+    strongroom="Rejected",
+    vault="Accepted, without the setting",
+    openbao="Accepted, without the setting",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
 CERT_ALIAS_CASE: Final = Difference(
     request="A certificate whose common name differs only in case from an earlier login's",
     strongroom="Rejected",
@@ -239,6 +247,14 @@ OCSP_CA: Final = Difference(
     ),
     handback=Effect(Action.OMIT, "{product} would trust its ocsp_ca_certificates to issue client certificates"),
     is_tested=False,
+)
+OCSP_WITHOUT_ISSUER: Final = Difference(
+    request="Write a `cert` role with `ocsp_enabled` and a client certificate, but without its issuer",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao="Accepted",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
 )
 CRL_ISSUER: Final = Difference(
     request="A `cert` login whose serial number is on another CA's CRL",
@@ -387,6 +403,15 @@ GCP_LOGIN: Final = Difference(
     handback=MOUNT_OMITTED,
     is_tested=False,
 )
+GCP_ROLE_BOUNDS: Final = Difference(
+    request="Write a `gcp` role that binds no project or service account, or a zone outside its `bound_regions`",
+    strongroom="Rejected",
+    vault="Accepted",
+    openbao=NOT_COMPARED,
+    takeover=NO_EFFECT,
+    handback=MOUNT_OMITTED,
+    is_tested=False,
+)
 UNREACHABLE_SYSTEM: Final = Difference(
     request="A login whose external system is unreachable",
     strongroom="502 or 503",
@@ -395,6 +420,22 @@ UNREACHABLE_SYSTEM: Final = Difference(
     takeover=NO_EFFECT,
     handback=NO_EFFECT,
     is_tested=False,
+)
+LOCKOUT_CONFIG_KEY: Final = Difference(
+    request="Tune a mount with an unknown key in `user_lockout_config`",
+    strongroom="Rejected",
+    vault="Accepted, without the setting",
+    openbao="Accepted, without the setting",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
+)
+TOKEN_ENFORCEMENT: Final = Difference(
+    request="Write an MFA enforcement whose only target is the `token` auth method",
+    strongroom="Rejected",
+    vault="Accepted, without effect",
+    openbao="Accepted, without effect",
+    takeover=NO_EFFECT,
+    handback=NO_EFFECT,
 )
 MFA_DELAY: Final = Difference(
     request="More wrong passcodes after `max_validation_attempts`",

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from support.harness.node import running_node
 from support.samples.certificates import SampleCA
 
+from strongroom_node.auth import approle
 from strongroom_node.auth.registry import BUILTIN
 from strongroom_node.sdk.errors import BadRequest
 
@@ -110,3 +111,18 @@ async def test_batch_token_keeps_the_lifetime_limit_and_the_cidrs_of_its_role(no
     await node.expect_error("read", "auth/token/lookup-self", token, address="192.0.2.1")
     node.time += 61
     await node.expect_error("read", "auth/token/lookup-self", token)
+
+
+@pytest.mark.parametrize(("token_type", "num_uses", "warning_count"), [("batch", 1, 1), ("batch", 0, 0), ("", 1, 0)])
+async def test_login_of_an_external_plugin_warns_of_a_lost_use_limit(
+    node, monkeypatch, token_type, num_uses, warning_count
+):
+    await node.request("update", "sys/auth/m", type="approle")
+    role = {"role_id": "a", "bind_secret_id": False, "token_bound_cidrs": "127.0.0.1", "token_num_uses": num_uses}
+    await node.request("update", "auth/m/role/a", "root", role)
+    components = node.core.components
+    monkeypatch.setattr(components.plugins, "find_mount_type", lambda _mount: approle.ENGINE)
+    mount = components.mounts.get("auth/m/")
+    config = replace(mount.config, token_type=token_type)
+    await components.mounts.replace(mount, replace(mount, is_external=True, config=config))
+    assert len((await node.request("update", "auth/m/login", "", role_id="a")).warnings) == warning_count

@@ -80,7 +80,7 @@ CONFIGS = {
         ("aws", "role/r", ADMIN | {"bound_iam_principal_arn": "arn:aws:iam::123456789012:*"}),
         ("azure", "role/r", ADMIN | {"bound_group_ids": "g"}),
         ("cert", "certs/c", ADMIN | {"certificate": trustme.CA().cert_pem.bytes().decode()}),
-        ("gcp", "role/r", ADMIN | {"type": "iam", "bound_service_accounts": "*"}),
+        ("gcp", "role/r", ADMIN | {"type": "iam", "bound_service_accounts": "a@shop.test"}),
         ("github", "map/teams/t", {"value": "admin"}),
         ("kubernetes", "role/r", ADMIN | {"bound_service_account_names": "a", "bound_service_account_namespaces": "a"}),
         ("ldap", "config", ADMIN | {"url": "ldap://127.0.0.1"}),

@@ -106,6 +106,14 @@ def prepare_jwt_alias_case(source):
     return prepare_jwt(source, "jwt-case", {}, {"sub": "Ann"})
 
 
+@probe(logins.PROVIDER_CONFIG_KEY)
+def prepare_provider_config_key(source):
+    source.post("sys/auth/misspelled", type="jwt")
+    key = jwk.ECKey.generate_key().as_pem(private=False).decode()
+    settings = {"provider": "azure", "fetch_group": True}
+    return observe_post("auth/misspelled/config", jwt_validation_pubkeys=key, provider_config=settings)
+
+
 def enable_cert(source, mount):
     ca = SampleCA(now=time.time())
     source.post(f"sys/auth/{mount}", type="cert")
@@ -138,6 +146,26 @@ def prepare_cert_reissued(source):
     ca = enable_cert(source, "cert-reissued")
     first = ca.issue()
     return lambda server: renew_with(server, "cert-reissued", first, ca.issue(key=first.key))
+
+
+@probe(logins.OCSP_WITHOUT_ISSUER)
+def prepare_ocsp_without_issuer(source):
+    ca = enable_cert(source, "cert-ocsp")
+    return observe_post("auth/cert-ocsp/certs/pinned", certificate=ca.issue().pem, ocsp_enabled=True)
+
+
+@probe(logins.LOCKOUT_CONFIG_KEY)
+def prepare_lockout_config_key(source):
+    source.post("sys/auth/lockout-key", type="userpass")
+    return observe_post("sys/auth/lockout-key/tune", user_lockout_config={"lockout_treshold": "3"})
+
+
+@probe(logins.TOKEN_ENFORCEMENT)
+def prepare_token_enforcement(source):
+    method_id = source.post("identity/mfa/method/totp", issuer="a")["data"]["method_id"]
+    return observe_post(
+        "identity/mfa/login-enforcement/tokens", mfa_method_ids=[method_id], auth_method_types=["token"]
+    )
 
 
 @probe(logins.DISABLED_ENTITY_MERGE)

@@ -18,6 +18,9 @@ ENGINE = EngineType(
     renew_login=login.renew,
     periodic=revocation.refresh_crls,
     periodic_during_takeover_hold=revocation.refresh_crls,
-    record_checks=(RecordCheck("certs/", ROLES, validate_token_uses),),
+    record_checks=(
+        RecordCheck("certs/", ROLES, validate_token_uses),
+        RecordCheck("certs/", ROLES, roles.validate_ocsp_issuer),
+    ),
     help="A role trusts CAs or a single certificate, and sets constraints that client certificates must meet.",
 )

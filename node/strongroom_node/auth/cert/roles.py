@@ -7,13 +7,14 @@ from cryptography import x509
 
 from strongroom_node.auth.cert.engine import CertEngine
 from strongroom_node.auth.cert.records import ROLES, Role
-from strongroom_node.auth.cert.trust import allows_client_auth
+from strongroom_node.auth.cert.trust import allows_client_auth, complete_pinned_chain
 from strongroom_node.sdk.crypto.certificates import is_ca_certificate, read_certificates
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Int, Name, StringList, Text
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Request
-from strongroom_node.sdk.response import Response, build_warning_response
+from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.token_fields import DEPRECATED_TOKEN_FIELDS, TOKEN_FIELDS, parse_token_params
 
 CERTIFICATES_MAX: Final = 64
@@ -45,17 +46,27 @@ _FIELDS: Final[dict[str, Field]] = {
 
 
 async def _write_role(engine: CertEngine, request: Request) -> Response | None:
-    role = await ROLES.update_from_request(engine, request, update_role)
+    def build_valid_role(before: Role | None, request: Request) -> Role:
+        role = update_role(before, request)
+        validate_ocsp_issuer(role, engine.mount)
+        return role
+
+    await ROLES.update_from_request(engine, request, build_valid_role)
+    return None
+
+
+def validate_ocsp_issuer(role: Role, _mount: Mount) -> None:
+    """Raise BadRequest if the role's OCSP check could never run. Vault stores such roles, so a takeover does too."""
     if not role.ocsp_enabled:
-        return None
+        return
     first, *others = read_certificates(role.certificate)
     if role.ocsp_ca_certificates:
         others += read_certificates(role.ocsp_ca_certificates)
-    if is_ca_certificate(first) or any(other.subject == first.issuer for other in others):
-        return None
-    return build_warning_response(
-        "ocsp_enabled has no effect without the client certificate's issuer: append the issuer to certificate"
-    )
+    if not is_ca_certificate(first) and len(complete_pinned_chain(first, tuple(others))) == 1:
+        raise BadRequest(
+            "ocsp_enabled cannot apply without the client certificate's issuer, so a revoked certificate would log "
+            "in: append the issuer to certificate, or set ocsp_enabled=false"
+        )
 
 
 def update_role(old_role: Role | None, request: Request) -> Role:

@@ -20,7 +20,10 @@ ENGINE = EngineType(
     login_path="login",
     get_login_role=login.resolve_login_role,
     renew_login=login.renew,
-    record_checks=(RecordCheck("role/", ROLES, validate_token_uses),),
+    record_checks=(
+        RecordCheck("role/", ROLES, validate_token_uses),
+        RecordCheck("role/", ROLES, roles.validate_restrictions),
+    ),
     help="The caller presents a JWT that its service account signed (roles of type iam), or the identity token of "
     "its instance (type gce). The method then looks up the account or instance in GCP.",
 )

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from strongroom_node.auth.gcp.bindings import derive_region, extract_resource_names
 from strongroom_node.auth.gcp.engine import GCPAuthEngine
 from strongroom_node.auth.gcp.records import (
     ANY_ACCOUNT,
@@ -20,6 +21,7 @@ from strongroom_node.auth.gcp.records import (
 )
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import PAGE_FIELDS, Bool, Duration, Field, Name, StringList, Text
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.path import Path
 from strongroom_node.sdk.records import RecordBuilder, apply_request_fields
 from strongroom_node.sdk.request import Request
@@ -140,24 +142,30 @@ def validate_role(role: Role) -> Role:
     return role
 
 
-def _list_warnings(role: Role) -> list[str]:
-    warnings = []
-    if role.bound_zones and role.bound_regions:
-        warnings.append("bound_regions has no effect, because the role also has bound_zones")
+def validate_restrictions(role: Role, _mount: Mount) -> None:
+    """Raise BadRequest if the role admits more than it appears to. Vault stores such roles, so a takeover does too."""
     if not role.bound_projects and role.bound_service_accounts in {(), (ANY_ACCOUNT,)}:
-        warnings.append(
-            "the role binds no project and no service account: the owner of any GCP project can log in, "
-            "by letting this mount's credentials read that project; set bound_projects"
+        raise BadRequest(
+            "the role binds no project and no service account, so the owner of any GCP project could log in, by "
+            "letting this mount's credentials read that project: set bound_projects"
         )
-    return warnings
+    regions = extract_resource_names(role.bound_regions)
+    for zone in extract_resource_names(role.bound_zones):
+        if regions and derive_region(zone) not in regions:
+            raise BadRequest(
+                f'bound_zones overrides bound_regions, and would admit "{zone[:64]}" outside those regions: '
+                "remove that zone, add its region, or clear one of the two fields"
+            )
 
 
 async def _write_role(build_record: RecordBuilder[Role], engine: GCPAuthEngine, request: Request) -> Response | None:
-    role = await ROLES.update_from_request(
-        engine, request, lambda before, request: validate_role(build_record(before, request))
-    )
-    warnings = _list_warnings(role)
-    return Response(warnings=warnings) if warnings else None
+    def build_valid_role(before: Role | None, request: Request) -> Role:
+        role = validate_role(build_record(before, request))
+        validate_restrictions(role, engine.mount)
+        return role
+
+    await ROLES.update_from_request(engine, request, build_valid_role)
+    return None
 
 
 def _describe_role(role: Role) -> dict[str, Any]:
@@ -179,7 +187,9 @@ _FIELDS: Final[dict[str, Field]] = {
     "max_jwt_exp": Duration("iam roles: maximum time until a JWT expires; 15 minutes by default, at most 1 hour."),
     "allow_gce_inference": Bool("iam roles: also accept GCE instance identity tokens.", default=True),
     "bound_zones": StringList("gce roles: zones of the instances that may log in."),
-    "bound_regions": StringList("gce roles: regions of the instances that may log in. Ignored if bound_zones is set."),
+    "bound_regions": StringList(
+        "gce roles: regions of the instances that may log in. bound_zones can only narrow them."
+    ),
     "bound_instance_groups": StringList(
         "gce roles: instance groups; the instance must belong to at least one.", max_items=GROUPS_MAX
     ),

@@ -27,6 +27,7 @@ from strongroom_node.sdk.fields import (
 from strongroom_node.sdk.internal._list_fields import split_json_objects
 from strongroom_node.sdk.jwt._failures import ProviderThrottled, ProviderUnreachable
 from strongroom_node.sdk.jwt.jws import ALGORITHMS, load_pem_key
+from strongroom_node.sdk.mount import Mount
 from strongroom_node.sdk.names._equivalents import declare_alias
 from strongroom_node.sdk.parsing.json_errors import JSON_ERRORS
 from strongroom_node.sdk.path import Path
@@ -34,6 +35,7 @@ from strongroom_node.sdk.records import apply_request_fields
 from strongroom_node.sdk.request import Operation, Request
 from strongroom_node.sdk.response import Response
 from strongroom_node.sdk.web import INTERNAL_ADDRESS_MESSAGE, WebRequestFailed
+from strongroom_node.spelling import find_intended_name
 from strongroom_storage.crypto.entropy import random_bytes
 
 KEY_SOURCE_FIELDS: Final = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
@@ -112,12 +114,25 @@ async def _check_provider_config(engine: JWTEngine, config: Config) -> list[str]
             await engine.system.run_blocking(sign_assertion, settings, engine.system.now())
     except (msgspec.ValidationError, ValueError) as error:
         raise BadRequest(f"invalid provider_config: {error}") from None
+    validate_provider_keys(config, engine.mount)
     if settings is None:
         return []
     unused = config.provider_config.keys() - {"provider", *settings.__struct_fields__}
     if isinstance(settings, GoogleSettings) and settings.user_custom_schemas and not settings.fetch_user_info:
         unused.add("user_custom_schemas")
     return [f"these keys of provider_config have no effect: {', '.join(sorted(unused))}"] if unused else []
+
+
+def validate_provider_keys(config: Config, _mount: Mount) -> None:
+    """Raise BadRequest if `provider_config` lacks its provider, or has a misspelled key."""
+    keys = [key for key, value in config.provider_config.items() if value]
+    if keys and not config.provider:
+        raise BadRequest("provider_config cannot apply without its key provider: add that key, or omit provider_config")
+    settings = parse_provider_config(config)
+    known_keys = () if settings is None else settings.__struct_fields__
+    for key in keys:
+        if key not in known_keys and (intended_key := find_intended_name(key, known_keys)):
+            raise BadRequest(f'provider_config has the unknown key "{key}"; did you mean {intended_key}?')
 
 
 def _check_key_source(config: Config) -> None:

@@ -193,6 +193,7 @@ def _merge_config(components: Components, mount: Mount, fields: dict[str, Any]) 
         changes["token_type"] = token_type
     if lockout := fields.get("user_lockout_config"):
         changes["user_lockout"] = _merge_lockout(mount.config.user_lockout, lockout)
+        _require_lockout_support(components, mount, changes["user_lockout"])
     config = msgspec.structs.replace(mount.config, **changes)
     if config.default_lease_ttl > (config.max_lease_ttl or components.mounts.default_limits.max):
         raise BadRequest("given default lease TTL greater than given max lease TTL")
@@ -205,7 +206,28 @@ def _merge_lockout(stored: dict[str, Any], requested: dict[str, Any]) -> dict[st
     parsed = coerce_fields(_LOCKOUT_FIELDS, {name: value for name, value in changes.items() if value != "system"})
     if parsed.get("lockout_threshold", 0) < 0:
         raise BadRequest("lockout_threshold cannot be negative")
-    return {**stored, **changes}
+    merged = {**stored, **{name: value for name, value in changes.items() if name in _LOCKOUT_FIELDS}}
+    # A client may send back what it has read, which includes Vault's `user_lockout_*` keys.
+    readable_forms = (merged, describe_lockout(stored), describe_lockout(merged))
+    for name, value in changes.items():
+        if value and all(form.get(name) != value for form in readable_forms):
+            raise BadRequest(f'user_lockout_config has the unknown key "{name[:64]}"; use {", ".join(_LOCKOUT_FIELDS)}')
+    return merged
+
+
+def _require_lockout_support(components: Components, mount: Mount, settings: dict[str, Any]) -> None:
+    """Raise BadRequest for a new threshold or duration on a mount that locks no user out."""
+    stored_limits = describe_lockout(mount.config.user_lockout)
+    has_new_limit = any(
+        value and value != stored_limits.get(name)
+        for name, value in describe_lockout(settings).items()
+        if name != "user_lockout_disable"
+    )
+    if has_new_limit and components.plugins.find_mount_type(mount).get_login_alias is None:
+        raise BadRequest(
+            f"user_lockout_config cannot apply, because mounts of type {mount.type} have no user lockout: "
+            "omit it, and limit logins with sys/quotas/rate-limit"
+        )
 
 
 def _check_token_type(mount: Mount, token_type: str) -> None:
@@ -300,9 +322,4 @@ def build_ignored_settings_response(components: Components, mount: Mount, fields
         warnings.append(f"plugin_version has no effect: This mount runs {plugin}.")
     if withheld_names := list(filter(is_credential_header, settings.get("passthrough_request_headers") or ())):
         warnings.append(f"passthrough_request_headers has no effect on credentials: {', '.join(withheld_names)}.")
-    if lockout := settings.get("user_lockout_config"):
-        if components.plugins.find_mount_type(mount).get_login_alias is None:
-            warnings.append(f"user_lockout_config has no effect: Mounts of type {mount.type} have no user lockout.")
-        elif lockout.keys() - _LOCKOUT_FIELDS.keys() - _LOCKOUT_ALIASES.keys():
-            warnings.append(f"user_lockout_config has unrecognized keys. Valid keys: {', '.join(_LOCKOUT_FIELDS)}.")
     return Response(warnings=warnings) if warnings else None

@@ -173,10 +173,10 @@ async def test_pinned_certificate_is_checked_with_the_issuer_in_its_role(ca, can
         assert await can_log_in(ann, ca.build_ocsp_response(ann, status), **fields) is (status is GOOD)
 
 
-async def test_role_warns_if_ocsp_lacks_the_issuer_of_its_pinned_certificate(cert, ca):
+async def test_role_is_rejected_if_ocsp_lacks_the_issuer_of_its_pinned_certificate(cert, ca):
     ann = ca.issue()
-    response = await cert.request("update", "certs/web", {"certificate": ann.pem, "ocsp_enabled": True})
-    assert "ocsp_enabled has no effect" in response.warnings[0]
-    assert await cert.login(ann)
+    for pem in (ann.pem, ann.pem + SampleCA("Other").pem):
+        with pytest.raises(BadRequest, match="ocsp_enabled cannot apply"):
+            await cert.request("update", "certs/web", {"certificate": pem, "ocsp_enabled": True})
     for pem, is_enabled in ((ann.pem + ca.pem, True), (ca.pem, True), (ann.pem, False)):
         assert await cert.request("update", "certs/web", {"certificate": pem, "ocsp_enabled": is_enabled}) is None

@@ -195,7 +195,9 @@ async def test_instance_groups_are_searched_on_every_page(node, gcp, web, instan
     others = [gcp.compute.add_instance(name, web) for name in ("web-10", "a-web-1", "db")]
     gcp.compute.groups = {(PROJECT, "us-east1-b", "zonal"): others, (PROJECT, "us-east1", "web"): [*others, instance]}
     token = gcp.sign_identity_token(web, "vault/web", instance)
-    await write_role(node, type="gce", bound_regions="us-east1", bound_instance_groups="missing,zonal")
+    await write_role(
+        node, type="gce", bound_projects=PROJECT, bound_regions="us-east1", bound_instance_groups="missing,zonal"
+    )
     assert "not part of the bound instance groups" in await explain_rejection(node, token)
     await write_role(node, bound_instance_groups="missing,web")
     assert await log_in(node, token)
@@ -264,7 +266,7 @@ async def test_iam_token_is_not_renewed_if_its_role_is_recreated_as_a_gce_role(n
     await write_role(node, type="iam", bound_service_accounts=web.email)
     auth = await log_in(node, sign(node, web))
     await node.request("delete", "auth/gcp/role/web")
-    await write_role(node, type="gce", bound_zones="us-east1-b")
+    await write_role(node, type="gce", bound_projects=PROJECT, bound_zones="us-east1-b")
     assert "no longer exists" in await explain_failed_renewal(node, auth)
 
 
@@ -273,7 +275,14 @@ async def test_iam_token_is_not_renewed_if_its_role_is_recreated_as_a_gce_role(n
 async def test_role_without_group_aliases_sheds_no_restriction(node, web, metadata, is_renewal):
     await node.request("update", "auth/gcp/config", iam_alias="unique_id", iam_metadata=metadata)
     await write_role(node, type="iam", bound_service_accounts=web.email)
-    await node.request("update", "auth/gcp/role/all", type="iam", bound_service_accounts="*", add_group_aliases=True)
+    await node.request(
+        "update",
+        "auth/gcp/role/all",
+        type="iam",
+        bound_service_accounts="*",
+        bound_projects=PROJECT,
+        add_group_aliases=True,
+    )
     for name, capability in (("folder-22", "deny"), (f"project-{PROJECT}", "read")):
         await create_external_group(node, "gcp", name)
         await node.request("update", f"sys/policies/acl/{name}", policy=f'path "a" {{capabilities = ["{capability}"]}}')

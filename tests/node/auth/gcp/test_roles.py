@@ -31,6 +31,9 @@ async def mount():
         ("role/a", GCE | {"bound_instance_groups": "g"}, "region or zone information"),
         ("role/a", GCE | {"bound_labels": "tier"}, "invalid labels"),
         ("role/a", GCE | {"project_id": "q"}, "cannot specify both"),
+        ("role/a", {"type": "gce", "bound_zones": "us-east1-b"}, "set bound_projects"),
+        ("role/a", IAM | {"bound_service_accounts": "*"}, "set bound_projects"),
+        ("role/a", GCE | {"bound_zones": "us-east1-b,us-east10-b", "bound_region": "us-east1"}, 'admit "us-east10-b"'),
         ("role/a/labels", {"add": "a:b"}, "not found"),
         ("role/a/service-accounts", {}, "at least one value"),
         ("config", {"iam_alias": "email"}, "invalid iam_alias"),
@@ -69,9 +72,23 @@ async def test_service_accounts_and_labels_can_be_added_to_and_removed_from_a_ro
     assert (await mount.body("list", "roles"))["keys"] == ["gce", "iam"]
 
 
-async def test_gce_role_without_bound_projects_gets_a_warning(mount):
-    assert "set bound_projects" in (await mount.request("update", "role/a", {"type": "gce"})).warnings[0]
-    assert await mount.request("update", "role/a", GCE) is None
+@pytest.mark.parametrize(
+    "fields",
+    [
+        IAM,
+        IAM | {"bound_service_accounts": "*", "bound_projects": "p"},
+        GCE | {"bound_zones": "us-east1-b"},
+        GCE | {"bound_zones": "projects/p/zones/us-east1-b", "bound_regions": "projects/p/regions/us-east1,us-west1"},
+    ],
+)
+async def test_role_whose_restrictions_all_hold_is_accepted(mount, fields):
+    assert await mount.request("update", "role/a", fields) is None
+
+
+async def test_last_specific_account_cannot_be_replaced_with_the_wildcard(mount):
+    await mount.request("update", "role/a", IAM)
+    with pytest.raises(BadRequest, match="set bound_projects"):
+        await mount.request("update", "role/a/service-accounts", {"add": "*", "remove": IAM["bound_service_accounts"]})
 
 
 async def test_endpoints_are_merged_and_an_empty_one_is_removed(mount):

@@ -90,5 +90,21 @@ async def test_login_accepts_keys_from_each_jwks_pair_and_works_while_another_jw
 
 
 async def test_unused_keys_of_provider_config_get_a_warning(mount):
-    settings = {"jwt_validation_pubkeys": KEY, "provider_config": {"provider": "azure", "fetch_group": True}}
-    assert "no effect: fetch_group" in (await mount.request("update", "config", settings)).warnings[0]
+    settings = {
+        "jwt_validation_pubkeys": KEY,
+        "provider_config": {"provider": "azure", "domain": "a", "fetch_group": ""},
+    }
+    assert "no effect: domain" in (await mount.request("update", "config", settings)).warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("provider_config", "message"),
+    [
+        ({"provider": "azure", "fetch_group": True}, "did you mean fetch_groups"),
+        ({"provider": "gsuite", "domian": "example.com"}, "did you mean domain"),
+        ({"provder": "azure", "fetch_groups": True}, "without its key provider"),
+    ],
+)
+async def test_misspelled_key_of_provider_config_is_rejected(mount, provider_config, message):
+    with pytest.raises(BadRequest, match=message):
+        await mount.request("update", "config", {"jwt_validation_pubkeys": KEY, "provider_config": provider_config})

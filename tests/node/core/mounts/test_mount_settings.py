@@ -1,6 +1,7 @@
 """`sys/mounts` and `sys/auth` return what was written, in the shape that Vault 2.0.1 returns."""
 
 import pytest
+from msgspec.structs import replace
 from support.harness.namespaces import create_namespaces
 
 from strongroom_node.sdk import errors
@@ -110,8 +111,6 @@ async def test_invalid_lockout_setting_is_rejected_with_an_error_that_names_it(n
         ("userpass", "delegated_auth_accessors", ["auth_cert_1"]),
         ("userpass", "identity_token_key", "default"),
         ("userpass", "plugin_version", "v9.0.0"),
-        ("userpass", "user_lockout_config", {"threshold": 3}),
-        ("cert", "user_lockout_config", {"lockout_threshold": 3}),
     ],
 )
 async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
@@ -119,6 +118,36 @@ async def test_a_setting_without_effect_gets_a_warning(node, kind, name, value):
     tuned = await node.request("update", "sys/auth/one/tune", **{name: value})
     assert [warning.split()[0] for warning in (*enabled.warnings, *tuned.warnings)] == [name, name]
     assert await node.request("update", "sys/auth/one/tune", **{name: type(value)()}) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings", "message"),
+    [
+        ("userpass", {"threshold": 3}, 'unknown key "threshold"'),
+        ("userpass", {"user_lockout_threshold": 3}, 'unknown key "user_lockout_threshold"'),
+        ("cert", {"lockout_threshold": 3}, "have no user lockout"),
+        ("radius", {"lockout_duration": "1h"}, "have no user lockout"),
+    ],
+)
+async def test_lockout_setting_that_cannot_apply_is_rejected(node, kind, settings, message):
+    error = await node.expect_error("update", "sys/auth/one", type=kind, config={"user_lockout_config": settings})
+    assert message in str(error)
+    await node.request("update", "sys/auth/one", type=kind)
+    assert message in str(await node.expect_error("update", "sys/auth/one/tune", user_lockout_config=settings))
+    placeholders = dict.fromkeys(settings, 0) | {"lockout_disable": True}
+    assert await node.request("update", "sys/auth/one/tune", user_lockout_config=placeholders) is None
+
+
+@pytest.mark.parametrize(("kind", "threshold"), [("userpass", 4), ("cert", 3)])
+async def test_stored_lockout_settings_can_be_written_back(node, kind, threshold):
+    await node.request("update", "sys/auth/one", type=kind)
+    mounts = node.core.components.mounts
+    mount = mounts.get("auth/one/")
+    config = replace(mount.config, user_lockout={"lockout_threshold": 3, "misspelled": 1})
+    await mounts.replace(mount, replace(mount, config=config))
+    settings = (await node.request("read", "sys/auth/one")).data["config"]["user_lockout_config"]
+    await node.request("update", "sys/auth/one/tune", user_lockout_config=settings | {"lockout_threshold": threshold})
+    assert (await node.request("read", "sys/auth/one/tune")).data["user_lockout_threshold"] == threshold
 
 
 async def test_force_no_cache_set_to_false_causes_no_warning(node):

@@ -1,6 +1,6 @@
 """Paths of login enforcements: which logins need a second factor."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -38,15 +38,25 @@ async def write(engine: IdentityEngine, request: Request) -> Response | None:
             raise BadRequest("missing method ids")
         if not any(getattr(after, field) for field in _TARGET_FIELDS):
             raise BadRequest(f"One of {', '.join(_TARGET_FIELDS)} must be specified")
+        token_target_count = _count_token_targets(engine, after.auth_method_types, after.auth_method_accessors)
+        if token_target_count == sum(len(getattr(after, field)) for field in _TARGET_FIELDS):
+            raise BadRequest(
+                "the enforcement would protect nothing, because the token auth method has no login: target another "
+                "auth method, a group or an entity, or require MFA for requests with a policy's mfa_methods"
+            )
         return after
 
     await _validate_targets(engine, lists_by_field)
     await engine.store.mfa.put_enforcement(name, apply_fields)
-    mounts = filter(None, map(engine.find_mount, lists_by_field["auth_method_accessors"]))
-    targets_token_auth = _TOKEN_AUTH_TYPE in lists_by_field["auth_method_types"] or any(
-        mount.type == _TOKEN_AUTH_TYPE for mount in mounts
+    has_token_target = _count_token_targets(
+        engine, request.get("auth_method_types", ()), request.get("auth_method_accessors", ())
     )
-    return Response(warnings=[_TOKEN_WARNING]) if targets_token_auth else None
+    return Response(warnings=[_TOKEN_WARNING]) if has_token_target else None
+
+
+def _count_token_targets(engine: IdentityEngine, types: Iterable[str], accessors: Iterable[str]) -> int:
+    mounts = filter(None, map(engine.find_mount, accessors))
+    return [*types, *(mount.type for mount in mounts)].count(_TOKEN_AUTH_TYPE)
 
 
 async def _validate_targets(engine: IdentityEngine, targets_by_field: Mapping[str, tuple[str, ...]]) -> None:

@@ -199,11 +199,14 @@ async def test_invalid_totp_secret_request_is_rejected(identity):
     assert not identity.engine.store.mfa.has_secret(small, entity)
 
 
-async def test_an_enforcement_for_the_token_method_is_accepted_with_a_warning(identity):
+async def test_an_enforcement_for_the_token_method_needs_another_target_and_gets_a_warning(identity):
     fields = {"mfa_method_ids": [await create_method(identity)], "auth_method_types": ["token"]}
+    with pytest.raises(BadRequest, match="would protect nothing"):
+        await identity.request("update", "mfa/login-enforcement/a", fields)
+    fields["auth_method_types"] = ["token", "userpass"]
     (warning,) = (await identity.request("update", "mfa/login-enforcement/a", fields)).warnings
     assert "no effect" in warning
-    assert (await identity.body("read", "mfa/login-enforcement/a"))["auth_method_types"] == ["token"]
+    assert (await identity.body("read", "mfa/login-enforcement/a"))["auth_method_types"] == ["token", "userpass"]
 
 
 async def test_an_update_keeps_an_omitted_username_format(identity):

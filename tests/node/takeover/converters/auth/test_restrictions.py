@@ -3,6 +3,7 @@
 import base64
 
 import pytest
+from joserfc import jwk
 from support.samples.certificates import SampleCA
 from support.takeover.storage import SourceStorage, list_reasons, plan, taken_over
 from support.takeover.tokens import SECOND, put_token
@@ -125,3 +126,30 @@ async def test_legacy_role_fields_are_converted_as_in_vault(tmp_path):
             assert {name: data[name] for name in expected} == expected
         role = (await node.request("read", "auth/cert/certs/a")).data
         assert (role["token_period"], role["token_bound_cidrs"], role["ocsp_max_retries"]) == (60, ["10.0.0.1"], 4)
+
+
+async def test_record_that_a_write_would_reject_is_converted_and_listed(tmp_path):
+    places = {"bound_projects": ["p"], "bound_zones": ["us-east1-b"], "bound_regions": ["us-west1"]}
+    key = jwk.ECKey.generate_key().as_pem(private=False).decode()
+    misspelled = {"jwt_validation_pubkeys": [key], "provider_config": {"provider": "azure", "fetch_group": True}}
+    records = [
+        ("gcp", "role/a", "role/a", {"role_type": "gce"}),
+        ("gcp", "role/a", "role/a", {"role_type": "gce", **places}),
+        ("cert", "cert/a", "certs/a", {"Name": "a", "Certificate": SampleCA().issue().pem, "OcspEnabled": True}),
+        ("jwt", "config", "config", misspelled),
+        ("jwt", "role/a", "role/a", JWT_ROLE | {"token_num_uses": 1}),
+    ]
+    storage = SourceStorage()
+    for number, (mount_type, stored_key, _, value) in enumerate(records):
+        storage.mount(f"auth/{number}/", mount_type, config={"token_type": 2}).put(stored_key, value)
+    storage.mount("auth/userpass/", "userpass").put("user/ann", {"Password": "secret\n"})
+    async with taken_over(storage, tmp_path) as node:
+        assert list_reasons(node.report) == {}
+        assert (await node.request("update", "auth/userpass/login/ann", "", password="secret\n")).auth
+        components = node.core.components
+        for number, (_, _, path, _) in enumerate(records):
+            mount = components.mounts.get(f"auth/{number}/")
+            view = components.scope.view(mount.storage_prefix)
+            checks = components.plugins.find_mount_type(mount).record_checks
+            assert [rejected for check in checks async for rejected, _ in check.iter_rejections(view, mount)] == [path]
+            assert (await node.request("read", mount.path + path)).data

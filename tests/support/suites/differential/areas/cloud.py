@@ -26,7 +26,10 @@ CASES = (
     ),
     Case("auth/gcp/role/$name", {"type": "iam", "bound_service_accounts": "a@shop.test"}),
     Case(
-        "auth/gcp/role/$name", {"type": "gce", "bound_zones": "z"}, {"bound_labels": ["b:2", "a:1"]}, only=_GCE_FIELDS
+        "auth/gcp/role/$name",
+        {"type": "gce", "bound_projects": "p", "bound_zones": "z"},
+        {"bound_labels": ["b:2", "a:1"]},
+        only=_GCE_FIELDS,
     ),
     Case("auth/okta/config", {"org_name": "shop"}, {"base_url": "Okta.Test"}),
     Case("auth/okta/groups/$name", {"policies": "a"}),
@@ -88,6 +91,7 @@ EXPECTED = {
     "auth/azure/config client_id *null|*empty status": _HALF_A_CREDENTIAL,
     "aws/config/root access_key|secret_key *null|*empty status": _HALF_A_CREDENTIAL,
     "auth/gcp/role/* bound_instance_groups|bound_labels|bound_regions|bound_zones create-* status": LENIENT,
+    "auth/gcp/role/* bound_regions untidy status": "We reject a zone outside the regions, which Vault would admit.",
     "aws/config/lease lease|lease_max *empty status": LENIENT,
     "azure/config environment *null|*empty status": LENIENT,
     "gcp/config credentials create-* status": LENIENT,

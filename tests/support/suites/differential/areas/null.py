@@ -45,7 +45,7 @@ SAMPLES = (
     Sample("auth/jwt/role/$name", "bound_claims", {"a": "b"}, None, _JWT),
     Sample("auth/jwt/role/$name", "clock_skew_leeway", -1, -1, _JWT),
     Sample("auth/jwt/config", "jwks_pairs", [], [], {"jwt_validation_pubkeys": PUBLIC_KEY_PEM}),
-    Sample("auth/gcp/role/$name", "bound_labels", ["a:b"], {}, {"type": "gce", "bound_zones": "z"}),
+    Sample("auth/gcp/role/$name", "bound_labels", ["a:b"], {}, {"type": "gce", "bound_projects": "p"}),
     Sample("auth/azure/config", "retry_delay", 4, 4_000_000_000, _AZURE),
     Sample("auth/aws/config/client", "rotation_policy", "", "", {"max_retries": 1}),
     Sample("auth/aws/config/client", "identity_token_audience", "", "", {"max_retries": 1}),

@@ -64,7 +64,6 @@ EXPECTED = {
     "sys/auth/*|sys/mounts/* plugin_version untidy|create-* plugin_version|status": "It is stored, and has no effect.",
     "sys/mounts/$name/tune allowed_managed_keys untidy *": ENTERPRISE,
     "sys/mounts/$name/tune token_type create-* status": LENIENT,
-    "sys/mounts/$name/tune user_lockout_config untidy status": "A mount that locks no user out returns a warning.",
     "*/$name/tune token_type null|empty token_type": "An empty value leaves the setting unchanged, as for the TTLs.",
     "sys/quotas/rate-limit/* - orphan read-status": "A quota outlives its mount, which can be restored from the trash.",
     "sys/rotate/config enabled *empty enabled": "Vault ignores a write that changes only `enabled`.",
