@@ -89,7 +89,7 @@ def test_plan_names_each_setting_that_is_missing_different_or_without_effect_but
         "user_lockout.ldap.lockout_threshold": "another value",
     }
     reasons = list_reasons(report, "changed")
-    assert list(reasons) == [*(f"config:{name}" for name in expected), "sys/generate-root", "sys/rekey"]
+    assert list(reasons) == [f"config:{name}" for name in expected]
     assert all(text in reasons[f"config:{name}"] for name, text in expected.items())
     assert "hunter2" not in str(report)
 

@@ -85,6 +85,10 @@ class Prefix:
         return namespace
 
 
+OPEN_CEREMONIES = 'enable_unauthenticated_access = ["rekey", "generate-root"]\n'
+"""As in Vault 1.x, so that a plan reports no difference."""
+
+
 class SourceStorage(Prefix):
     """An initialized storage with a Shamir seal that needs two of three `shares`. `records` holds its ciphertext."""
 
@@ -150,7 +154,7 @@ def plan(storage, tmp_path, configuration="", **options):
     return _take_over(storage, tmp_path, configuration, **options)[0]
 
 
-def _take_over(storage, tmp_path, configuration, access="enable_unauthenticated_access = []\n", **options):
+def _take_over(storage, tmp_path, configuration, access=OPEN_CEREMONIES, **options):
     directory = Path(tempfile.mkdtemp(dir=tmp_path))
     (directory / "backup.snap").write_bytes(pack_snapshot(storage.build_files()))
     stanzas = f'storage "file" {{ path = "{directory}/data" }}\nlistener "tcp" {{ tls_disable = true }}\n'

@@ -86,6 +86,9 @@ def _convert_entry(namespace: SourceNamespace, fields: JSONFields, *, is_auth: b
         # A built-in mount cannot be omitted, so its unknown settings are reported as a separate omission.
         with namespace.item(f"sys/mounts/{entry.path}tune") as item:
             _report_ineffective_settings(item, item.track(fields))
+        if entry.path == "identity/" and not entry.config.passthrough_request_headers:
+            # Vault sets this when it loads its mounts, and may not have stored it. OIDC clients log in with it.
+            entry = replace(entry, config=replace(entry.config, passthrough_request_headers=("Authorization",)))
         namespace.conversion.run(namespace.components.mounts.add(entry))
         namespace.report.items["mounts"] += 1
         _register_mount(mount)
