@@ -305,6 +305,8 @@ def _validate_custom_id(token: str, *, is_sudo: bool) -> None:
         raise BadRequest("custom token ID cannot have the 's.' prefix")
     if "." in token:
         raise BadRequest("custom token ID cannot have a '.' in the value")
+    if token != token.strip():
+        raise BadRequest("id ends in a line break or has surrounding spaces, which no header can carry; remove them")
 
 
 def _resolve_policies(

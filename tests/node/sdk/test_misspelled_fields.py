@@ -63,6 +63,27 @@ async def test_unknown_field_that_loses_no_restriction_is_accepted(node, extra):
     assert (await node.request("update", "auth/token/create", **extra)).auth.client_token
 
 
+@pytest.mark.parametrize(
+    ("path", "body", "message"),
+    [
+        ("sys/mounts/a", {"type": "kv", "config": {"max_lease_tll": "1h"}}, 'did you mean "max_lease_ttl"'),
+        ("sys/auth/a", {"type": "approle", "config": {"tokentype": "batch"}}, 'did you mean "token_type"'),
+        ("sys/mounts/a", {"type": "kv", "max_lease_ttl": "1h"}, "move it into config"),
+        ("sys/auth/a", {"type": "approle", "default_lease_ttl": 60, "config": {}}, "move it into config"),
+        ("sys/audit/a", {"type": "file", "options": {"file_path": "stdout", "max_file": "3"}}, 'mean "max_files"'),
+        ("sys/audit/a", {"type": "http", "options": {"uri": "http://127.0.0.1:1", "ca_cert": "a"}}, "without TLS"),
+        ("auth/token/create", {"id": "a\n"}, "ends in a line break"),
+    ],
+)
+async def test_nested_or_misplaced_setting_that_would_be_lost_is_rejected(node, path, body, message):
+    assert message in str(await node.expect_error("update", path, "root", body))
+
+
+@pytest.mark.parametrize("extra", [{"max_lease_ttl": "0s"}, {"max_lease_ttl": "1h", "config": {"max_lease_ttl": "1h"}}])
+async def test_limit_beside_config_is_accepted_if_it_loses_nothing(node, extra):
+    await node.request("update", "sys/mounts/a", type="kv", **extra)
+
+
 async def test_misspelling_that_terraform_sends_is_accepted(node):
     await node.request("update", "sys/mounts/transit", type="transit")
     await node.request("update", "transit/keys/a")

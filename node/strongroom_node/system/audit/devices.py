@@ -2,9 +2,12 @@
 
 from typing import TYPE_CHECKING, Any
 
+from strongroom_client.common.urls import is_https
+from strongroom_node.audit.devices.registry import COMMON_OPTIONS, OPTIONS
 from strongroom_node.audit.files.manifest import derive_public_key
 from strongroom_node.audit.files.rotation import ROTATION_OPTIONS
 from strongroom_node.audit.table import PATH_CHARACTERS_MAX, AuditDevice, create_device
+from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import BULK_LENGTH_MAX, Bool, KeyValue, MountPath, Text
 from strongroom_node.sdk.names._equivalents import Reach
@@ -33,6 +36,9 @@ async def enable_device(engine: "SystemEngine", request: Request) -> None:
     options: dict[str, str] = request.get("options") or {}
     if len(options) > OPTIONS_MAX or any(len(value) > OPTION_CHARACTERS_MAX for value in options.values()):
         raise BadRequest(f"at most {OPTIONS_MAX} options of up to {OPTION_CHARACTERS_MAX} characters each are allowed")
+    reject_misspelled_restrictions(options, COMMON_OPTIONS.union(*OPTIONS.values()))
+    if options.get("ca_cert") and not is_https(options.get("uri", "")):
+        raise BadRequest("the records and headers would be sent without TLS: use an https:// uri, or remove ca_cert")
     device = create_device(
         _parse_device_path(request),
         request.get("type", ""),

@@ -14,6 +14,7 @@ from strongroom_node.system.mounts.entries import (
     build_ignored_settings_response,
     build_mount_entry,
     describe_mount,
+    reject_misplaced_limits,
 )
 from strongroom_node.system.mounts.plugin_fields import resolve_mount_type
 
@@ -47,6 +48,7 @@ async def enable_method(engine: "SystemEngine", request: Request) -> Response | 
     """Mount an auth method."""
     if resolve_mount_type(request.fields) == "token":
         raise BadRequest("token credential backend cannot be instantiated")
+    reject_misplaced_limits(request.data)
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=True)
     await engine.mount_manager.enable(mount)
     return build_ignored_settings_response(engine.components, mount, request.fields)

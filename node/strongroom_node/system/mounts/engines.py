@@ -21,6 +21,7 @@ from strongroom_node.system.mounts.entries import (
     build_tuned_entry,
     describe_mount,
     describe_tune,
+    reject_misplaced_limits,
 )
 from strongroom_node.system.mounts.use_limits import require_enforceable_use_limits
 from strongroom_storage.crypto.entropy import random_uuid
@@ -51,6 +52,7 @@ async def read_mount(engine: "SystemEngine", request: Request) -> Response:
 
 async def enable_mount(engine: "SystemEngine", request: Request) -> Response | None:
     """Mount a secrets engine."""
+    reject_misplaced_limits(request.data)
     mount = build_mount_entry(engine.components, request.get("path"), request.fields, is_auth=False)
     await engine.mount_manager.enable(mount)
     return build_ignored_settings_response(engine.components, mount, request.fields)

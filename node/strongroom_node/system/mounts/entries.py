@@ -16,6 +16,7 @@ from strongroom_node.core.mounts.table import (
 )
 from strongroom_node.engines.registry import ALIASES, LEGACY_TYPES
 from strongroom_node.identity.lockout import describe_lockout
+from strongroom_node.sdk._misspelled_fields import reject_misspelled_restrictions
 from strongroom_node.sdk.errors import BadRequest
 from strongroom_node.sdk.fields import Bool, Duration, Field, Ignored, Int, Map, StringList, Text, coerce_fields
 from strongroom_node.sdk.mount import RUNNING_VERSION
@@ -84,6 +85,8 @@ _LOCKOUT_FIELDS: dict[str, Field] = {
 }
 _LOCKOUT_ALIASES = {"lockout_counter_reset": "lockout_counter_reset_duration", "disable_lockout": "lockout_disable"}
 """Maps the name of a lockout setting in the server configuration file to its name in the API."""
+_LIMITS = ("default_lease_ttl", "max_lease_ttl", "user_lockout_config")
+_UNSET_LIMITS: tuple[object, ...] = (None, "", 0, "0", "0s", "system", {})
 _COPIED_SETTINGS = ("listing_visibility", "force_no_cache", "trim_request_trailing_slashes")
 
 
@@ -253,6 +256,7 @@ def _parse_lease_ttl(ttl_kind: str, text: str) -> float:
 
 def build_mount_entry(components: Components, path: str, fields: dict[str, Any], *, is_auth: bool) -> Mount:
     """Build the entry for an enable request. Raises BadRequest with Vault's messages, in Vault's order."""
+    reject_misspelled_restrictions(fields.get("config") or {}, _CONFIG_FIELDS)
     config = coerce_fields(_CONFIG_FIELDS, fields.get("config") or {})
     if is_auth and "token_type" in fields:
         config["token_type"] = fields["token_type"]
@@ -296,6 +300,14 @@ def build_mount_entry(components: Components, path: str, fields: dict[str, Any],
     components.mounts.check_path_available(full_path)
     components.plugins.check_mountable(mount)
     return mount
+
+
+def reject_misplaced_limits(data: dict[str, Any]) -> None:
+    """Raise BadRequest if an enable request has a limit beside `config`, where only a tune request has it."""
+    config = data.get("config")
+    for name in _LIMITS:
+        if data.get(name) not in _UNSET_LIMITS and not (isinstance(config, dict) and name in config):
+            raise BadRequest(f"{name} would have no effect: move it into config, or tune the mount afterwards")
 
 
 def _parse_options(options: dict[str, Any]) -> dict[str, str]:
